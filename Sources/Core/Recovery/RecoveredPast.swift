@@ -44,27 +44,23 @@ extension Replicator {
     /// Before anything else is done: everybody we knew is dialled, and nobody is told that we are new.
     func resume(_ recovered: RecoveredPast) {
         members.merge(recovered.members)
-        membersKept = members.version
+        onDisk.membersVersion = members.version
         stability.resume(cut: recovered.cut, settleCut: recovered.settleCut)
-        let others = members.entries.filter { $0.replica.node != replica.node }
-        hasEverMet = !others.isEmpty
-        hasCluster = hasEverMet
-        // A restored snapshot has no members, and what it holds is no news to those it was taken among.
-        hasSharedPast = hasEverMet || executor.knowsOthers()
-        past.isWhole = recovered.isWhole
-        past.isUnsure = recovered.isUnsure
-        past.isCopy = recovered.isCopy
-        loading.wasCutOff = recovered.wasLoading
-        resumePoints = recovered.resumePoints
+        if members.entries.contains(where: { $0.replica.node != replica.node }) {
+            acquaintance = Acquaintance(.cluster)
+        } else if executor.knowsOthers() {
+            acquaintance = Acquaintance(.sharedData)
+        }
+        onDisk.resumePoints = recovered.resumePoints
     }
 
     /// How far of each peer's window everything is on the disk here, once a second where that has become more.
     func keepResumePoints(_ now: Moment) {
-        guard node.window.log != nil, now.monotonicMilliseconds >= nextResumePointsMilliseconds else { return }
-        nextResumePointsMilliseconds = now.monotonicMilliseconds + 1000
+        guard node.window.log != nil, now.monotonicMilliseconds >= onDisk.nextResumePointsMilliseconds else { return }
+        onDisk.nextResumePointsMilliseconds = now.monotonicMilliseconds + 1000
         let points = resumePoints { $0.resumeOnDisk }
-        guard points != resumePoints else { return }
-        resumePoints = points
+        guard points != onDisk.resumePoints else { return }
+        onDisk.resumePoints = points
         actions.append(.noteResumePoints(points, onceSynced: false))
     }
 
@@ -75,7 +71,7 @@ extension Replicator {
     }
 
     private func resumePoints(_ position: (Peer) -> UInt64?) -> [HandshakeFacts.ResumePoint] {
-        var points = resumePoints
+        var points = onDisk.resumePoints
         for peer in peers {
             guard let position = position(peer) else { continue }
             points.removeAll { $0.replica == peer.identity.replica }
@@ -88,8 +84,8 @@ extension Replicator {
 
     /// The table is kept on the disk whenever it has changed; the first time not before the log has what was renamed.
     func keepMembers() {
-        guard membersKept != members.version, hasKeptNames else { return }
-        membersKept = members.version
+        guard onDisk.membersVersion != members.version, hasKeptNames else { return }
+        onDisk.membersVersion = members.version
         actions.append(.keepMembers(members.entries))
     }
 }

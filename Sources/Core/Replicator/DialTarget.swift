@@ -11,6 +11,15 @@ struct DialTarget {
         case connected
     }
 
+    /// What the last dial has found there.
+    enum Finding {
+        case nothingWrong
+        case unreachable
+        /// A member that takes this node for a second running node of its id.
+        case refusesAsDuplicate
+        case thisNode
+    }
+
     let address: PeerAddress
     /// From the configuration.
     let isSeed: Bool
@@ -19,12 +28,11 @@ struct DialTarget {
     var backoff: Backoff
     /// Who answered there.
     var replica: Replica?
-    /// The last try to reach it has failed.
-    var isUnreachable = false
-    /// The node there, a member by its proof, took us for another running node of our id.
-    var refusesAsDuplicate = false
-    /// It was ourselves when it was last dialled.
-    var isSelf = false
+    var finding = Finding.nothingWrong
     /// What was last wrong with it, so that the same is not logged again and again.
     var complaint = ""
+
+    var isUnreachable: Bool { finding == .unreachable }
+    var refusesAsDuplicate: Bool { finding == .refusesAsDuplicate }
+    var isSelf: Bool { finding == .thisNode }
 }

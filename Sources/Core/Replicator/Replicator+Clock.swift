@@ -9,10 +9,9 @@ import Replication
 
 extension Replicator {
     func startClockGuard(_ now: Moment) {
-        var clockGuard = ClockGuard(now, limitMilliseconds: settings.timing.clockLeadMilliseconds)
-        clockGuard.confirm(stability.cut)
-        self.clockGuard = clockGuard
-        latestMomentMilliseconds = executor.latestMomentMilliseconds()
+        clock.limits = ClockGuard(now, limitMilliseconds: settings.timing.clockLeadMilliseconds)
+        clock.limits?.confirm(stability.cut)
+        clock.latestMomentMilliseconds = executor.latestMomentMilliseconds()
         let lead = stability.cut.unixMilliseconds - now.unixMilliseconds
         guard lead > settings.timing.clockLeadMilliseconds else { return }
         log(
@@ -22,11 +21,11 @@ extension Replicator {
     }
 
     func isTooFarAhead(_ stamp: Stamp, _ now: Moment) -> Bool {
-        clockGuard?.isTooFarAhead(stamp, now) ?? false
+        clock.limits?.isTooFarAhead(stamp, now) ?? false
     }
 
     /// The latest stamp that a state may hold to be joined now.
-    func latestFollowed(_ now: Moment) -> Stamp { clockGuard?.latestFollowed(now) ?? .distantFuture }
+    func latestFollowed(_ now: Moment) -> Stamp { clock.limits?.latestFollowed(now) ?? .distantFuture }
 
     /// What of a message counts that names stamps up to `latest`. Fences and cuts beyond the limit prove nothing, and
     /// neither does what stands beside them: the peer's clock is wrong, or ours, or it is damaged.
@@ -52,7 +51,7 @@ extension Replicator {
     }
 
     private func complainOfStamps(_ latest: Stamp, _ link: PeerLink, _ now: Moment) {
-        guard let peer = link.peer, let withheld = stampComplaints.note(nowMilliseconds: now.monotonicMilliseconds)
+        guard let peer = link.peer, let withheld = complaints.stamps.note(nowMilliseconds: now.monotonicMilliseconds)
         else { return }
         let lead = (latest.unixMilliseconds - now.unixMilliseconds) / 1000
         log(
@@ -64,18 +63,17 @@ extension Replicator {
 
     /// Shuts the gate while our clock leads everybody's, and opens it when it does not any more.
     func checkClock(_ now: Moment) {
-        guard isCounting, !past.isAsking, !isLeaving, !isOut else { return }
+        guard isCounting, !past.isAsking, standing.isStaying else { return }
         // What was written before the leap was seen has driven partitions ahead: their stamps would be held. By following
         // a peer, whose clock leads ours as ours leads the others', they get no further than twice the limit.
         let followedMax = now.unixMilliseconds + 2 * settings.timing.clockLeadMilliseconds
-        if isClockRefused { latestMomentMilliseconds = executor.latestMomentMilliseconds() }
-        let lease = isClockRefused || latestMomentMilliseconds > followedMax ? latestMomentMilliseconds : nil
-        guard let verdict = clockGuard?.verdict(leaseUnixMilliseconds: lease, now) else { return }
+        if clock.isRefused { clock.latestMomentMilliseconds = executor.latestMomentMilliseconds() }
+        let lease =
+            clock.isRefused || clock.latestMomentMilliseconds > followedMax ? clock.latestMomentMilliseconds : nil
+        guard let verdict = clock.limits?.verdict(leaseUnixMilliseconds: lease, now) else { return }
         switch verdict {
         case .trusted:
-            complaintAboutClock = ""
-            if isClockRefused {
-                isClockRefused = false
+            if clock.trustAgain() {
                 node.writeGate = nil
                 log(.notice, "the clock is right again: this node takes writes")
             }
@@ -83,16 +81,14 @@ extension Replicator {
         case .refuseWrites(let text):
             complainAboutClock(text)
             guard node.writeGate == nil || node.writeGate == .asksForPast else { return }
-            past.opensNext = false
-            isClockRefused = true
+            past.giveUp()
+            clock.refuse()
             node.writeGate = WriteGate("MISCONF \(text)")
         }
     }
 
     private func complainAboutClock(_ text: String) {
-        // The seconds in it change: the same complaint once a minute is enough.
-        guard complaintAboutClock.isEmpty else { return }
-        complaintAboutClock = text
-        log(.error, text)
+        // The seconds in the text change: the first complaint is enough.
+        if clock.suspect() { log(.error, text) }
     }
 }

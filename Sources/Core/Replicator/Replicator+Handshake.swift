@@ -36,7 +36,7 @@ extension Replicator {
                 if let hello = link.handshake.start() { link.send(hello) }
             case .refused(let refusal, let isTheirs, _):
                 if refusal.code == .malformedMessage, !isTheirs {
-                    logRefusal("refused a stranger: \(refusal.text)", &strangers, now)
+                    logRefusal("refused a stranger: \(refusal.text)", &complaints.strangers, now)
                 } else {
                     noteRefusal(refusal, isTheirs: isTheirs, isProved: false, link, now)
                 }
@@ -50,9 +50,9 @@ extension Replicator {
     /// back from its disk belongs to the cluster it belonged to, also before it has met anybody again.
     var horizon: Stamp {
         let latest = fences.stamps.map(\.tick).max() ?? 0
-        guard hasCluster || hasMet && (hasJoined || latest > 0) else { return .zero }
+        guard acquaintance.belongsToCluster(hasFences: latest > 0) else { return .zero }
         // A clock that is refused has promised nothing, and would drive that of whoever comes new.
-        let trusted = isClockRefused ? 0 : executor.context.pointee.nowMilliseconds
+        let trusted = clock.isRefused ? 0 : executor.context.pointee.nowMilliseconds
         let now = UInt64(max(trusted - Stamp.epochMilliseconds, 0))
         return Stamp(tick: max(latest, stability.cut.tick, now << Stamp.counterBits), replica: replica).asCut
     }
@@ -69,7 +69,7 @@ extension Replicator {
             }
         }
         // Of whom we have not met in this life the disk may know.
-        facts.resumePoints += resumePoints.filter { peer($0.replica) == nil }
+        facts.resumePoints += onDisk.resumePoints.filter { peer($0.replica) == nil }
         return facts
     }
 
@@ -97,7 +97,7 @@ extension Replicator {
     /// hear that it is refused, which any stranger could say.
     private func noteOneself(_ hello: Hello, _ link: PeerLink, _ now: Moment) {
         for other in links where other.handshake.nonce == hello.nonce {
-            if let target = other.target { targets[target].isSelf = true }
+            if let target = other.target { targets[target].finding = .thisNode }
         }
         close(link, "it is this node", now)
     }
@@ -121,10 +121,12 @@ extension Replicator {
         }
         // Before the proofs a refusal names no node.
         let text = link.sealed?.isOpen == false ? "\(link.place): \(refusal.text)" : refusal.text
-        guard let target = link.target else { return logRefusal("refused a peer: \(text)", &refusedPeers, now) }
-        targets[target].isSelf = false
-        targets[target].refusesAsDuplicate = isTheirs && isProved && refusal.code == .duplicateNode
-        if targets[target].refusesAsDuplicate { noteTakenName() }
+        guard let target = link.target else {
+            return logRefusal("refused a peer: \(text)", &complaints.refusedPeers, now)
+        }
+        let isDuplicate = isTheirs && isProved && refusal.code == .duplicateNode
+        targets[target].finding = isDuplicate ? .refusesAsDuplicate : .nothingWrong
+        if isDuplicate { noteTakenName() }
         // Our own former self goes away without anybody's doing, and a link kept down comes up.
         let isPassing = refusal.code == .duplicateNode || refusal.code == .busy
         let delay = isPassing ? targets[target].backoff.failed(&random) : targets[target].backoff.refused(&random)
@@ -145,7 +147,6 @@ extension Replicator {
         meet(peer.identity, now)
         startCountingPartitions()
         meetFirst(peer, link, now)
-        if !peer.horizon.isZero { hasJoined = true }
         if let former = link.isUpstream ? self.peer(replica)?.upstream : self.peer(replica)?.downstream,
             let old = self.link(former)
         {
@@ -160,13 +161,12 @@ extension Replicator {
         }
         if let target = link.target {
             targets[target].replica = replica
-            targets[target].isSelf = false
             if targets[target].refusesAsDuplicate { askAgain(now) }
-            targets[target].refusesAsDuplicate = false
+            targets[target].finding = .nothingWrong
             targets[target].complaint = ""
         }
         detector.heard(from: replica, now)
-        forgetFarewell(of: replica)
+        standing.forgetFarewell(of: replica)
         announce(peer.identity, now)
         if link.isUpstream {
             startSending(link, resume: peer.resume, now)
@@ -179,14 +179,14 @@ extension Replicator {
 
     private func reasonAgainst(_ peer: EstablishedPeer, _ now: Moment) -> String? {
         let node = peer.identity.replica.node
-        if silenced.contains(node) { return "links with node \(node) are kept down" }
+        if policies.isDown(node) { return "links with node \(node) are kept down" }
         // Whoever comes new writes later than the cluster's cuts: not at a time that is an hour away.
-        guard !hasMet, !hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
+        guard !acquaintance.hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
         let lead = (peer.horizon.unixMilliseconds - now.unixMilliseconds) / 1000
         let reason =
             "the clock of \(describe(peer.identity)), or of its cluster, is \(lead) seconds ahead of this node's: set the "
             + "one that is wrong right (chronyc makestep, timedatectl set-ntp true); until then they do not link"
-        logRefusal(reason, &refusedPeers, now)
+        logRefusal(reason, &complaints.refusedPeers, now)
         return reason
     }
 
@@ -224,7 +224,7 @@ extension Replicator {
         if peers[index].identity.incarnation != identity.incarnation {
             peers[index].resumePosition = nil
             peers[index].resumeOnDisk = nil
-            resumePoints.removeAll { $0.replica == identity.replica }
+            onDisk.resumePoints.removeAll { $0.replica == identity.replica }
             // What the former lost will not come, and what is held behind it must not be applied by chance: the new one
             // is asked what it knows of its past.
             held.removeAll(origin: identity.replica)

@@ -6,8 +6,7 @@ import Replication
 
 extension Replicator {
     func runDetector(_ now: Moment) {
-        guard now.monotonicMilliseconds >= nextDetectionMilliseconds else { return }
-        nextDetectionMilliseconds = now.monotonicMilliseconds + 100
+        guard health.startRound(now) else { return }
         let others = members.present.map(\.replica).filter { $0 != replica }
         if others != detector.watched { detector.watch(others, now) }
         for event in detector.tick(now) {
@@ -26,9 +25,8 @@ extension Replicator {
     private func noteCondition(_ peer: Replica, _ former: PeerCondition, _ condition: PeerCondition, _ now: Moment) {
         let name = members.current(peer)?.label ?? "node \(peer)"
         log(condition == .alive ? .notice : .warning, "\(name) is \(condition.name) (was \(former.name))")
-        deaths.removeAll { $0.replica == peer }
+        health.note(condition, of: peer, now)
         guard condition == .dead else { return }
-        deaths.append((replica: peer, monotonicMilliseconds: now.monotonicMilliseconds))
         // It will not send what it had not sent yet: whoever got more of it has to tell.
         for link in links where link.isEstablished && !link.isUpstream { link.send(.versionsRequest) }
     }
@@ -53,17 +51,16 @@ extension Replicator {
     private func expelTheLongDead(_ now: Moment) {
         let limit = settings.timing.stabilityMilliseconds
         guard limit > 0 else { return }
-        for death in deaths where now.monotonicMilliseconds - death.monotonicMilliseconds > limit {
-            log(.error, "node \(death.replica) has been dead for \(limit / 1000) s: expelling it (stability-timeout)")
-            expel(death.replica.node, isForced: false, now)
+        for dead in health.takeDead(before: now.monotonicMilliseconds - limit) {
+            log(.error, "node \(dead) has been dead for \(limit / 1000) s: expelling it (stability-timeout)")
+            expel(dead.node, isForced: false, now)
         }
-        deaths.removeAll { now.monotonicMilliseconds - $0.monotonicMilliseconds > limit }
     }
 
     /// What a heartbeat says of its sender's clock and of everybody's health.
     func observe(_ heartbeat: Heartbeat, of peer: PeerIdentity, _ now: Moment) {
         let trip = detector.roundTrip(with: peer.replica)?.milliseconds
-        clockGuard?.heard(
+        clock.limits?.heard(
             peer.replica, unixMilliseconds: heartbeat.unixMilliseconds, roundTripMilliseconds: trip, now)
         detector.heard(from: peer.replica, incarnation: heartbeat.detectorIncarnation, now)
         change(peer.replica) { $0.memoryLimitBytes = heartbeat.memoryLimitBytes }

@@ -33,7 +33,7 @@ extension Replicator {
         guard let replica = target.replica else { return true }
         // Another address of somebody we are linked with already.
         if let peer = peer(replica), peer.upstream != nil { return false }
-        return !silenced.contains(replica.node) && !isDeserted(target)
+        return !policies.isDown(replica.node) && !isDeserted(target)
     }
 
     /// We have left, or were expelled: nobody would link with us.
@@ -63,9 +63,7 @@ extension Replicator {
         setClock(now)
         let delay = targets[index].backoff.failed(&random)
         targets[index].state = .waiting
-        targets[index].isUnreachable = true
-        targets[index].refusesAsDuplicate = false
-        targets[index].isSelf = false
+        targets[index].finding = .unreachable
         targets[index].nextDialMilliseconds = now.monotonicMilliseconds + delay
         complain(index, "cannot reach the peer at \(targets[index].address): \(reason)")
     }
@@ -80,7 +78,7 @@ extension Replicator {
     public func dialled(target: Int, link number: Int, socket: String = "", _ now: Moment) {
         setClock(now)
         targets[target].state = .connected
-        targets[target].isUnreachable = false
+        if targets[target].isUnreachable { targets[target].finding = .nothingWrong }
         let address = targets[target].address.description
         let sealed = sealedConnection(.dialler, LinkPlace(name: address, socket: socket))
         let link = PeerLink(
@@ -237,7 +235,7 @@ extension Replicator {
         guard link.peer == nil else { return fail(link, "\(failure)") }
         if case .refused(let refusal, _, let answer) = link.handshake.receive(failure) {
             if let answer { link.send(answer) }
-            logRefusal("refused a stranger: \(refusal.text)", &strangers, now)
+            logRefusal("refused a stranger: \(refusal.text)", &complaints.strangers, now)
         }
         close(link, failure.description, now)
     }
@@ -252,7 +250,7 @@ extension Replicator {
         case .probeReply(let sequence, let report):
             if let peer = link.peer { detector.learn(sequence: sequence, report, from: peer.replica, now) }
         case .refuse(let refusal):
-            if refusal.code == .notYet { forgetFirst(link) }
+            if refusal.code == .notYet { acquaintance.loseLoner(on: link.number) }
             if let peer = link.peer { noteShutOut(by: refusal, from: peer.replica, now) }
             noteFork(refusal)
             if let peer = link.peer { log(.warning, "\(describe(peer)) ends the link: \(refusal.text)") }

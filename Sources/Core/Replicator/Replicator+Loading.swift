@@ -9,23 +9,40 @@ import Commands
 import Engine
 import Replication
 
-struct Loading {
+enum Loading: Equatable {
     /// The process before this one ended while it was loading.
-    var wasCutOff = false
-    /// Peers that cannot be reached are waited for until then.
-    var deadlineMilliseconds: Int64 = 0
-    /// A peer has told all it has.
-    var hasBeenTold = false
-    /// Where the window ended when everything had come: once the log is durable up to here, the disk has it.
-    var endPosition: UInt64?
+    case cutOff
+    /// No peer has told all it has. The node waits until then for peers that it cannot reach.
+    case untold(deadlineMilliseconds: Int64)
+    /// One peer has told all it has: the deadline moves no more.
+    case told(deadlineMilliseconds: Int64)
+    /// Clients are served. The disk has what was loaded once the log is durable up to here.
+    case syncing(endPosition: UInt64)
+    case done
+
+    mutating func noteTold() {
+        if case .untold(let deadline) = self { self = .told(deadlineMilliseconds: deadline) }
+    }
+
+    mutating func wait(until deadline: Int64) {
+        if case .untold = self { self = .untold(deadlineMilliseconds: deadline) }
+    }
+
+    func isLate(_ now: Moment) -> Bool {
+        switch self {
+        case .untold(let deadline), .told(let deadline): now.monotonicMilliseconds >= deadline
+        case .cutOff, .syncing, .done: true
+        }
+    }
 }
 
 extension Replicator {
     func startLoading(_ now: Moment) {
         node.isLoading =
-            loading.wasCutOff || (0..<Slots.partitionCount).allSatisfy { executor.versions($0).stamps.isEmpty }
-        loading.deadlineMilliseconds = now.monotonicMilliseconds + settings.timing.ownPastMilliseconds
-        if node.isLoading { actions.append(.noteLoading(true)) }
+            loading == .cutOff || (0..<Slots.partitionCount).allSatisfy { executor.versions($0).stamps.isEmpty }
+        guard node.isLoading else { return }
+        loading = .untold(deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.ownPastMilliseconds)
+        actions.append(.noteLoading(true))
     }
 
     /// Ends it when every peer that can be reached has told all it has, and one did or none can.
@@ -36,23 +53,22 @@ extension Replicator {
         let silent = others.filter { target in !(telling(target).map { hasShownAll($0) } ?? false) }
         // A peer that is about to tell is waited for, and so is one that still takes this node for its former self.
         let isBeingTold = silent.contains { $0.refusesAsDuplicate || telling($0) != nil }
-        if silent.count < others.count { loading.hasBeenTold = true }
-        if isBeingTold, !loading.hasBeenTold {
-            // Should the link break off, it has time to come back.
-            loading.deadlineMilliseconds = now.monotonicMilliseconds + settings.timing.ownPastMilliseconds
-        }
-        let isLate = now.monotonicMilliseconds >= loading.deadlineMilliseconds
-        guard silent.isEmpty || !isBeingTold && isLate else { return }
+        if silent.count < others.count { loading.noteTold() }
+        // Should the link break off, it has time to come back.
+        if isBeingTold { loading.wait(until: now.monotonicMilliseconds + settings.timing.ownPastMilliseconds) }
+        guard silent.isEmpty || !isBeingTold && loading.isLate(now) else { return }
         node.isLoading = false
-        loading.endPosition = node.window.end
+        loading = .syncing(endPosition: node.window.end)
         if silent.isEmpty { return }
         let names = silent.map { "\($0.address)" }.joined(separator: ", ")
         log(.warning, "serves clients without having heard what these peers have: \(names)")
     }
 
     private func noteWhatWasLoaded() {
-        guard let end = loading.endPosition, node.window.log.map({ $0.durablePosition >= end }) ?? true else { return }
-        loading.endPosition = nil
+        guard case .syncing(let end) = loading, node.window.log.map({ $0.durablePosition >= end }) ?? true else {
+            return
+        }
+        loading = .done
         actions.append(.noteLoading(false))
     }
 

@@ -6,14 +6,6 @@ import Base
 import Commands
 import Replication
 
-/// A replica that is gone, and whose writes may not all be here yet: it is counted until we have compared with
-/// everybody who could have more.
-struct Departure {
-    let replica: Replica
-    /// Members with whom we still have to compare. Those out of reach too: the cut waits for them anyway.
-    var members: [Replica]
-}
-
 extension Replicator {
     /// What the others have announced that they count.
     var announcements: [CountAnnouncement] {
@@ -24,7 +16,7 @@ extension Replicator {
     }
 
     /// Whom we announce that we count.
-    var ownCounted: [Replica] { members.counted(own: replica, unfinished: departures.map(\.replica)) }
+    var ownCounted: [Replica] { members.counted(own: replica, unfinished: departures.unfinished) }
 
     /// Whom the cut waits for: everybody we count, and everybody whom any of them counts.
     func recount() {
@@ -73,12 +65,12 @@ extension Replicator {
     func noteDepartures(since before: UInt64, _ now: Moment) {
         let departed = members.departed(since: before).map(\.replica).filter { $0 != replica }
         startDepartures(Set(departed).sorted().filter { noteDeparture($0, now) })
-        speakWhereNobodyIsLeft()
+        speakIfLastMember()
     }
 
     /// Whether the replica is gone under every incarnation.
     private func noteDeparture(_ replica: Replica, _ now: Moment) -> Bool {
-        clockGuard?.forget(replica)
+        clock.limits?.forget(replica)
         guard let entry = members.current(replica), entry.status.isGone else { return false }
         log(.notice, "\(entry.label) \(entry.status.phrase)")
         for link in links where link.isEstablished && link.peer?.replica == replica {
@@ -94,7 +86,7 @@ extension Replicator {
         if gone.isEmpty { return }
         for replica in gone {
             held.removeAll(origin: replica)
-            departures.removeAll { $0.replica == replica }
+            departures.cancel(replica)
             finishDepartures(with: replica)
         }
         for link in links where link.isEstablished && !link.isUpstream {
@@ -102,9 +94,8 @@ extension Replicator {
             link.tell(members)
             link.send(.versionsRequest)
         }
-        // Nobody to ask: whoever comes later is compared with anyway.
-        let others = members.present.map(\.replica).filter { $0 != replica }
-        if !others.isEmpty { departures += gone.map { Departure(replica: $0, members: others) } }
+        // A member that joins later is compared with anyway.
+        departures.start(gone, awaiting: members.present.map(\.replica).filter { $0 != replica })
     }
 
     /// What was not compared before the process ended is to be compared now.
@@ -114,11 +105,7 @@ extension Replicator {
 
     /// A member has told all it has, or is gone itself: what it had of those who went is here, or comes from others.
     func finishDepartures(with member: Replica) {
-        guard !departures.isEmpty else { return }
-        for index in departures.indices { departures[index].members.removeAll { $0 == member } }
-        let count = departures.count
-        departures.removeAll(where: \.members.isEmpty)
-        if departures.count != count { recount() }
+        if departures.noteCompared(with: member) { recount() }
     }
 
     /// Joiners whom every member counts are members themselves.
@@ -136,18 +123,15 @@ extension Replicator {
 
     /// From here on nothing is written; gone is who has handed over all it wrote.
     func leave(_ now: Moment) {
-        past.isAsking = false
-        past.opensNext = false
-        isClockRefused = false
-        isLeaving = true
-        leavingFence = nil
-        node.writeGate = WriteGate("READONLY this node leaves the cluster and takes no writes")
+        guard !standing.isOut else { return }
+        standing.leave()
+        barWrites("this node leaves the cluster and takes no writes")
         log(.notice, "this node leaves the cluster")
     }
 
     /// Once all whom we reach have what we wrote; they are asked for it by those whom we do not.
     func leaveWhenTold() {
-        guard isLeaving else { return }
+        guard standing.isLeaving else { return }
         let end = node.window.end
         // Who is out of reach for a moment is waited for: those in reach may be about to leave as well.
         let others = members.present.filter { $0.replica != replica && detector.condition(of: $0.replica) != .dead }
@@ -158,10 +142,9 @@ extension Replicator {
             } && hasAll(other.replica)
         }
         // Who has peers and has met none has told nobody.
-        let isLast = members.present.count < 2 && (hasMet || settings.seeds.isEmpty)
+        let isLast = members.present.count < 2 && (acquaintance.hasMet || settings.seeds.isEmpty)
         guard isTold, !others.isEmpty || isLast else { return }
-        isLeaving = false
-        isOut = true
+        standing.goOut()
         guard members.leave(replica) else { return }
         log(.notice, "everybody in reach has what this node wrote: it has left the cluster")
         tellTable()
@@ -170,7 +153,7 @@ extension Replicator {
 
     /// Whether a member has announced that it has everything of ours: also what went out as state, not as frames.
     private func hasAll(_ other: Replica) -> Bool {
-        guard let leavingFence else { return false }
+        guard let leavingFence = standing.leavingFence else { return false }
         return stability.applied(by: other)[replica] >= leavingFence
     }
 
@@ -205,24 +188,22 @@ extension Replicator {
     }
 
     private func setPolicy(_ number: UInt8, _ policy: LinkPolicy, _ now: Moment) {
-        delays.removeAll { $0.node == number }
+        policies.set(policy, for: number)
         switch policy {
         case .up:
-            silenced.removeAll { $0 == number }
             for index in targets.indices where targets[index].replica?.node == number {
                 targets[index].nextDialMilliseconds = now.monotonicMilliseconds
             }
         case .down:
-            if !silenced.contains(number) { silenced.append(number) }
             for link in links where link.peer?.replica.node == number { close(link, "A2.LINK DOWN", now) }
-        case .delay(let milliseconds): delays.append((node: number, milliseconds: milliseconds))
+        case .delay: break
         }
     }
 
     /// How much later than it came what comes over a link is to be received: A2.LINK DELAY.
     public func deliveryDelayMilliseconds(link number: Int) -> Int {
-        guard !delays.isEmpty, let peer = link(number)?.peer else { return 0 }
-        return delays.first { $0.node == peer.replica.node }?.milliseconds ?? 0
+        guard policies.hasDelays, let peer = link(number)?.peer else { return 0 }
+        return policies.delayMilliseconds(peer.replica.node)
     }
 
     /// The process ends: everything written goes out before the links close.

@@ -4,13 +4,6 @@ import Base
 import Commands
 import Replication
 
-/// The latest that was known here when a replica was seen to be counted by nobody any more, or to be closed.
-struct Closing {
-    let replica: Replica
-    let isClosed: Bool
-    let unixMilliseconds: Int64
-}
-
 extension Replicator {
     /// A name that was never used, or else one that is free again: that only where somebody has told us all that was
     /// written under it.
@@ -39,16 +32,16 @@ extension Replicator {
             let gone = entry.replica
             guard !members.isForcedOut(gone) else { continue }
             if !entry.isClosed, isCounted(gone) {
-                closings.removeAll { $0.replica == gone }
+                departures.dropStep(of: gone)
                 continue
             }
-            guard let seen = closings.first(where: { $0.replica == gone && $0.isClosed == entry.isClosed }) else {
-                closings.removeAll { $0.replica == gone }
+            let step: Departures.Step = entry.isClosed ? .freeing : .closing
+            guard let due = departures.time(of: step, gone) else {
                 let latest = max(executor.latestMomentMilliseconds(), horizon.unixMilliseconds)
-                closings.append(Closing(replica: gone, isClosed: entry.isClosed, unixMilliseconds: latest))
+                departures.plan(step, gone, after: latest)
                 continue
             }
-            guard stability.settleCut.unixMilliseconds > seen.unixMilliseconds else { continue }
+            guard stability.settleCut.unixMilliseconds > due else { continue }
             if entry.isClosed {
                 members.free(gone)
                 log(.notice, "all that \(entry.label) wrote has settled everywhere: its name is free")
@@ -57,7 +50,7 @@ extension Replicator {
             } else {
                 continue
             }
-            closings.removeAll { $0.replica == gone }
+            departures.dropStep(of: gone)
             tellTable()
         }
     }

@@ -10,47 +10,32 @@ import Replication
 
 extension Replicator {
     func meetFirst(_ peer: EstablishedPeer, _ link: PeerLink, _ now: Moment) {
-        linkOfFirst = hasMet || !peer.horizon.isZero ? nil : link.number
-        guard !hasMet else { return }
-        hasMet = true
-        defer { hasEverMet = true }
-        guard !peer.horizon.isZero, !hasEverMet, !hasSharedPast else { return }
+        guard acquaintance.meet(on: link.number, peerHasCluster: !peer.horizon.isZero) else { return }
         let margin = UInt64(settings.timing.handshakeMilliseconds) << Stamp.counterBits
         let floor = Stamp(tick: peer.horizon.tick + margin, replica: replica)
         var count = 0
         for partition in 0..<Slots.partitionCount where executor.restamp(partition, above: floor) { count += 1 }
         if count > 0 {
-            restampedPosition = node.window.end
+            acquaintance.noteRestamped(upTo: node.window.end)
             log(.notice, "met \(describe(peer.identity)): what was written here before counts as written now")
         }
         // Who asks for his own past takes no writes before he has heard everybody.
         if past.isAsking && count == 0 || faults.contains(.speaksAtOnce) { return }
-        isListening = true
-        heard = PartitionSet()
+        acquaintance.listen()
     }
 
-    /// Whom we took for the first and let in has been let into a cluster meanwhile, and goes away without having taken
-    /// anything from us: we are as alone as before, and shall be told of that cluster.
-    func forgetFirst(_ link: PeerLink) {
-        if linkOfFirst == link.number { forgetMeeting() }
-    }
-
-    func forgetMeeting() {
-        linkOfFirst = nil
-        hasMet = false
-        hasEverMet = hasCluster
-    }
+    /// A cluster has let this node in, and the node says nothing before it has heard what the cluster has.
+    public var isListening: Bool { acquaintance.isListening }
 
     /// Whether what was renamed when the first was met is on the disk under its new stamps. Until then nobody gets any of
     /// it, and the disk does not remember that we have met: a crash brings the old stamps back, and who has a cluster
     /// does not rename. His members would take them for settled and removed.
-    var hasKeptNames: Bool { node.window.log.map { $0.durablePosition >= restampedPosition } ?? true }
+    var hasKeptNames: Bool { node.window.log.map { $0.durablePosition >= acquaintance.restampedPosition } ?? true }
 
     /// All that somebody of the cluster has is here: now the others may hear what we have.
     func stopListening() {
         guard isListening else { return }
-        isListening = false
-        restampedPosition = node.window.end
+        acquaintance.speak(from: node.window.end)
         past.resumableFrom = node.window.end + 1
         for link in links where link.isEstablished && link.isUpstream {
             link.sending.cursor = node.window.end
@@ -59,7 +44,7 @@ extension Replicator {
     }
 
     /// Those who had let us in are all gone: there is nothing to hear any more, and whoever comes is to hear us.
-    func speakWhereNobodyIsLeft() {
+    func speakIfLastMember() {
         if members.present.allSatisfy({ $0.replica == replica }) { stopListening() }
     }
 

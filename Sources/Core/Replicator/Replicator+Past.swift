@@ -10,30 +10,6 @@ import Commands
 import Engine
 import Replication
 
-struct OwnPast {
-    var isAsking = false
-    var deadlineMilliseconds: Int64 = 0
-    /// Writes were taken although not everybody had answered.
-    var isUnsure = false
-    /// Nothing is written with a tick at or below this: a former life has promised that.
-    var promisedTick: UInt64 = 0
-    /// All have answered, and are asked once more.
-    var isConfirming = false
-    /// The gate opens with the next turn.
-    var opensNext = false
-    /// The disk has all that was ever written under this name and told to anybody.
-    var isWhole = false
-    /// The disk was copied from another, or is an older state of its own.
-    var isCopy = false
-    /// Whom a copy was said to wait for.
-    var awaited = ""
-    /// Peers have told us of writes of our own that our disk did not have.
-    var hasComeBack = false
-    /// Where our window ended when the gate opened, or just behind that: what came back of our past before did not come
-    /// with our stream. Who has received all of the stream need not have heard of it, and cannot go on from there.
-    var resumableFrom: UInt64 = 0
-}
-
 extension WriteGate {
     /// Closed before the first client can be served, where there are peers to ask.
     public static let asksForPast = WriteGate(
@@ -48,45 +24,31 @@ extension Replicator {
     public var knowsOwnPast: Bool { !past.isAsking || past.isWhole }
 
     func startAskingForPast(_ now: Moment) {
-        past.isAsking = true
-        past.deadlineMilliseconds = now.monotonicMilliseconds + settings.timing.ownPastMilliseconds
+        past.ask(until: now.monotonicMilliseconds + settings.timing.ownPastMilliseconds)
         node.writeGate = .asksForPast
     }
 
     /// Somebody else runs under our name, perhaps on the original of our data directory: what he has written since is
     /// not on our disk, whatever that says.
     func noteTakenName() {
-        if past.isAsking { past.isWhole = false }
+        if past.isAsking { past.doubtDisk() }
     }
 
     /// What we write a peer cannot take beside what it has under our name, and will not: clients have to know.
     func noteFork(_ refusal: Refusal) {
-        guard refusal.code == .otherHistory, !isOut else { return }
-        past.isAsking = false
-        past.opensNext = false
-        isClockRefused = false
-        node.writeGate = WriteGate("READONLY \(refusal.text)")
+        guard refusal.code == .otherHistory, !standing.isOut else { return }
+        barWrites(refusal.text)
         log(.error, refusal.text)
-    }
-
-    /// A peer had writes of ours that our disk did not.
-    func noteComeBack() {
-        guard past.isAsking else { return }
-        past.hasComeBack = true
-        past.isWhole = false
     }
 
     /// He is gone, and the peer that has told us of him is about to tell us what he wrote.
     func askAgain(_ now: Moment) {
-        if past.isAsking { past.deadlineMilliseconds = now.monotonicMilliseconds + settings.timing.ownPastMilliseconds }
+        past.wait(until: now.monotonicMilliseconds + settings.timing.ownPastMilliseconds)
     }
 
     func checkPast(_ now: Moment) {
-        if past.opensNext {
-            past.opensNext = false
-            node.writeGate = nil
-        }
-        guard past.isAsking, standingGate == nil else { return }
+        if past.open() { node.writeGate = nil }
+        guard past.isAsking, !standing.isDoubted else { return }
         // Of somebody who is gone the others may have learned since they answered: they are asked once more.
         let isSure = departures.isEmpty && targets.allSatisfy { $0.isSelf || isDeserted($0) || hasTold($0) }
         // Who is refused because its node id is taken may be its own former self, which will be missed soon. If not,
@@ -94,7 +56,7 @@ extension Replicator {
         let taken = targets.first(where: \.refusesAsDuplicate)
         let isLate = hasWaitedEnough(now)
         let awaited = past.isCopy ? membersWhoHaveNotTold : []
-        if isSure, !past.isConfirming {
+        if isSure, past.phase == .asking {
             confirmPast()
         } else if isSure || taken == nil && isLate && awaited.isEmpty {
             // Where all who knew its past are gone, a copy may have been written on under its name.
@@ -136,15 +98,13 @@ extension Replicator {
 
     /// Nobody knows more of it than it does.
     func settleHome() {
-        guard past.isCopy else { return }
-        past.isCopy = false
-        actions.append(.keepHome)
+        if past.adoptDirectory() { actions.append(.keepHome) }
     }
 
     /// Somebody who had forgotten everything himself may have learned of our past since he answered, from a life of another
     /// that has ended meanwhile. Now that all are back, what they do not know is not to be had.
     private func confirmPast() {
-        past.isConfirming = true
+        past.confirm()
         for link in links where link.isEstablished && !link.isUpstream {
             link.receiving.awaitsVersions = true
             link.send(.versionsRequest)
@@ -172,23 +132,19 @@ extension Replicator {
     }
 
     private func openGate(isSure: Bool, _ now: Moment) {
-        past.isAsking = false
         settleHome()
         let former = replica
         let hasPast = (0..<Slots.partitionCount).contains { !executor.versions($0)[replica].isZero }
         // Who has met somebody in a former life may have written, told him, and lost all of it with the log's tail.
-        let mayHavePast = hasPast || hasCluster
-        // The disk may have all that was written under a name that another life had had before.
+        let mayHavePast = hasPast || acquaintance.origin == .cluster
         let wasUnsure = past.isUnsure
-        past.isUnsure = !isSure && (wasUnsure || !past.isWhole)
+        past.noteAnswers(areComplete: isSure)
         if !isSure, past.isWhole {
             log(.notice, "not all peers have answered; the disk has all that this node wrote: it takes writes now")
         } else if !isSure, mayHavePast || isKnownUnderAnotherIncarnation {
             guard goOnAsNextGeneration(now) else {
                 // Once all who know its past have come back it needs no new name.
-                past.isAsking = true
-                past.deadlineMilliseconds = .max
-                return
+                return past.wait(until: .max)
             }
         } else if !isSure, !targets.contains(where: { hasTold($0) }) {
             goOnAlone(now)
@@ -200,15 +156,12 @@ extension Replicator {
         if replica == former, past.isUnsure != wasUnsure { keepName(replica) }
         // A new name is on the disk by the next turn, and nothing is written under it before.
         node.writeGate = .asksForPast
-        past.opensNext = true
+        past.prepareOpening()
         checkClock(now)
-        if past.opensNext, replica == former || node.window.log == nil {
-            past.opensNext = false
-            node.writeGate = nil
-        }
+        if replica == former || node.window.log == nil, past.open() { node.writeGate = nil }
         // Where the disk had all of it, so has the stream.
         if past.isWhole { return }
-        past.resumableFrom = node.window.end + (past.hasComeBack ? 1 : 0)
+        past.resumableFrom = node.window.end + (past.disk == .lacking ? 1 : 0)
         if isListening { return }
         for link in links where link.isEstablished && link.isUpstream { tellAll(link) }
     }
@@ -229,7 +182,7 @@ extension Replicator {
     /// Links there may have been, but nothing came over them: whoever comes next is the first. What is written until then
     /// has seen nothing of what the others have settled, and must not pass for what removes it.
     private func meetAnewWhereNothingCame() {
-        if !hasSharedPast, !executor.knowsOthers() { forgetMeeting() }
+        if acquaintance.origin == .alone, !executor.knowsOthers() { acquaintance.forgetMeeting() }
     }
 
     private func goOnAsNextGeneration(_ now: Moment) -> Bool {
@@ -260,7 +213,7 @@ extension Replicator {
         executor.enter(.goesOn(as: free))
         for partition in 0..<Slots.partitionCount { executor.goOn(partition, as: free) }
         node.goOn(as: free)
-        past.isWhole = false
+        past.doubtDisk()
         members.leave(former)
         members.admit(identity)
         detector = FailureDetector(

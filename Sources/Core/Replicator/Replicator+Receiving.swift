@@ -191,8 +191,8 @@ extension Replicator {
     func acknowledgeWhatIsDurable() {
         guard let log = node.window.log else { return }
         let durable = log.durablePosition
-        guard durable != durableSeen else { return }
-        durableSeen = durable
+        guard durable != onDisk.acknowledgedPosition else { return }
+        onDisk.acknowledgedPosition = durable
         for link in links where link.isEstablished && !link.isUpstream {
             advanceDurable(link, to: durable)
             if link.receiving.durable.latest > link.receiving.acknowledgedDurable {

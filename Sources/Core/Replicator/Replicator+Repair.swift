@@ -47,8 +47,7 @@ extension Replicator {
 
     /// A peer has a write that this node takes for applied: no repair would bring it, and no digest show it.
     private func complainOfFence(_ stamp: Stamp, _ here: Versions, _ partition: Int) {
-        guard stamp.replica != replica, !brokenFences.contains(stamp.replica) else { return }
-        brokenFences.append(stamp.replica)
+        guard stamp.replica != replica, complaints.brokenFences.insert(stamp.replica).inserted else { return }
         log(
             .error,
             "partition \(partition): this node was told that it has all that replica \(stamp.replica) wrote up to "
@@ -124,7 +123,7 @@ extension Replicator {
         let ownBefore = executor.versions(partition)[replica]
         let outcome = executor.join(
             partition, state: link.state.pointee.view, limit: latestFollowed(now), adoptsOwnPast: past.isAsking,
-            isFirst: isListening && !heard.contains(partition))
+            isFirst: acquaintance.awaitsFirstState(of: partition))
         switch outcome {
         case .ahead:
             // It is as good as a frame that is held: asked for again until its time has come.
@@ -135,8 +134,8 @@ extension Replicator {
             link.receiving.stateRequest = nil
             return
         case .joined(let keysChanged):
-            heard.insert(partition)
-            if executor.versions(partition)[replica] > ownBefore { noteComeBack() }
+            acquaintance.noteState(of: partition)
+            if executor.versions(partition)[replica] > ownBefore { past.noteComeBack() }
             counters.statesJoined &+= 1
             counters.keysRepaired &+= UInt64(keysChanged)
             if let peer = link.peer { change(peer.replica) { $0.keysRepaired &+= UInt64(keysChanged) } }

@@ -91,7 +91,7 @@ extension Replicator {
     /// Why this node has no link to a member.
     private func reasonWithoutLink(_ entry: MemberEntry) -> String? {
         guard !entry.status.isGone else { return nil }
-        if silenced.contains(entry.replica.node) { return "A2.LINK keeps the link down" }
+        if policies.isDown(entry.replica.node) { return "A2.LINK keeps the link down" }
         let complaints = targets.filter { $0.replica == entry.replica || $0.address == entry.address }.map(\.complaint)
         return complaints.first { !$0.isEmpty }
     }

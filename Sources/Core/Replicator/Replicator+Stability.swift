@@ -16,26 +16,20 @@ extension Replicator {
     /// Promises to write nothing more up to now, in any partition, and tells every peer, behind everything that
     /// was written before.
     func beat(_ now: Moment) {
-        let end = node.window.end
-        let isBusy = end != positionAtHeartbeat || framesAtHeartbeat != counters.framesApplied
-        framesAtHeartbeat = counters.framesApplied
-        positionAtHeartbeat = end
-        nextHeartbeatMilliseconds =
-            now.monotonicMilliseconds
-            + (isBusy ? settings.timing.heartbeatBusyMilliseconds : settings.timing.heartbeatIdleMilliseconds)
+        pace.beat(position: node.window.end, framesApplied: counters.framesApplied, settings, now)
         guard isCounting else { return }
         raiseFences(now)
-        latestMomentMilliseconds = executor.latestMomentMilliseconds()
+        clock.latestMomentMilliseconds = executor.latestMomentMilliseconds()
         raiseFencesOfGone()
         enterFences()
-        positionAtHeartbeat = node.window.end
+        pace.skip(to: node.window.end)
         // Whatever was written up to the fence stands before this position.
         let position = node.window.end
         recount()
-        durableFences.note(fences, at: position)
-        durableCut.note(stability.cut, at: position)
+        onDisk.fences.note(fences, at: position)
+        onDisk.cut.note(stability.cut, at: position)
         // Whom a former life met is in the table, and counted: nothing is stable without him.
-        guard hasMet || hasEverMet else { return }
+        guard acquaintance.hasEverMet else { return }
         let announced = announcedFences
         stability.note(applied: announced, cut: announcedCut, by: replica)
         adoptsCuts = true
@@ -45,7 +39,7 @@ extension Replicator {
         heartbeat.applied = announced.stamps.map { AppliedFence($0.replica, tick: $0.tick) }
         heartbeat.cut = announcedCut
         heartbeat.counted = ownCounted
-        heartbeat.isShutOut = !farewells.isEmpty
+        heartbeat.isShutOut = !standing.farewells.isEmpty
         heartbeat.detectorIncarnation = detector.incarnation
         heartbeat.reports = detector.reports(now)
         heartbeat.memoryLimitBytes = UInt64(node.memoryLimitBytes.load(ordering: .relaxed))
@@ -67,27 +61,27 @@ extension Replicator {
     /// What we tell others that we have applied: what would still be here after a crash.
     private var announcedFences: Versions {
         guard let log = node.window.log, !faults.contains(.announcesUnsynced) else { return fences }
-        durableFences.advance(to: log.durablePosition)
-        return durableFences.latest
+        onDisk.fences.advance(to: log.durablePosition)
+        return onDisk.fences.latest
     }
 
     /// The cut by which others may settle: they take it that we had nothing of theirs left to hear up to there, also when we
     /// come back from a crash.
     private var announcedCut: Stamp {
         guard let log = node.window.log, !faults.contains(.announcesUnsynced) else { return stability.cut }
-        durableCut.advance(to: log.durablePosition)
-        return durableCut.latest
+        onDisk.cut.advance(to: log.durablePosition)
+        return onDisk.cut.latest
     }
 
     /// A node that does not know its own past cannot promise that nothing of it is still to come: no fence then, 0.
     private func raiseFences(_ now: Moment) {
         // A fence drives the clocks of all partitions to it: not to a time that our own clock is wrong about.
-        if past.isAsking || isClockRefused { return }
+        if past.isAsking || clock.isRefused { return }
         let sinceEpoch = UInt64(max(now.unixMilliseconds - Stamp.epochMilliseconds, 0))
         let tick = max(min(sinceEpoch << Stamp.counterBits, reservedTick), fences[replica].tick)
         for partition in 0..<Slots.partitionCount { executor.raiseFence(partition, tick: tick) }
         fences.advance(to: Stamp(tick: tick, replica: replica))
-        if isLeaving, leavingFence == nil { leavingFence = fences[replica] }
+        standing.noteFence(fences[replica])
     }
 
     /// Of who is gone and counted by nobody nothing comes any more: what has been applied here of all who count, has been of
@@ -129,7 +123,7 @@ extension Replicator {
     }
 
     private func writeLater(than tick: UInt64) {
-        past.promisedTick = tick
+        past.promise(tick)
         node.window.log?.reserve(Stamp(tick: tick, replica: replica))
         for partition in 0..<Slots.partitionCount { executor.raiseFence(partition, tick: tick) }
     }
@@ -153,19 +147,13 @@ extension Replicator {
     }
 
     /// What is announced is on the disk, and so are the fences themselves: others settle by them, and after a crash this
-    /// node has to see that it has whatever they have settled. Fences that have passed all that has been entered say as
-    /// much as any later ones, which would only fill the disk of an idle node.
+    /// node has to see that it has whatever they have settled.
     private func enterFences() {
         guard node.window.log != nil else { return }
         noteNews()
-        let entered = cutsEntered.fences
-        let isWanted =
-            cutsEntered.hasNews
-            || stability.cut > cutsEntered.cut && cutsEntered.cut.unixMilliseconds <= cutsEntered.newsMilliseconds
-            || fences.stamps.contains {
-                $0 > entered[$0.replica] && entered[$0.replica].unixMilliseconds <= cutsEntered.newsMilliseconds
-            }
-        if isWanted, !faults.contains(.forgetsFences) { enterCuts() }
+        if onDisk.cutsEntered.lacks(cut: stability.cut, fences: fences), !faults.contains(.forgetsFences) {
+            enterCuts()
+        }
     }
 
     /// Now and then, so that a log that is replayed need not keep the history of all it holds; not where nothing has
@@ -174,29 +162,20 @@ extension Replicator {
         guard node.window.log != nil else { return }
         noteNews()
         let now = executor.context.pointee.nowMilliseconds
-        guard stability.settleCut > cutsEntered.settleCut,
-            cutsEntered.settleCut.unixMilliseconds <= cutsEntered.newsMilliseconds,
-            now >= cutsEntered.unixMilliseconds + 1000 || now < cutsEntered.unixMilliseconds
-        else { return }
-        enterCuts()
+        if onDisk.cutsEntered.lacks(settleCut: stability.settleCut, nowMilliseconds: now) { enterCuts() }
     }
 
     private func noteNews() {
-        guard node.window.end != cutsEntered.position else { return }
-        cutsEntered.position = node.window.end
-        cutsEntered.newsMilliseconds =
-            max(executor.context.pointee.nowMilliseconds, executor.latestMomentMilliseconds())
-        cutsEntered.hasNews = true
+        guard node.window.end != onDisk.cutsEntered.position else { return }
+        let latest = max(executor.context.pointee.nowMilliseconds, executor.latestMomentMilliseconds())
+        onDisk.cutsEntered.noteNews(upTo: node.window.end, latestMilliseconds: latest)
     }
 
     private func enterCuts() {
         executor.enter(.cuts(cut: stability.cut, settleCut: stability.settleCut, fences: fences))
-        cutsEntered.cut = stability.cut
-        cutsEntered.settleCut = stability.settleCut
-        cutsEntered.fences = fences
-        cutsEntered.unixMilliseconds = executor.context.pointee.nowMilliseconds
-        cutsEntered.position = node.window.end
-        cutsEntered.hasNews = false
+        onDisk.cutsEntered.note(
+            stability, fences: fences, position: node.window.end,
+            nowMilliseconds: executor.context.pointee.nowMilliseconds)
     }
 
     /// Hands the cuts down to the partitions, and lets them forget what they allow.

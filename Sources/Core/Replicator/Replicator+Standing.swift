@@ -7,21 +7,13 @@ import Base
 import Commands
 import Replication
 
-/// A member says that this node is one no more.
-struct Farewell {
-    let author: Replica
-    /// The row of the member table that says so.
-    let entry: MemberEntry
-    let monotonicMilliseconds: Int64
-}
-
 extension Replicator {
     /// Puts aside what a member's table says of this node's end. That member does not decide here which others are gone
     /// either: they may be the ones that would contradict it.
     func withoutFarewells(_ entries: [MemberEntry], _ link: PeerLink, _ now: Moment) -> [MemberEntry] {
-        guard !isOut, !isLeaving, let author = link.peer?.replica else { return entries }
-        if let own = entries.first(where: isFarewell) { note(own, by: author, now) }
-        guard farewells.contains(where: { $0.author == author }) else { return entries }
+        guard standing.isStaying, let author = link.peer?.replica else { return entries }
+        if let own = entries.first(where: isFarewell) { standing.noteFarewell(own, by: author, now) }
+        guard standing.hasFarewell(of: author) else { return entries }
         return entries.filter { entry in
             !isFarewell(entry) && (!entry.status.isGone || members.current(entry.replica)?.status.isGone == true)
         }
@@ -35,37 +27,28 @@ extension Replicator {
 
     /// A member refuses this node because it is none any more.
     func noteShutOut(by refusal: Refusal, from author: Replica, _ now: Moment) {
-        guard refusal.code == .expelled, !isLeaving, !isOut,
+        guard refusal.code == .expelled, standing.isStaying,
             var own = members.entry(of: replica, incarnation: incarnation), !own.status.isGone
         else { return }
-        if !farewells.contains(where: { $0.author == author }) {
+        if !standing.hasFarewell(of: author) {
             log(.warning, "a peer refuses this node: \(refusal.text)")
         }
         own.status = .expelled
-        note(own, by: author, now)
+        standing.noteFarewell(own, by: author, now)
         checkStanding(now)
     }
 
-    private func note(_ entry: MemberEntry, by author: Replica, _ now: Moment) {
-        forgetFarewell(of: author)
-        farewells.append(
-            Farewell(author: author, entry: entry, monotonicMilliseconds: now.monotonicMilliseconds))
-    }
-
-    /// A member has linked with this node since it said that: it counts on it after all.
-    func forgetFarewell(of author: Replica) { farewells.removeAll { $0.author == author } }
-
     /// To be looked at each turn: who is in reach changes too.
     func checkStanding(_ now: Moment) {
-        if isOut || isLeaving { return standingGate = nil }
+        guard standing.isStaying else { return }
         // A member that means it refuses this node each time this node dials.
         let oldest = now.monotonicMilliseconds - 4 * settings.timing.dialMillisecondsMax
-        farewells.removeAll { $0.monotonicMilliseconds < oldest }
+        standing.forgetFarewells(before: oldest)
+        let farewells = standing.farewells
         if farewells.isEmpty { return endDoubt() }
         let witnesses = members.present.map(\.replica).filter(mayCountOnUs)
         if witnesses.isEmpty, farewells.count > 1 {
-            members.merge(farewells.map(\.entry))
-            farewells = []
+            members.merge(standing.acceptFarewells())
             noteOwnEntry(now)
             tellTable()
             return recount()
@@ -78,7 +61,7 @@ extension Replicator {
 
     /// Nodes that were expelled together would vouch for each other for ever: one that has been shut out has no word here.
     private func mayCountOnUs(_ other: Replica) -> Bool {
-        if other.node == replica.node || farewells.contains(where: { $0.author == other }) { return false }
+        if other.node == replica.node || standing.hasFarewell(of: other) { return false }
         return !links.contains { $0.isEstablished && $0.peer?.replica == other && $0.receiving.isShutOut }
     }
 
@@ -88,28 +71,26 @@ extension Replicator {
         let text =
             "\(author) says that this node \(farewell.entry.status.phrase), and no other member is in reach: if it is "
             + "right, start this node empty and it joins anew"
-        standingGate = WriteGate("READONLY \(text)")
-        node.writeGate = standingGate
+        let gate = WriteGate("READONLY \(text)")
+        standing.doubt(behind: gate)
+        node.writeGate = gate
         log(.warning, text)
     }
 
     private func endDoubt() {
-        guard let gate = standingGate else { return }
-        standingGate = nil
+        guard let gate = standing.endDoubt() else { return }
         if node.writeGate == gate { node.writeGate = past.isAsking ? .asksForPast : nil }
     }
 
     /// This node has been expelled, or another one has taken its place. The disk remembers it.
     func noteOwnEntry(_ now: Moment) {
         let expelled = members.entries.first { isOurs($0) && $0.status == .expelled }
-        guard let entry = expelled ?? members.entry(of: replica, incarnation: incarnation), entry.status.isGone, !isOut
+        guard let entry = expelled ?? members.entry(of: replica, incarnation: incarnation), entry.status.isGone,
+            !standing.isOut
         else { return }
-        isOut = true
-        past.isAsking = false
-        past.opensNext = false
-        isClockRefused = false
+        standing.goOut()
         let reason = "this node \(entry.status.phrase)"
-        node.writeGate = WriteGate("READONLY \(reason) and takes no writes: start it empty and it joins anew")
+        barWrites("\(reason) and takes no writes: start it empty and it joins anew")
         log(.error, "\(reason): it takes no writes; start it empty and it joins anew")
     }
 }

@@ -4,7 +4,8 @@
 /// connections when told to, moves bytes in and out, and calls `turn` when time has passed or frames were
 /// written; what it is to do comes back as actions. Links stand in `Replicator+Links`, the two directions in
 /// `+Sending` and `+Receiving`, peers behind the window in `+LogService`, fences and cuts in `+Stability`, state
-/// transfer in `+Repair`, the member table in `+Members`, and whether we are in it in `+Standing`.
+/// transfer in `+Repair`, the member table in `+Members`, and whether we are in it in `+Standing`. These
+/// extensions send, log and lock; the values in `States` own the phases and their transitions.
 import Base
 import CRDT
 import Commands
@@ -25,72 +26,24 @@ public final class Replicator<Lending: PartitionLending> {
     var peers: [Peer] = []
 
     var members = MemberTable()
-    var departures: [Departure] = []
-    /// Names that are about to be closed, or to be free again.
-    var closings: [Closing] = []
     var detector: FailureDetector
-    var nextDetectionMilliseconds: Int64 = 0
-    /// Since when members have been dead.
-    var deaths: [(replica: Replica, monotonicMilliseconds: Int64)] = []
-    /// The version of the table that was last given to be kept.
-    var membersKept: UInt64 = 0
-    /// How far of each peer's window the disk was last said to have everything, former lives included.
-    var resumePoints: [HandshakeFacts.ResumePoint] = []
-    var nextResumePointsMilliseconds: Int64 = 0
-    /// Somebody was met in this life or a former one that the disk remembers.
-    var hasEverMet = false
-    /// A former life had met somebody, and the disk remembers it.
-    var hasCluster = false
-    /// Behind what was renamed when the first was met: until the log is durable up to here nobody is shown any of it.
-    var restampedPosition: UInt64 = 0
-    /// What this node began with was written among others.
-    var hasSharedPast = false
-    /// Made at the start, when the clocks are known.
-    var clockGuard: ClockGuard?
-    var isClockRefused = false
-    /// How far ahead the clock of any partition was at the last heartbeat.
-    var latestMomentMilliseconds = Int64.min
-    /// This node is no member any more.
-    var isOut = false
-    /// Of members that say so while it is not decided.
-    var farewells: [Farewell] = []
-    /// Shut for that reason.
-    var standingGate: WriteGate?
-    /// Raised after the last write of a node that leaves.
-    var leavingFence: Stamp?
-    /// Asked to leave; peers still lack some of what was written here.
-    var isLeaving = false
-    var complaintAboutClock = ""
-    /// There are peers, or there will be: the partitions' cuts come from here.
-    var isCounting = false
-    /// Somebody has been met since the start: until then nothing is stable.
-    var hasMet = false
-    /// The link of the first who was met, while he is all that has been met and had no cluster either.
-    var linkOfFirst: Int?
-    /// Somebody who had a cluster has let us in.
-    var hasJoined = false
-    /// A cluster has let us in, and we say nothing before we have heard what it has; see `Replicator+Newcomer`.
-    public internal(set) var isListening = false
-    /// Partitions in which we have, where we listen.
-    var heard = PartitionSet()
     var stability = Stability()
     /// For each replica the fence behind which everything of it has been applied here, in all partitions.
     var fences = Versions()
-    /// Whose fences have been seen to be wrong, and were complained of.
-    var brokenFences: [Replica] = []
-    /// The same, as far as it is on the disk.
-    var durableFences = DurableProgress<Versions>(Versions())
-    /// And the cut.
-    var durableCut = DurableProgress<Stamp>(.zero)
-    /// Where the log was durable when peers were last told of it.
-    var durableSeen: UInt64 = 0
-    /// The cuts as the log has them.
-    var cutsEntered = CutsEntered()
-    var nextHeartbeatMilliseconds: Int64 = 0
-    /// Where our window ended at the last heartbeat: whether anything was written since.
-    var positionAtHeartbeat: UInt64 = 0
-    var framesAtHeartbeat: UInt64 = 0
+    /// There are peers, or there will be: the partitions' cuts come from here.
+    var isCounting = false
+    /// Cuts or fences have moved, and the partitions have not heard of it.
     var adoptsCuts = false
+
+    var acquaintance = Acquaintance(.alone)
+    var standing = Standing()
+    var departures = Departures()
+    var past: OwnPast
+    var loading: Loading
+    var clock = ClockWatch()
+    var health = HealthWatch()
+    var pace = HeartbeatPace()
+    var onDisk = OnDisk()
 
     #if DEBUG
         var faults: ReplicatorFaults = []
@@ -101,21 +54,13 @@ public final class Replicator<Lending: PartitionLending> {
     var held: HeldFrames
     var repair = RepairPlan()
     var comparison = DigestComparison()
-    var past = OwnPast()
-    var loading = Loading()
     var eviction = EvictionWatch()
     /// The one of our directory under which we are known.
     var incarnation: UInt128
     var counters = ReplicationCounters()
     var nextReportMilliseconds: Int64 = 0
-    /// Whoever may knock may knock often; those who at least speak our protocol are not lost among the others.
-    var strangers = LogLimiter(intervalMilliseconds: 10_000)
-    var refusedPeers = LogLimiter(intervalMilliseconds: 10_000)
-    /// Peers that speak of what is to come do so with every heartbeat.
-    var stampComplaints = LogLimiter(intervalMilliseconds: 60_000)
-    /// A2.LINK: nodes whose links are kept down.
-    var silenced: [UInt8] = []
-    var delays: [(node: UInt8, milliseconds: Int)] = []
+    var complaints = Complaints()
+    var policies = LinkPolicies()
 
     public init(
         node: Node, lending: Lending, settings: ReplicationSettings, statistics: LoopStatistics, random: SeededRandom,
@@ -130,6 +75,8 @@ public final class Replicator<Lending: PartitionLending> {
         detector = FailureDetector(
             own: node.replica, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
         held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
+        past = OwnPast(recovered)
+        loading = recovered.wasLoading ? .cutOff : .done
         self.random = random
         resume(recovered)
     }
@@ -149,7 +96,7 @@ public final class Replicator<Lending: PartitionLending> {
         recount()
         for address in settings.seeds { addTarget(address) }
         for entry in members.present where entry.replica.node != replica.node { addTarget(entry.address) }
-        if !targets.isEmpty || hasEverMet { startCountingPartitions() }
+        if !targets.isEmpty || acquaintance.hasEverMet { startCountingPartitions() }
         resumeDepartures()
         if !targets.isEmpty, !faults.contains(.noGate) {
             startAskingForPast(now)
@@ -161,7 +108,7 @@ public final class Replicator<Lending: PartitionLending> {
             node.isLoading = false
         }
         noteOwnEntry(now)
-        nextHeartbeatMilliseconds = now.monotonicMilliseconds
+        pace.start(now)
         publishReport(now)
     }
 
@@ -174,7 +121,7 @@ public final class Replicator<Lending: PartitionLending> {
         runDetector(now)
         // Before any fence: what a wrong clock has promised cannot be taken back.
         checkClock(now)
-        if now.monotonicMilliseconds >= nextHeartbeatMilliseconds { beat(now) }
+        if now.monotonicMilliseconds >= pace.nextMilliseconds { beat(now) }
         settle()
         compareWhatIsDue(now)
         askForStates(now)
@@ -203,8 +150,8 @@ public final class Replicator<Lending: PartitionLending> {
     }
 
     private func nextDeadline(_ now: Moment) -> Int64 {
-        if past.opensNext { return now.monotonicMilliseconds }
-        var next = min(nextHeartbeatMilliseconds, nextReportMilliseconds)
+        if past.phase == .opening { return now.monotonicMilliseconds }
+        var next = min(pace.nextMilliseconds, nextReportMilliseconds)
         for target in targets where target.state == .waiting && isWorthDialling(target) {
             next = min(next, target.nextDialMilliseconds)
         }
@@ -220,29 +167,22 @@ public final class Replicator<Lending: PartitionLending> {
         executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now.unixMilliseconds / 1000)
     }
 
+    /// Shuts the gate for good: neither peers' answers nor a clock that is right again open it.
+    func barWrites(_ reason: String) {
+        past.giveUp()
+        clock.yieldGate()
+        node.writeGate = WriteGate("READONLY \(reason)")
+    }
+
     func link(_ number: Int) -> PeerLink? { links.first { $0.number == number } }
 
     func log(_ severity: LogSeverity, _ text: String) { actions.append(.log(severity, text)) }
 
-    /// What anybody can bring about from outside is not said each time.
+    /// Logs a refusal, unless one of its kind was logged a moment ago.
     func logRefusal(_ text: String, _ limiter: inout LogLimiter, _ now: Moment) {
         guard let withheld = limiter.note(nowMilliseconds: now.monotonicMilliseconds) else { return }
         log(.warning, withheld > 0 ? "\(text) (\(withheld) more were refused before)" : text)
     }
-}
-
-/// The cuts that were last entered into the log, and what has come into it since.
-struct CutsEntered {
-    var cut = Stamp.zero
-    var settleCut = Stamp.zero
-    var fences = Versions()
-    var unixMilliseconds = Int64.min
-    /// Where the window ended behind them.
-    var position: UInt64 = 0
-    /// What was last seen behind them is not later than this.
-    var newsMilliseconds = Int64.max
-    /// Something has come since.
-    var hasNews = false
 }
 
 /// What has been counted since the start, for INFO and A2.PEERS.

@@ -1,0 +1,81 @@
+/// When this node sends heartbeats, and what its disk has of the fences and cuts in them. `Replicator+Stability` acts on it.
+import Base
+import Replication
+
+struct HeartbeatPace {
+    private(set) var nextMilliseconds: Int64 = 0
+    /// The end of the window and the count of applied frames at the last heartbeat.
+    private var position: UInt64 = 0
+    private var framesApplied: UInt64 = 0
+
+    mutating func start(_ now: Moment) { nextMilliseconds = now.monotonicMilliseconds }
+
+    /// Plans the next heartbeat: sooner if the node has written or applied anything since the last.
+    mutating func beat(position: UInt64, framesApplied: UInt64, _ settings: ReplicationSettings, _ now: Moment) {
+        let isBusy = position != self.position || framesApplied != self.framesApplied
+        self.position = position
+        self.framesApplied = framesApplied
+        let pause = isBusy ? settings.timing.heartbeatBusyMilliseconds : settings.timing.heartbeatIdleMilliseconds
+        nextMilliseconds = now.monotonicMilliseconds + pause
+    }
+
+    /// What the heartbeat itself has entered into the log does not make the node busy.
+    mutating func skip(to position: UInt64) { self.position = position }
+}
+
+/// The cuts that were last entered into the log, and what has come into it since.
+struct CutsEntered {
+    private var cut = Stamp.zero
+    private var settleCut = Stamp.zero
+    private var fences = Versions()
+    private var unixMilliseconds = Int64.min
+    /// Where the window ended when it was last looked at.
+    private(set) var position: UInt64 = 0
+    /// No write in the log is later than this.
+    private var newsMilliseconds = Int64.max
+    /// Writes stand behind the cuts.
+    private var hasNews = false
+
+    mutating func noteNews(upTo position: UInt64, latestMilliseconds: Int64) {
+        self.position = position
+        newsMilliseconds = latestMilliseconds
+        hasNews = true
+    }
+
+    /// Fences that have passed every write in the log say as much as later ones, which would fill an idle node's disk.
+    func lacks(cut newCut: Stamp, fences newFences: Versions) -> Bool {
+        hasNews || isWorthEntering(newCut, over: cut)
+            || newFences.stamps.contains { isWorthEntering($0, over: fences[$0.replica]) }
+    }
+
+    /// True once a second at most.
+    func lacks(settleCut newCut: Stamp, nowMilliseconds now: Int64) -> Bool {
+        isWorthEntering(newCut, over: settleCut) && (now >= unixMilliseconds + 1000 || now < unixMilliseconds)
+    }
+
+    private func isWorthEntering(_ stamp: Stamp, over entered: Stamp) -> Bool {
+        stamp > entered && entered.unixMilliseconds <= newsMilliseconds
+    }
+
+    mutating func note(_ stability: Stability, fences: Versions, position: UInt64, nowMilliseconds: Int64) {
+        cut = stability.cut
+        settleCut = stability.settleCut
+        self.fences = fences
+        self.position = position
+        unixMilliseconds = nowMilliseconds
+        hasNews = false
+    }
+}
+
+/// What the disk has of this node's replication.
+struct OnDisk {
+    var fences = DurableProgress<Versions>(Versions())
+    var cut = DurableProgress<Stamp>(.zero)
+    var cutsEntered = CutsEntered()
+    /// Where the log was durable when peers were last told of it.
+    var acknowledgedPosition: UInt64 = 0
+    var membersVersion: UInt64 = 0
+    /// How far the disk has each peer's window, former runs included.
+    var resumePoints: [HandshakeFacts.ResumePoint] = []
+    var nextResumePointsMilliseconds: Int64 = 0
+}
