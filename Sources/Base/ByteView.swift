@@ -1,8 +1,8 @@
 /// Borrowed bytes.
 ///
-/// A pointer and a length, nothing owned, nothing counted: what the request path passes around instead of
-/// `Array` or `String`. A view of an argument is valid until its command returns; a view of a stored value
-/// is valid until the next write to its partition. Whoever keeps bytes longer copies them into an owner.
+/// A pointer and a length, nothing owned, nothing counted: what the request path passes around instead of `Array` or
+/// `String`. A view of an argument is valid until its command returns; a view of a stored value is valid until the next
+/// write to its partition. A caller that keeps bytes longer copies them into an owner.
 import CIntrinsics
 
 public struct ByteView {

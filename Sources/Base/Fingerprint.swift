@@ -1,7 +1,7 @@
 /// A keyed 128-bit fingerprint of a run of fields: SipHash-2-4 with its long output.
 ///
-/// Digests add fingerprints up, so two nodes that hold the same keys get the same sum whatever the order. The
-/// key makes it hopeless to construct two states with equal sums for whoever does not know it.
+/// Digests add fingerprints up, so two nodes that hold the same keys get the same sum whatever the order. An attacker
+/// without the key cannot construct two states with equal sums.
 public struct Fingerprint {
     private var state: (UInt64, UInt64, UInt64, UInt64)
     private var tail: UInt64 = 0

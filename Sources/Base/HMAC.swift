@@ -1,4 +1,4 @@
-/// HMAC-SHA-256 (RFC 2104, RFC 4231): the proof that somebody knows a secret without saying it.
+/// HMAC-SHA-256 (RFC 2104, RFC 4231): the proof that a peer knows a secret without saying it.
 import CIntrinsics
 
 public enum HMAC {

@@ -6,8 +6,8 @@ public func crc32c(_ bytes: ByteView, continuing crc: UInt32 = 0) -> UInt32 {
     a2_crc32c(crc, bytes.start, bytes.count)
 }
 
-/// A keyed hash of short strings: multiply-and-fold over eight-byte words. The seed is secret to the node,
-/// so that nobody can aim keys at one bucket; it is not a cryptographic hash and names nothing on the wire.
+/// A keyed hash of short strings: multiply-and-fold over eight-byte words. The seed is secret to the node, so that no
+/// client can aim keys at one bucket; it is not a cryptographic hash and names nothing on the wire.
 @inline(__always)
 public func keyHash(_ bytes: ByteView, seed: UInt64) -> UInt64 {
     let count = bytes.count

@@ -54,7 +54,7 @@ static a2_editor *editor_of(EditLine *line) {
     return data;
 }
 
-// libedit leaves UTF-8 to who replaces its reader.
+// libedit leaves UTF-8 to a program that replaces its reader.
 static int read_character(EditLine *line, wchar_t *character) {
     a2_editor *editor = editor_of(line);
     while (1) {

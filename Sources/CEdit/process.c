@@ -72,7 +72,7 @@ static struct sigaction former_fatal[FATAL_COUNT];
 static struct termios former_terminal;
 static volatile sig_atomic_t is_screen_taken;
 
-// Only calls that signal handlers may make. The signal comes again, to whoever had it before, once this returns.
+// Only calls that signal handlers may make. The signal comes again, to the former handler, once this returns.
 static void give_back(int number) {
     tcsetattr(0, TCSANOW, &former_terminal);
     static const char screen[] = "\033[?25h\033[?1049l";

@@ -94,7 +94,7 @@ int a2_connect(const char *name, uint16_t port, int timeout_milliseconds) {
 }
 
 // The two calls of every request go to the kernel directly: the library's are points of cancellation, which costs a
-// process with threads two locked instructions a call, and nobody here cancels a thread.
+// process with threads two locked instructions a call, and a2 never cancels a thread.
 ssize_t a2_receive(int socket, void *bytes, size_t count) {
     return RETRY(syscall(SYS_recvfrom, socket, bytes, count, MSG_DONTWAIT, NULL, NULL));
 }

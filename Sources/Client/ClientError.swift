@@ -43,8 +43,8 @@ public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 extension SystemError {
-    /// For who named a file: one that is not there, or not for them, is a wrong argument; what the machine cannot do is
-    /// an answer.
+    /// For a file that the user has named: a missing or forbidden file is a wrong argument, and a failure of the
+    /// machine is an answer.
     public var exitStatus: Int32 { Self.exitStatus(ofErrno: errno) }
 
     public static func exitStatus(ofErrno errno: Int32) -> Int32 {

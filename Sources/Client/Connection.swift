@@ -1,8 +1,8 @@
 /// A connection to a server that speaks RESP, for the tools: console, bench, snapshot, inspect.
 ///
-/// One socket, never blocking by itself: `call` waits within a time limit, `send`, `flush` and `receive` do what
-/// can be done at once, for somebody's own poll loop (`descriptor`, `wantsWrite`). What the server says unasked,
-/// pushes, messages, lines of MONITOR, is kept apart from the replies (`takePushes`). Not for several threads.
+/// One socket, never blocking by itself: `call` waits within a time limit, `send`, `flush` and `receive` do what can be
+/// done at once, for the caller's own poll loop (`descriptor`, `wantsWrite`). What the server says unasked, pushes,
+/// messages, lines of MONITOR, is kept apart from the replies (`takePushes`). Not for several threads.
 import Base
 import OS
 import RESP

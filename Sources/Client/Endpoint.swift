@@ -1,4 +1,4 @@
-/// Where a server is and who one is there: redis://[user[:password]@]host[:port][/db], unix://path, host:port.
+/// Where a server is and how to log in: redis://[user[:password]@]host[:port][/db], unix://path, host:port.
 
 public struct Endpoint: Sendable, Equatable {
     public static let portDefault: UInt16 = 6379

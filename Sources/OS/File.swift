@@ -1,7 +1,7 @@
 /// Files as Storage needs them: opened by intent, written at an offset, allocated ahead, locked, synced.
 ///
-/// Every function takes and gives plain descriptors: who opens one closes it. Results below zero are negated errnos,
-/// which Storage turns into errors that name the file.
+/// Every function takes and gives plain descriptors: the caller that opens one closes it. Results below zero are
+/// negated errnos, which Storage turns into errors that name the file.
 import Base
 import CLinux
 

@@ -34,7 +34,7 @@ import Synchronization
     public struct Lock: ~Copyable, Sendable {
         private static let free: UInt32 = 0
         private static let held: UInt32 = 1
-        /// Held, and somebody may sleep: unlocking must wake.
+        /// Held, and another thread may sleep: unlocking must wake.
         private static let contended: UInt32 = 2
         /// About 2 µs: longer than most commands hold a partition, shorter than a sleep and a wake.
         private static let spinsMax = 60

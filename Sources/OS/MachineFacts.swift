@@ -20,6 +20,6 @@ public enum MachineFacts {
         return Int(clamping: limits.rlim_cur)
     }
 
-    /// For tools that look again and again; nothing that serves anybody sleeps.
+    /// For tools that look again and again; nothing that serves clients sleeps.
     public static func pause(milliseconds: UInt32) { usleep(milliseconds * 1000) }
 }

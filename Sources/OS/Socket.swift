@@ -86,7 +86,7 @@ public enum Socket {
     @inline(__always)
     public static func close(_ socket: Int32) { _ = a2_close(socket) }
 
-    /// Ends both directions, so that whoever polls the socket wakes; the owner still closes it.
+    /// Ends both directions, so that a thread that polls the socket wakes; the owner still closes it.
     public static func shutdown(_ socket: Int32) { _ = a2_shutdown(socket) }
 
     /// Ends one direction: the other end reads what was sent, then the end of the stream.
@@ -118,7 +118,7 @@ public enum Socket {
         a2_set_send_buffer(socket, Int32(clamping: bytes))
     }
 
-    /// Takes no more to send while so much has not left this machine yet: whoever sends decides late what goes first.
+    /// Takes no more to send while so much has not left this machine yet: the sender decides late what goes first.
     @discardableResult
     public static func setUnsentLimit(_ socket: Int32, bytes: Int) -> Int32 {
         a2_set_unsent_limit(socket, Int32(clamping: bytes))

@@ -1,4 +1,4 @@
-/// The time, read here and handed down as an argument: below this layer nobody looks at a clock.
+/// The time, read here and handed down as an argument: below this layer no code looks at a clock.
 import CLinux
 
 public enum SystemClock {
@@ -21,7 +21,7 @@ public enum SystemClock {
     public static var ticks: UInt64 { a2_ticks() }
 }
 
-/// How long a tick is: measured once, copied to whoever converts.
+/// How long a tick is: measured once, copied to each thread that converts.
 public struct TickScale: Sendable {
     /// Nanoseconds per tick as a fixed-point number with 32 fraction bits.
     private let nanosecondsPerTick: UInt64

@@ -12,7 +12,7 @@ public enum Terminal {
         return parts.count == 2 && a2_is_file(descriptor, parts[0], parts[1]) != 0
     }
 
-    /// In one write where the system takes all of it; a failure has nobody to be told.
+    /// In one write where the system takes all of it; a failure is ignored.
     public static func write(_ bytes: [UInt8], to descriptor: Int32) {
         bytes.withView { view in
             var written = 0
@@ -32,7 +32,7 @@ public enum Terminal {
 }
 
 extension Terminal {
-    /// The line somebody types on the controlling terminal, which does not show it; nil where there is none.
+    /// The line that the user types on the controlling terminal, which does not show it; nil where there is none.
     public static func askSecret(_ question: String) -> String? {
         var answer = [CChar](repeating: 0, count: 1024)
         let count = answer.withUnsafeMutableBufferPointer { buffer -> Int32 in

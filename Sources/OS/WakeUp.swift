@@ -8,8 +8,8 @@ import Synchronization
 public final class WakeUp: Sendable {
     /// Added to the loop's poller for reading.
     public let descriptor: Int32
-    /// Set from the first signal until `clear`: whoever finds it set need not write. Acquire and release on
-    /// both sides, so that a message put before a skipped write is seen after the clear.
+    /// Set from the first signal until `clear`: a thread that finds it set need not write. Acquire and release on both
+    /// sides, so that a message put before a skipped write is seen after the clear.
     private let pending = Atomic<Bool>(false)
 
     public init() throws(SystemError) {

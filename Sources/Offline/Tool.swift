@@ -1,4 +1,4 @@
-/// What every verb has at hand: its arguments, where results go, and whether somebody watches.
+/// What every verb has at hand: its arguments, where results go, and whether a user watches.
 import Base
 import Client
 import OS
@@ -89,7 +89,7 @@ extension String {
     func padded(to width: Int) -> String { self + String(repeating: " ", count: max(width - count, 0)) }
 }
 
-/// A count on standard error while somebody watches a terminal and waits longer than two seconds.
+/// A count on standard error while a user watches a terminal and waits longer than two seconds.
 final class Progress {
     private let label: String
     private let isShown: Bool

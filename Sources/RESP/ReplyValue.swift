@@ -1,4 +1,4 @@
-/// A reply as a tree, for those who read replies: bench, console and tests.
+/// A reply as a tree, for the readers of replies: bench, console and tests.
 import Base
 
 public indirect enum ReplyValue: Equatable, Sendable {

@@ -1,8 +1,8 @@
 /// Writes replies in RESP2 or RESP3 into one contiguous buffer per connection.
 ///
-/// What both protocols share is a reserve and a copy. A large stored value is not copied: it is spliced in as
-/// a segment (see ReplyOutput). A reply whose length is known only at its end is begun deferred, and a reply
-/// nobody wants (CLIENT REPLY) is taken back with `mark` and `truncate`.
+/// What both protocols share is a reserve and a copy. A large stored value is not copied: it is spliced in as a segment
+/// (see ReplyOutput). A reply whose length is known only at its end is begun deferred, and a reply that the client has
+/// switched off (CLIENT REPLY) is taken back with `mark` and `truncate`.
 import Base
 
 public struct ReplyWriter: ~Copyable {

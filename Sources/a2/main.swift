@@ -13,8 +13,8 @@ import Server
 openStreams()
 exit(run(Array(ProcessFacts.arguments.dropFirst())))
 
-/// Whoever starts a daemon may have closed its standard streams. The next files to be opened would take their numbers, and
-/// lines of the log would be written into them.
+/// The process that starts a daemon may have closed its standard streams. The next files to be opened would take their
+/// numbers, and lines of the log would be written into them.
 private func openStreams() {
     while true {
         let descriptor = open("/dev/null", O_RDWR)

@@ -34,7 +34,7 @@ extension EndToEnd {
                 "--peer-plaintext", "--repair-interval", "7",
             ])
             #expect(result.exit == .exited(0), "\(result.output)")
-            #expect(result.output.contains("can be read by everybody"))
+            #expect(result.output.contains("can be read by every user"))
             for (key, value) in [
                 ("peer", "[\"10.1.2.3\", \"[::1]:7\"]"), ("repair-interval", "7"), ("peer-plaintext", "true"),
                 ("peer-secret-file", "\"\(secret)\""),

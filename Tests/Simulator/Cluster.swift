@@ -338,7 +338,7 @@ public final class Cluster {
                     node.lines.append(ClusterNode.Line(severity: severity, text: text))
                     note("\(slots[index].number) \(severity): \(text)")
                     if text.hasSuffix("counts as written now") { noteName(index, node, isRestamped: true) }
-                    if text.hasPrefix("everybody in reach has what this node wrote") { checkFarewell(index, node) }
+                    if text.hasPrefix("every member in reach has what this node wrote") { checkFarewell(index, node) }
                     if text.contains("its name is free") { counts.namesFreed += 1 }
                     if text.contains("a name that is free again") { counts.namesTaken += 1 }
                     noteRefusal(index, node, text)

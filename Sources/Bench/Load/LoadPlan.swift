@@ -101,7 +101,7 @@ struct LoadPlan: Sendable {
         if case .open(let rates, _) = mode, rates.isRamp { rates.steps } else { [] }
     }
 
-    /// Request number and key number are one: no key is left out or touched twice, whoever sends it.
+    /// Request number and key number are one: no key is left out or touched twice, whichever worker sends it.
     var countsThroughKeys = false
 
     /// How long what was sent is waited for when the time is over.

@@ -158,7 +158,7 @@ enum LoadRun {
             if board.failure != nil, board.connectedCount < board.plan.threads { break }
             _ = poller.wait(timeoutMilliseconds: board.startNanoseconds == 0 ? 1 : 5)
             if let came = interruption?.next(), came != 0 {
-                // Who asks twice does not wait for what is still to be read.
+                // A second signal ends the process without waiting for open replies.
                 if signal != 0 { exit(128 + came) }
                 signal = came
                 board.stopNow()

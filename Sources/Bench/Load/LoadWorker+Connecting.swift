@@ -68,7 +68,7 @@ extension LoadWorker {
         if startAt > 0 { mayStart(index) }
     }
 
-    /// A reply nobody waits for: an error that ends the connection, or nonsense.
+    /// A reply without a request: an error that ends the connection, or nonsense.
     func unexpected(_ index: Int) {
         let name = plan.targets[connections[index].node].name
         let text = connections[index].scanner.isError ? errorText(index) : "a reply to nothing"
@@ -108,7 +108,7 @@ extension LoadWorker {
             pendingTotal -= 1
             guard request.command >= 0 else { continue }
             if plan.tracksKeys, request.key < unacknowledged.count { unacknowledged[request.key] += 1 }
-            // Whoever stops a run does not wait for what is on its way.
+            // A stopped run does not wait for replies that are on their way.
             guard request.isMeasured, !board.isStopped else { continue }
             counts[connections[index].node * commandCount + Int(request.command)].errors += 1
             errors[code, default: 0] += 1

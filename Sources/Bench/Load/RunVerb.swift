@@ -204,7 +204,7 @@ struct RunVerb {
 
     // MARK: Idle
 
-    /// Connections and nothing else, until somebody has seen enough.
+    /// Connections and nothing else, until the user ends the run.
     private func idle() throws(BenchFailure) -> Int32 {
         var connections: [ControlConnection] = []
         _ = ProcessFacts.raiseDescriptorLimit(to: options.clientCount * 2 + 64)

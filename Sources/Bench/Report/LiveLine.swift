@@ -8,7 +8,7 @@ struct LiveLine {
     private var lastAt: Int64 = 0
     private var width = 0
 
-    /// Only where somebody can see it: standard error is a terminal, and CI has none.
+    /// Only where a user can see it: standard error is a terminal, and CI has none.
     init(environment: [String: String] = Environment.all) {
         let isDumb = environment["TERM"] == "dumb" || environment["CI"]?.isEmpty == false
         isShown = Terminal.isTerminal(2) && !isDumb

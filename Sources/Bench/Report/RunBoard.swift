@@ -87,7 +87,7 @@ final class RunBoard: Sendable {
 
     let plan: LoadPlan
     private let state: Mutex<State>
-    /// Set by anybody; workers look once per turn. Relaxed: it carries nothing else.
+    /// Set by any thread; workers look once per turn. Relaxed: it carries nothing else.
     private let stop = Atomic<Bool>(false)
     /// 0 until all workers are connected, then the moment the run begins.
     private let start = Atomic<Int64>(0)

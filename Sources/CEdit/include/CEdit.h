@@ -42,7 +42,7 @@ void a2_editor_resize(a2_editor *_Nonnull editor);
 void a2_editor_remember(a2_editor *_Nonnull editor, const char *_Nonnull line);
 
 // The terminal between two lines: nothing typed ahead is shown, and nothing of it lost. Cooking says whether it was
-// quiet, and is for whoever reads lines of his own.
+// quiet, and is for code that reads lines without libedit.
 void a2_terminal_quieten(void);
 int a2_terminal_cook(void);
 void a2_terminal_suspend(void);
@@ -55,7 +55,7 @@ int a2_character_width(uint32_t character);
 void a2_terminal_size(int *_Nonnull rows, int *_Nonnull columns);
 
 // SIGINT, SIGWINCH, SIGTERM and SIGHUP become bits, and a descriptor that is readable when one is set. So does SIGTSTP
-// once it has been asked for, by who gives the terminal back before it stops.
+// once it has been asked for, by a caller that gives the terminal back before it stops.
 enum {
     A2_SIGNALLED_INTERRUPT = 1,
     A2_SIGNALLED_RESIZE = 2,
@@ -72,7 +72,7 @@ int a2_console_signals_peek(void);
 void a2_console_signals_default(void);
 
 // A process that crashes, or is ended by SIGQUIT, leaves the terminal as it is now: cooked, on its own screen. For a
-// console on a terminal; SIGKILL leaves nobody to do it.
+// console on a terminal; SIGKILL gives the process no chance to do it.
 void a2_terminal_guard(void);
 // Tells the guard that the alternate screen has been taken, or given back.
 void a2_terminal_screen(int is_taken);

@@ -1,9 +1,9 @@
 // What Swift's Glibc module lacks or its importer refuses: epoll, eventfd, signalfd, accept4, futexes,
 // affinity, macros that are not constants.
 //
-// Every function that makes a system call returns its result, or the negated errno: Swift may run code of its
-// own (a release of a reference) between a call and a read of `errno`, so nobody outside this target reads it.
-// Calls interrupted by a signal are repeated here, except the waits.
+// Every function that makes a system call returns its result, or the negated errno: Swift may run code of its own (a
+// release of a reference) between a call and a read of `errno`, so no code outside this target reads it. Calls
+// interrupted by a signal are repeated here, except the waits.
 //
 // This header must not ask for _GNU_SOURCE, only the C files do: Swift's Glibc module is built without it, and
 // with it fd_set would be another type here than there.
@@ -49,8 +49,8 @@ struct a2_address {
     uint32_t length;
     uint8_t bytes[128];
 };
-// The addresses of a name, at most `capacity`, and returns how many. With `numeric` names are refused, and nothing
-// is asked of anybody.
+// The addresses of a name, at most `capacity`, and returns how many. With `numeric` names are refused, and no resolver
+// is asked.
 int a2_resolve(const char *_Nonnull name, uint16_t port, int numeric, struct a2_address *_Nonnull addresses,
                int capacity);
 int a2_address_is_ipv6(const struct a2_address *_Nonnull address);

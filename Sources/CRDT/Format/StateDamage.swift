@@ -2,7 +2,7 @@
 import Base
 
 extension KeyState {
-    /// Changes what the key shows, and nothing by which anybody would know. False where it shows nothing.
+    /// Changes what the key shows, and leaves its stamps as they are. False where it shows nothing.
     public mutating func damage() -> Bool {
         guard cell.exists else { return false }
         if let winner = cell.winnerIndex() {

@@ -1,6 +1,7 @@
 /// Key states put together out of their parts, for tools that read them from a text and for the Engine's compact forms.
 ///
-/// Nothing is checked here: whoever does not know that the parts fit together encodes the state and reads it back.
+/// Nothing is checked here: a caller that does not know that the parts fit together encodes the state and reads it
+/// back.
 import Base
 
 extension KeyState {

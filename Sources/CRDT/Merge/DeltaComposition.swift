@@ -36,7 +36,7 @@ extension Delta {
         public var nowMilliseconds: Int64
         /// The stable cut this frame announces.
         public var announcedCut: Stamp
-        /// Somebody may have folded any run that ended at or before this: it does not go on.
+        /// Another member may have folded any run that ended at or before this: it does not go on.
         public var foldedUpTo: Stamp
         /// The frame's dependencies, where there may be more here than they cover.
         public var dependencies: Versions?
@@ -131,8 +131,8 @@ private struct Composer {
         let state = current
         let living = state.living(at: now)
         if !living.cell.exists {
-            // Even where nothing is left here: an EXPIRE that outlived a DEL goes when the key settles, and
-            // whoever has not settled yet must not give that deadline to the new key.
+            // Even where nothing is left here: an EXPIRE that outlived a DEL goes when the key settles, and a node that
+            // has not settled yet must not give that deadline to the new key.
             startOver()
         } else if living != state || isOvertaken(living) {
             rewrite(living)

@@ -67,7 +67,7 @@ public struct Faults: OptionSet, Sendable {
     public static let joinKeepsAbsent = Faults(rawValue: 4096)
     /// What the sender of a state left out is taken for absent.
     public static let joinClearsUnsent = Faults(rawValue: 8192)
-    /// Parts that settled go by their own stamps, as if nobody had settled anything.
+    /// Parts that settled go by their own stamps, as if neither node had settled anything.
     public static let joinIgnoresPast = Faults(rawValue: 16384)
     /// What is part of a value that settled is merged with it once more.
     public static let repeatsSettled = Faults(rawValue: 32768)

@@ -1,8 +1,8 @@
 /// The same content under a new name.
 ///
-/// For a node that wrote before it met anybody and now meets a cluster whose cut has moved past its writes: a cut
-/// says that everything up to it is known, and of these nobody has heard. As nobody has, they may be renamed, and
-/// once the cluster's state has come, they are written over it.
+/// For a node that wrote before it met a peer and now meets a cluster whose cut has moved past its writes: a cut says
+/// that everything up to it is known, and of these no member has heard. So they may be renamed, and once the cluster's
+/// state has come, they are written over it.
 import Base
 
 extension KeyState {

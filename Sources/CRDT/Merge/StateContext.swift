@@ -1,4 +1,5 @@
-/// What a replica knew when it showed a state: without it, nobody can tell what is missing there from what is new.
+/// What a replica knew when it showed a state: without it, the receiver cannot tell what is missing there from what is
+/// new.
 import Base
 
 public struct StateContext: Sendable {
@@ -8,7 +9,7 @@ public struct StateContext: Sendable {
     public var fences: Versions
     /// Up to here the state may have been settled.
     public var settleCut: Stamp
-    /// Up to here everybody has announced to have applied all that this replica had heard of.
+    /// Up to here every member has announced to have applied all that this replica had heard of.
     public var cut: Stamp
     /// What was removed ahead of its coming.
     public var deferred: Deferred
@@ -39,8 +40,8 @@ public struct StateContext: Sendable {
     /// Whether everything that may have been settled there has been applied here.
     func coversSettled(of other: StateContext) -> Bool { coversAll(upTo: other.settleCut, of: other) }
 
-    /// Whether everything up to a stamp that has been applied there has been applied here. Of whom this side has not heard
-    /// it has nothing: but who comes new writes above every cut that he finds, and so above the cut here.
+    /// Whether everything up to a stamp that has been applied there has been applied here. This side has nothing of a
+    /// replica that it has not heard of. But a newcomer writes above every cut that it finds, and so above the cut here.
     func coversAll(upTo limit: Stamp, of other: StateContext) -> Bool {
         other.versions.stamps.allSatisfy { stamp in
             covers(stamp) || coverage(of: stamp.replica).asCut >= limit.asCut

@@ -1,12 +1,12 @@
 /// State as a join: two states of one key, each under what its replica knew, become what a replica that has
 /// applied everything either has applied would hold.
 ///
-/// Where neither has settled anything this is the observed-remove join: a part stays if both have it, or if one
-/// has it and the other has never seen its dot. Settling takes names away, so for what was written up to the
-/// higher of the two settle cuts, the past, another rule holds. Everything either side does not know of the other
-/// was written by someone who had seen that past: he left it as it was, or removed all of it. The side with the
-/// lower cut may lack removes of single parts, the other lacks none. So the past is taken whole as the side with
-/// the higher cut has it, if the other still has any of it.
+/// Where neither has settled anything this is the observed-remove join: a part stays if both have it, or if one has it
+/// and the other has never seen its dot. Settling takes names away, so for what was written up to the higher of the two
+/// settle cuts, the past, another rule holds. Everything either side does not know of the other was written by a node
+/// that had seen that past: that node left it as it was, or removed all of it. The side with the lower cut may lack
+/// removes of single parts, the other lacks none. So the past is taken whole as the side with the higher cut has it, if
+/// the other still has any of it.
 ///
 /// That needs both to have applied the past. A node that was away does not know how far the others' cut has come
 /// since, but whether it has all that went into what they have settled of this key. Where one has not (it lost its
@@ -64,7 +64,7 @@ private struct Sides {
         } else if !join.here.coversAll(upTo: theirsUpTo, of: join.there)
             || !join.there.coversAll(upTo: mineUpTo, of: join.here)
         {
-            // Theirs are named by their stamps from here on: who has not seen them must not remove them.
+            // Theirs are named by their stamps from here on: a node that has not seen them must not remove them.
             (high, low, highContext, lowContext) = (mine, theirs.named(), join.here, join.there)
             past = .zero
             return
@@ -181,7 +181,7 @@ extension Cell {
         return part
     }
 
-    /// Sums of nodes that do not share a past cannot be told apart: whoever joins twice must not add twice.
+    /// Sums of nodes that do not share a past cannot be told apart: joining a state twice must not add it twice.
     fileprivate static func larger(_ left: Amount?, _ right: Amount?) -> Amount? {
         guard let left, let right else { return left ?? right }
         return left.units >= right.units ? left : right

@@ -5,7 +5,7 @@
 /// remover may not have seen them.
 import Base
 
-/// A value somebody SET.
+/// The value of one SET.
 public struct CellBase: Equatable, Sendable {
     /// The SET's stamp. Zero holds flattened patches that have no base; a settled base has the stamp of the
     /// key's last record then.

@@ -1,4 +1,5 @@
-/// When a key expires: every EXPIRE and PERSIST that nobody who saw it has replaced, the longest of them wins.
+/// When a key expires. An EXPIRE or PERSIST stays until a node that saw it replaces it; of those that stay the longest
+/// wins.
 ///
 /// Deadlines go by the clocks of machines; stamps may run ahead of them, after a restart or behind a peer whose clock
 /// leads. So two rules stand beside the deadline. A write to a living key whose stamp is later than the deadline writes

@@ -25,7 +25,8 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
 }
 
 public struct KeyState: Equatable, Sendable {
-    /// The stamp of the last record applied to the key, or a later one: whoever has applied all up to it knows the key.
+    /// The stamp of the last record applied to the key, or a later one: a node that has applied all up to it knows the
+    /// key.
     public internal(set) var modified: Stamp
     public internal(set) var cell = Cell()
     public internal(set) var deadline = DeadlineRegister()
@@ -67,8 +68,8 @@ public struct KeyState: Equatable, Sendable {
 
     private var visibleBase: CellBase? { cell.winnerIndex().map { cell.bases[$0] } }
 
-    /// The state as it is seen at a time: without what has expired by then. What was written at or after the
-    /// deadline, by somebody who had not seen it, survives it.
+    /// The state as it is seen at a time: without what has expired by then. What was written at or after the deadline,
+    /// by a node that had not seen it, survives it.
     public func living(at unixMilliseconds: Int64) -> KeyState {
         var state = self
         while let expiry = state.effectiveDeadline, expiry <= unixMilliseconds {
@@ -88,16 +89,16 @@ public struct KeyState: Equatable, Sendable {
 
     // MARK: settling
 
-    /// Drops what no frame still in flight can ask for. `cut` is the settle cut: the lowest stable cut any
-    /// member has announced, so that whoever's frame arrives later had seen everything up to it.
+    /// Drops what no frame still in flight can ask for. `cut` is the settle cut: the lowest stable cut any member has
+    /// announced, so that the author of any later frame had seen everything up to it.
     ///
     /// What had expired by the time of the cut goes too: the clocks of all members have passed it. A node that counts
     /// only itself has no such cut, and says `.min`.
     public mutating func settle(_ cut: Stamp, expiredBy unixMilliseconds: Int64? = nil) {
         let time = unixMilliseconds ?? cut.unixMilliseconds
         let seen = living(at: time)
-        // Content that outlived a deadline stands beside what the deadline hides. The next write tells everybody
-        // which is which; until then nobody may forget either.
+        // Content that outlived a deadline stands beside what the deadline hides. The next write tells all nodes which
+        // is which; until then no node may forget either.
         if seen.cell.exists, seen != self { return }
         if modified <= cut {
             if seen.cell.exists, cell.isSaturated {

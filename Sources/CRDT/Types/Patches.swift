@@ -76,9 +76,9 @@ public enum PatchTarget: Equatable, Sendable {
     case empty
     /// The base written by this dot.
     case base(Stamp)
-    /// What all records of the key up to this stamp had become: the author held the key settled at it. A
-    /// receiver settles its own parts up to the stamp first. That is safe, because what the author had not
-    /// seen when it settled was written by someone who had seen all of those parts.
+    /// What all records of the key up to this stamp had become: the author held the key settled at it. A receiver
+    /// settles its own parts up to the stamp first. That is safe, because what the author had not seen when it settled
+    /// was written by a node that had seen all of those parts.
     case settled(Stamp)
 
     public var stamp: Stamp {

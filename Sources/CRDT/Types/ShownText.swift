@@ -51,7 +51,7 @@ extension Cell {
     public var visible: [UInt8]? { shown.spelled }
 
     /// See `ShownText.isSaturated`. Such a sum stays one when everything has settled: as a value, it would have forgotten by
-    /// how much it is too large, and those who have not settled it yet would take another amount from it.
+    /// how much it is too large, and nodes that have not settled it yet would take another amount from it.
     public var isSaturated: Bool { hasIncrements && shown.isSaturated }
 
     private var shown: ShownText {

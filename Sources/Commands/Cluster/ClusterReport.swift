@@ -43,7 +43,7 @@ public struct ClusterReport: Sendable {
     /// Replicas the cut waits for, this node among them.
     public var counted: [Replica] = []
     public var stableUnixMilliseconds: Int64 = 0
-    /// Who holds the cut back.
+    /// The member that holds the cut back.
     public var slowest: Replica?
     public var framesReceived: UInt64 = 0
     public var framesApplied: UInt64 = 0

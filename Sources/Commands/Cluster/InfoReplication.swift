@@ -12,12 +12,13 @@ extension ClusterReport.Peer {
         return (parsed.host, parsed.port)
     }
 
-    /// Nobody hears from it, and what it has not acknowledged has to be kept until it is back or expelled.
+    /// This node does not hear from the member, and what it has not acknowledged has to be kept until it is back or
+    /// expelled.
     var isSilent: Bool { isPresent && health != "alive" }
 }
 
 extension Node {
-    /// Who has a link from here, as Redis tells of its replicas; the offset is what was acknowledged.
+    /// The peers that have a link from here, as Redis tells of its replicas; the offset is what was acknowledged.
     func followers(_ report: ClusterReport) -> [(peer: ClusterReport.Peer, offset: UInt64)] {
         let end = window.end
         return report.peers.filter { $0.outgoing == "up" }.map { ($0, end - min($0.pendingBytes, end)) }
@@ -108,8 +109,8 @@ extension InfoReport {
         }
     }
 
-    /// What each member that nobody hears from costs; the window is one for all, so together they cost what the
-    /// one furthest behind does.
+    /// What each silent member costs; the window is one for all, so together they cost what the one furthest behind
+    /// does.
     private var silentLines: Fields {
         let silent = presentPeers.filter(\.isSilent)
         let bytes = silent.map { node.pendingBytes(of: $0) }

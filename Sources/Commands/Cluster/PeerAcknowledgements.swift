@@ -19,7 +19,7 @@ public final class PeerAcknowledgements: Sendable {
     }
 
     private let marks = (0..<256).map { _ in Mark() }
-    /// Grows with every note: whoever wakes those who wait compares it.
+    /// Grows with every note: the peer thread compares it before it wakes waiting clients.
     private let notes = Atomic<UInt64>(0)
 
     public init() {}
@@ -42,7 +42,7 @@ public final class PeerAcknowledgements: Sendable {
         case .applied: mark.applied.store(value, ordering: .relaxed)
         case .durable: mark.durable.store(value, ordering: .relaxed)
         }
-        // Sequentially consistent, as is the count of those who wait: one of the two sees the other.
+        // Sequentially consistent, as is the count of waiting clients: one of the two sees the other.
         notes.add(1, ordering: .sequentiallyConsistent)
     }
 

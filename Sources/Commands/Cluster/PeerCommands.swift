@@ -137,7 +137,7 @@ extension ReplyWriter {
 // MARK: Requests
 
 extension Invocation {
-    /// OK is replied by whoever hands the request on.
+    /// The host replies OK when it hands the request on.
     fileprivate mutating func ask(_ request: PeerRequest) { effect = .host(.peers(request)) }
 }
 
@@ -199,7 +199,7 @@ private func corrupt(_ call: inout Invocation) throws(CommandError) {
 private func debugHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
         "CORRUPT <key>",
-        "    Change the value of <key> on this node alone and tell nobody. The next comparison",
+        "    Change the value of <key> on this node alone and tell no peer. The next comparison",
         "    with a peer finds it: A2.SYNC asks for one.",
     ])
 }

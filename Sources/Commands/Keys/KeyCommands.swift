@@ -164,7 +164,7 @@ private func renameIfAbsent(_ call: inout Invocation) throws(CommandError) {
     call.reply.integer(1)
 }
 
-/// The destination is written before the source goes: whoever sees only half of it sees two keys, not none.
+/// The destination is written before the source goes: a peer that sees only half of it sees two keys, not none.
 private func moveValue(of source: KeyHandle, to destination: KeyHandle) {
     let accessWord = source.describe()?.accessWord
     source.copy(to: destination)

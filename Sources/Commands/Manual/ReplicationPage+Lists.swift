@@ -50,7 +50,7 @@ extension ReplicationPage {
         ),
         (
             "MULTI",
-            "Whole for everybody on the node that ran it. A peer takes in the part of each partition whole; keys "
+            "Whole for every client on the node that ran it. A peer takes in the part of each partition whole; keys "
                 + "with the same {tag} stand in one partition."
         ),
         (
@@ -157,7 +157,7 @@ extension ReplicationPage {
         ),
         (
             "no peer has answered: this node takes writes alone",
-            "It started empty and reached nobody. It writes under another generation of its name, and links as soon as "
+            "It started empty and reached no peer. It writes under another generation of its name, and links as soon as "
                 + "a peer is reached; should that generation have been used before, the peers refuse it and say so."
         ),
         (
@@ -166,7 +166,7 @@ extension ReplicationPage {
         ),
         (
             "all generations of node … are used up",
-            "It lost its past again and again while somebody was away, and none of its names is free yet. Bring back, or "
+            "It lost its past again and again while a member was away, and none of its names is free yet. Bring back, or "
                 + "expel, the member that is away; or start the node with another --node-id."
         ),
         (

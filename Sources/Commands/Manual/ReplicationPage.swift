@@ -1,5 +1,5 @@
-/// a2-replication(7): how nodes keep each other's data, for those who run them. `a2 man` prints it, and the
-/// repository keeps the output.
+/// a2-replication(7): how nodes keep each other's data, for operators. `a2 man` prints it, and the repository keeps the
+/// output.
 ///
 /// What is looked up in it stands in `ReplicationPage+Lists`.
 import Options
@@ -32,7 +32,7 @@ public enum ReplicationPage {
 
     private static let description = [
         "Every node of a cluster takes every write, answers its clients by itself and tells the others afterwards. "
-            + "Nobody waits for anybody, there is no leader and nothing to fail over. Each value merges by rules "
+            + "No node waits for another, there is no leader and nothing to fail over. Each value merges by rules "
             + "that do not depend on the order in which writes arrive: nodes that have seen the same writes show the "
             + "same data.",
         "A client keeps to one node, usually that of its own region, and sees there every write of its own from its "
@@ -72,7 +72,7 @@ public enum ReplicationPage {
         (
             "fence",
             "A node's promise, given with each heartbeat (ten a second under load, else two), that it writes nothing "
-                + "any more at or before a point in time. Whoever has everything a node sent before a fence has "
+                + "any more at or before a point in time. A peer that has everything a node sent before a fence has "
                 + "everything that node wrote up to there."
         ),
         (
@@ -103,14 +103,14 @@ public enum ReplicationPage {
                     + "learns of the others from that one. The address of a peer is that of its peer port, 16379 by "
                     + "default. A node tells the others where to reach it with --advertise, which is needed where it "
                     + "listens on another address than it is reached at.",
-                "A node that is started without --peer takes writes at once and counts nobody but itself, until "
+                "A node that is started without --peer takes writes at once and counts only itself, until "
                     + "another node dials it. So give one to the first node too.",
                 "A single node opens no peer port. One option makes it the first of a cluster: --peer-secret-file, or "
                     + "on one machine --peer-port. A node whose clients need a password links with no other unless "
                     + "there is a --peer-secret-file too, because a linked node reads and changes everything.",
                 "Links are not encrypted. Between machines they are refused unless all nodes have the same "
                     + "--peer-secret-file, which keeps strangers from linking, and --peer-plaintext, which says that "
-                    + "nobody listens on the network between them. The secret is never sent: both sides prove that "
+                    + "no attacker listens on the network between them. The secret is never sent: both sides prove that "
                     + "they know it, before either says a name, and every byte after that carries a check that only "
                     + "they can make. Clients' passwords are another matter, and each node's own.",
             ]
@@ -121,7 +121,7 @@ public enum ReplicationPage {
                 "A node with peers serves reads at once and takes writes when its peers have told it what it wrote "
                     + "in a former life, and it has that; until then writes are answered with LOADING. After five "
                     + "seconds without some of them it goes on as its next generation if it had a past, and as it is "
-                    + "if none of those who answered knew it. A node that was stopped in order, or killed under "
+                    + "if none of the peers that answered knew it. A node that was stopped in order, or killed under "
                     + "--fsync always, has all it ever told its peers: it keeps its name, and takes writes within half "
                     + "a second, also while peers are away.",
                 "A node that starts with nothing, because its data directory was lost or it keeps none, fills itself from "
@@ -143,7 +143,7 @@ public enum ReplicationPage {
             "When a node is lost",
             [
                 "The others go on. Its clients can go to any other node. What it had sent to one of them but not to "
-                    + "all is passed on by those who have it; what it had sent to nobody is gone with it, unless it "
+                    + "all is passed on by the peers that have it; what it had sent to no peer is gone with it, unless it "
                     + "comes back with it. WAIT tells a client how many peers have its writes.",
                 "While it is a member the cut stands still, so that memory grows with what is written: INFO a2 has "
                     + "one a2_silent line for it, with what waits for it in bytes. A node that is to come back "

@@ -1,5 +1,5 @@
-/// What one loop counts. Written by its own thread only, read by whoever answers INFO: each number is a
-/// relaxed atomic that its owner loads and stores, which costs what a plain one costs.
+/// What one loop counts. Written by its own thread only, read by the loop that answers INFO: each number is a relaxed
+/// atomic that its owner loads and stores, which costs what a plain one costs.
 import Base
 import Synchronization
 
@@ -94,7 +94,7 @@ public final class LoopStatistics: Sendable {
 
     public var errorCounts: [(code: [UInt8], count: UInt64)] { errors.withLock { $0 } }
 
-    /// CONFIG RESETSTAT. A count that its owner is just adding to may survive; nobody minds.
+    /// CONFIG RESETSTAT. A count that its owner is just adding to may survive the reset.
     public func reset() {
         for index in 0..<rowCount * Self.wordsPerRow { rows[index].store(0, ordering: .relaxed) }
         errors.withLock { $0.removeAll() }

@@ -74,7 +74,7 @@ public final class Node: Sendable {
         adopt(settings)
     }
 
-    /// Whom this node writes as.
+    /// The replica that this node writes as.
     public var replica: Replica { Replica(rawValue: replicaNumber.load(ordering: .relaxed)) }
 
     /// The node could not be sure of its past. Every partition has been told, and nothing has been written since.
@@ -155,7 +155,7 @@ public final class Node: Sendable {
     /// Memory of keys, values and tables over all partitions: exact under a limit, else as of the last upkeep.
     public func usedBytes() -> Int { dataBytes.load(ordering: .relaxed) }
 
-    /// To be called by whoever holds the partition.
+    /// The caller holds the partition.
     public func report(_ partition: UnsafeMutablePointer<Partition>) {
         let change = partition.pointee.takeUnreportedBytes()
         if change != 0 { dataBytes.add(change, ordering: .relaxed) }

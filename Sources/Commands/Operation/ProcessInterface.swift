@@ -2,7 +2,7 @@
 /// commands above it stay deterministic in the simulator.
 import Options
 
-/// Who this node is, fixed when it starts.
+/// This node's names, fixed when it starts.
 public struct NodeIdentity: Sendable {
     /// 40 hex digits, new with every start.
     public var runID = String(repeating: "0", count: 40)

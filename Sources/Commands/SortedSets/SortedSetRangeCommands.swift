@@ -145,7 +145,7 @@ private struct RangeRequest {
         }
         self.source = source
         self.reversed = reversed ?? false
-        // Whoever asks for the reverse order names the higher end first.
+        // A client that asks for the reverse order names the higher end first.
         let isSwapped = self.reversed && kind ?? .places != .places
         let (low, high) = (arguments[source + (isSwapped ? 2 : 1)], arguments[source + (isSwapped ? 1 : 2)])
         range = try MemberRange(kind ?? .places, low, high)

@@ -125,7 +125,7 @@ struct BitfieldParser {
         }
         let place = BitfieldPlace(
             type: type, bitOffset: try arguments.bitOffset(index + 2, fieldBits: type.bits))
-        // Redis looks at where a field begins alone, and may write a value longer than it lets anybody send.
+        // Redis looks at where a field begins alone, and may write a value longer than it lets a client send.
         guard kind == .get || Limits.admitsValue(bytes: place.endByte) else { throw .bitOffset }
         let amount = kind == .get ? 0 : try arguments.integer(index + 3)
         index += kind == .get ? 3 : 4

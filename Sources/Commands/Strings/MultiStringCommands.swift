@@ -1,4 +1,4 @@
-/// Several strings in one command. The keys' partitions are all held, so nobody here sees half of it.
+/// Several strings in one command. The keys' partitions are all held, so no client of this node sees half of it.
 import Base
 import Engine
 import RESP

@@ -85,7 +85,7 @@ struct PartitionLooks: Equatable {
         looks.indices.map { looks[$0].agreement(after: former.looks[$0]) }
     }
 
-    /// Who lacks what of all that somebody had at the former look, by node and replica.
+    /// The writes that some node had at the former look and another still lacks, by node and replica.
     func missing(since former: PartitionLooks, unixMilliseconds now: Int64) -> [MissingWrites] {
         var found: [MissingWrites] = []
         for (look, before) in zip(looks, former.looks) {

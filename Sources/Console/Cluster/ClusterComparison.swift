@@ -32,7 +32,7 @@ final class ClusterComparison {
     private let gatherer: ClusterGatherer
     private let bounds: Bounds
     private var cluster: ClusterReading
-    /// Places in the reading of those compared; who stops answering leaves.
+    /// Places in the reading of those compared; a node that stops answering leaves.
     private var places: [Int]
     private var started: Int64 = 0
 
@@ -54,7 +54,7 @@ final class ClusterComparison {
 
     // MARK: Everything
 
-    /// Begins anew without whoever stopped answering on the way: looks of different nodes cannot be compared.
+    /// Begins anew without the nodes that stopped answering on the way: looks of different nodes cannot be compared.
     func run() -> DigestReading {
         while true {
             let count = places.count
@@ -119,7 +119,7 @@ final class ClusterComparison {
         [Array("A2.DIGEST".utf8)] + words.map { Array($0.utf8) }
     }
 
-    /// Replies of everybody who is still compared, in the order of `places`; who fails is compared no more.
+    /// Replies of the nodes that are still compared, in the order of `places`; a node that fails is compared no more.
     private func ask(_ requests: [[[UInt8]]]) -> [[ClusterReply]] {
         let outcomes = gatherer.ask(
             Dictionary(uniqueKeysWithValues: places.map { ($0, requests) }),

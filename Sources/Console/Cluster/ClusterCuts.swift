@@ -1,5 +1,5 @@
-/// Whom a cut concerns: where links are down, the node that most others cannot reach is the one to look at, and the
-/// others are well.
+/// Which node a cut concerns: where links are down, the node that most others cannot reach is the one to look at, and
+/// the others are well.
 
 /// A group of nodes that one node has no link with.
 struct ClusterCut: Equatable {

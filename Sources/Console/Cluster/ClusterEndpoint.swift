@@ -1,4 +1,4 @@
-/// Where a node's clients connect, and who they say they are.
+/// Where a node's clients connect, and how they log in.
 import Base
 import Client
 import OS

@@ -1,7 +1,7 @@
 /// The nodes of a cluster, found and asked: from one that is named to all that know each other.
 ///
 /// Everything waits for all nodes together, never longer than its limits; a node that does not answer is a reading that
-/// says so. Whoever has been found stays, so that a node that goes down keeps its row.
+/// says so. A node that has been found keeps its row when it goes down.
 import Base
 import OS
 
@@ -29,7 +29,7 @@ final class ClusterGatherer {
     /// Looked at while waiting: Ctrl-C.
     var isStopped: () -> Bool = { false }
 
-    /// A cluster has 255 nodes at most; who tells of more makes them up.
+    /// A cluster has 255 nodes at most; a server that tells of more makes them up.
     private static let membersMax = 255
 
     init(
@@ -80,7 +80,7 @@ final class ClusterGatherer {
 
     // MARK: Reading
 
-    /// Asks everybody who they are and how they do, and those of whom they tell.
+    /// Asks every known node for its names and health, and then the peers that these name.
     func read() -> ClusterReading {
         let refresh = beginReading()
         while true {
@@ -180,7 +180,7 @@ final class ClusterGatherer {
         }
     }
 
-    /// Adds those of whom the nodes tell and who are not there yet.
+    /// Adds the peers that the nodes name and the list lacks.
     private func discover() {
         unaddressed = []
         for teller in members {
@@ -214,7 +214,7 @@ final class ClusterGatherer {
         unaddressed.removeAll { peer in members.contains { $0.reading.id == peer.id } }
     }
 
-    /// By node id, others last; those found later come behind, so that nobody's place changes.
+    /// By node id, others last; those found later come behind, so that no node's place changes.
     private var isSorted = false
 
     private func sortOnce() {

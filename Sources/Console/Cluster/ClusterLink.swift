@@ -1,4 +1,4 @@
-/// One connection to a node, driven by whoever polls it: nothing here waits.
+/// One connection to a node, driven by its owner's poll loop: nothing here waits.
 ///
 /// It connects when it is first asked something, and again when it is asked after it was lost. What it is asked it sends
 /// in one piece and collects the replies; a node that does not connect, or falls silent for too long, is a failure with

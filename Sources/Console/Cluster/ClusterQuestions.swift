@@ -48,7 +48,7 @@ struct ClusterQuestions {
         reading.nodes.indices.filter { !reading.nodes[$0].condition.isSilent }
     }
 
-    /// What a client sees of a key on every node, and who wrote it.
+    /// What a client sees of a key on every node, and which replica wrote it.
     func diff(_ key: [UInt8]) -> ViewSides {
         var reading = gatherer.read()
         var (sides, waited) = (sides(of: key, &reading), Int64(0))

@@ -121,7 +121,7 @@ struct LinkReading: Equatable {
 
 struct ClusterReading: Equatable {
     var nodes: [NodeReading] = []
-    /// Members that nobody could ask, because their peers do not know where their clients go.
+    /// Members that the console could not ask, because their peers do not know where their clients go.
     var unaddressed: [PeerReading] = []
 
     /// What `reader` has of what `writer` wrote.
@@ -146,7 +146,7 @@ struct ClusterReading: Equatable {
         return ours.flatMap { reader in ours.filter { $0 != reader }.map { (reader, $0) } }
     }
 
-    /// The largest lag anybody has measured.
+    /// The largest lag that any node has measured.
     var lagMaxMilliseconds: Int64? {
         directions.compactMap { link(reader: $0.reader, writer: $0.writer).lagMilliseconds }.max()
     }
@@ -155,7 +155,7 @@ struct ClusterReading: Equatable {
         directions.allSatisfy { link(reader: $0.reader, writer: $0.writer).state == .up }
     }
 
-    /// Everybody answers, and every link between nodes of a2 is up.
+    /// Every node answers, and every link between nodes of a2 is up.
     var isWhole: Bool { !nodes.contains { $0.condition.isSilent } && areAllLinksUp && unaddressed.isEmpty }
 }
 

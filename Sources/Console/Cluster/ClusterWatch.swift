@@ -1,4 +1,4 @@
-/// A cluster watched without waiting: asked again and again in turns of somebody else's loop, for `:top` and the prompt.
+/// A cluster watched without waiting: asked again and again in turns of the caller's loop, for `:top` and the prompt.
 ///
 /// How the nodes do and what their digests say are asked over two connections each, because a digest may take a node
 /// long. What digests cost is bounded: between two comparisons there are at least fifty times as long as one took, or
@@ -50,7 +50,7 @@ final class ClusterWatch {
     private var digestLinks: [String: ClusterLink] = [:]
     private var digestStarted: Int64 = 0
     private var nextDigest: Int64 = 0
-    /// Somebody waits for an answer: what differs is looked at again after one lag interval, whatever it costs.
+    /// The user waits for an answer: what differs is looked at again after one lag interval, whatever it costs.
     var isHurried = false
     private var digestRounds = 0
     private static let digestShare: Int64 = 50
@@ -151,7 +151,7 @@ final class ClusterWatch {
             phase = .roots(places)
             ask(places, [ClusterComparison.request()], now)
         }
-        // Who has fallen silent would hold up the comparison of the others for as long as a digest may take.
+        // A node that has fallen silent would hold up the comparison of the others for as long as a digest may take.
         for node in reading?.nodes ?? [] where node.condition.isSilent { digestLinks[node.address]?.cancel() }
         ClusterPoll.step(Array(digestLinks.values))
         guard !digestLinks.values.contains(where: \.isBusy) else { return false }

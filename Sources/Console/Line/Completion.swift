@@ -66,7 +66,7 @@ struct Completion: Equatable {
         subjects = found
     }
 
-    /// The words that begin as the one under the cursor does; keys and nodes are somebody else's to know.
+    /// The words that begin as the one under the cursor does; the caller completes keys and nodes.
     func candidates(_ catalog: Catalog, colonCommands: [String], nodes: [String], settings: [String]) -> [String] {
         var found: [String] = []
         for subject in subjects {

@@ -307,7 +307,7 @@ final class LineEditor {
         var words = completion.candidates(
             session.catalog, colonCommands: colonNames, nodes: nodes,
             settings: ConsoleSettings.names)
-        // Who types small letters gets small ones.
+        // A user who types small letters gets small ones.
         if before.contains(where: \.isLowercase), !before.contains(where: \.isUppercase),
             completion.subjects.allSatisfy({ $0.isWordOfServer })
         {

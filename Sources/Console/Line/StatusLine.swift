@@ -34,7 +34,7 @@ final class StatusLine {
 
     /// Does what can be done without waiting; whether the text is another.
     func turn() -> Bool {
-        // Who reads MONITOR does not want to see the console's own questions.
+        // A user who reads MONITOR does not want to see the console's own questions.
         guard session.settings.showsStatus, session.connection?.needsAuthentication != true,
             !session.prompt.isMonitoring
         else {

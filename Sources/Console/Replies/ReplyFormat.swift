@@ -41,7 +41,7 @@ struct ReplyDelimiters: Sendable {
 struct ReplyStyle: Sendable {
     var usesColor = false
     var width = 80
-    /// Somebody reads it: what is wider than the terminal is broken where it can be read.
+    /// A person reads it: what is wider than the terminal is broken where it can be read.
     var isTerminal = false
 
     func error(_ text: String) -> String { usesColor ? "\u{1B}[31m\(text)\u{1B}[0m" : text }
@@ -85,7 +85,7 @@ private struct TypedFormat {
         if endsLine { output.append(0x0A) }
     }
 
-    /// A server's own words have no control characters, unless somebody made them up to steer the terminal.
+    /// A server's own words have no control characters, unless an attacker made them up to steer the terminal.
     private func harmless(_ text: [UInt8]) -> [UInt8] {
         guard style.isTerminal, text.contains(where: { $0 < 32 || $0 == 127 }) else { return text }
         return Array(Quoting.quoted(text).utf8.dropFirst().dropLast())

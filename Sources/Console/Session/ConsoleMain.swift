@@ -35,7 +35,7 @@ public enum ConsoleMain {
             isInteractive: plan.way == .lines && plan.isOnTerminal, signals: signals)
         if plan.isOnTerminal { a2_terminal_guard() }
         let status = try run(plan, session)
-        // Who reads the beginning alone has what he wanted.
+        // A reader that closes the pipe early, as `head` does, is no failure.
         guard let failure = session.output.failure, failure.errno != EPIPE else { return status }
         Terminal.printError("a2: \(failure)\n")
         return status == ExitStatus.success ? failure.exitStatus : status

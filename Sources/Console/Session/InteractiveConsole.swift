@@ -17,7 +17,7 @@ enum InteractiveConsole {
         a2_console_signals_suspend()
         session.showPushes = { pushes in editor.printAbove(text(of: pushes, session)) }
         session.askLine = { question in
-            // First: whoever answers at once must meet a terminal that takes lines.
+            // First: an answer typed at once must meet a terminal that takes lines.
             a2_terminal_cook()
             Terminal.print(question)
             defer { a2_terminal_quieten() }

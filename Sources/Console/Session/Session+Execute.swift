@@ -79,8 +79,8 @@ extension Session {
         return status
     }
 
-    /// Sends, waits, prints: SUBSCRIBE has several replies. Whoever reads them in a pager is not waited for: `answered` is
-    /// when the last has come.
+    /// Sends, waits, prints: SUBSCRIBE has several replies. Time in a pager does not count: `answered` is when the last
+    /// has come.
     private func exchange(
         _ words: [[UInt8]], on connection: Connection
     ) throws(CallFailure) -> (status: Int32, answered: Int64) {

@@ -36,7 +36,7 @@ final class Session {
     var showPushes: ([ReplyValue]) -> Void = { _ in }
     /// Replies to what the console asked for itself, which come before the user's own.
     private var background: [(Session, ReplyValue) -> Void] = []
-    /// Reads a line of an answer; nil where nobody can answer.
+    /// Reads a line of an answer; nil where there is no terminal.
     var askLine: ((String) -> String?)?
     /// Connections of `@name`.
     var others: [OtherNode: Connection] = [:]
@@ -145,7 +145,7 @@ final class Session {
         return connection
     }
 
-    /// Takes what has arrived while nobody waited for anything.
+    /// Takes what has arrived while no command waited for a reply.
     func takeIdle() throws(ClientError) {
         guard let connection else { return }
         try connection.flush()
@@ -159,7 +159,7 @@ final class Session {
         if connection.hasPushes { showPushes(connection.takePushes()) }
     }
 
-    /// Who has typed AUTH is known from then on: to the views, and to the connection that follows a lost one.
+    /// Keeps the credentials of a typed AUTH for the views, and for the connection that follows a lost one.
     func rememberCredentials(_ words: [[UInt8]]) {
         let texts = words.prefix(8).map { String(decoding: $0, as: UTF8.self) }
         var given = texts.dropFirst()
@@ -244,7 +244,7 @@ final class Session {
             do {
                 try connection.send(words + [Array("COUNT".utf8), Array("1000".utf8)])
                 guard let reply = try nextReply(connection, deadline: deadline) else {
-                    // It comes when nobody waits for it any more.
+                    // It comes when the console has stopped waiting for it.
                     background.append { _, _ in }
                     break
                 }

@@ -57,7 +57,7 @@ enum WatchModes {
         var began = SystemClock.monotonicMilliseconds
         let limit = plan.repetitions > 1 ? plan.repetitions : Int.max
         var windows = 0
-        // Somebody who only wants a figure need not know Ctrl-C.
+        // A user who only wants a figure need not know Ctrl-C.
         let end =
             isLive || window != nil
             ? nil : began + Int64(plan.intervalMilliseconds > 0 ? plan.intervalMilliseconds : 1000)

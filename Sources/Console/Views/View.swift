@@ -6,12 +6,12 @@ protocol ClusterView {
     var json: ViewJSON { get }
     /// Something is diverged, down or missing: a script that asked ends with 1.
     var isNegative: Bool { get }
-    /// Who was asked.
+    /// The nodes that were asked.
     var asked: [NodeReading] { get }
 }
 
 extension ClusterView {
-    /// For a script. Where nobody answers there is no news, neither good nor bad.
+    /// For a script. Where no node answers there is no news, neither good nor bad.
     var status: Int32 {
         let reasons = asked.compactMap { node in
             if case .silent(let reason) = node.condition { reason } else { nil }

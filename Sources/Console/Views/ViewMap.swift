@@ -1,4 +1,4 @@
-/// `:map`: who sends to whom, a line for each direction, as text or as a graph for Graphviz.
+/// `:map`: the links between the nodes, a line for each direction, as text or as a graph for Graphviz.
 import Base
 
 struct ViewMap: ClusterView {

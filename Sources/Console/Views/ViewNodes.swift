@@ -1,4 +1,4 @@
-/// `:nodes`: who is there, where, and how each does.
+/// `:nodes`: which nodes there are, where, and how each does.
 import Base
 
 struct ViewNodes: ClusterView {

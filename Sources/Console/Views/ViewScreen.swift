@@ -42,7 +42,7 @@ final class ViewScreen {
         pthread_sigmask(SIG_SETMASK, &formerMask, nil)
     }
 
-    /// A signal that came meanwhile; whoever gets it restores the screen, then raises it anew.
+    /// A signal that came meanwhile; the caller restores the screen, then raises it anew.
     func pendingSignal() -> Int32? {
         var none = timespec()
         let signal = sigtimedwait(&blocked, nil, &none)

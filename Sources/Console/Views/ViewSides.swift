@@ -39,7 +39,7 @@ struct ViewSides: ClusterView {
     var rows: [SideRow]
     /// Those whose answers are compared: they answered, and the question was one for them.
     var answering: [Int]
-    /// What a second look said of a difference; nil: there was none, or there is nobody to tell.
+    /// What a second look said of a difference; nil: there was none, or there is no node to tell.
     var agreement: Agreement?
     var waitedMilliseconds: Int64 = 0
 

@@ -60,7 +60,7 @@ struct ViewLine: Equatable {
             room -= ViewText.width(kept)
             text += style.usesColour && cell.tone != .plain ? cell.tone.escape + kept + "\u{1B}[0m" : kept
         }
-        // Spaces before the end of a line are of no use to anybody who copies it.
+        // Spaces at the end of a line would be copied with it.
         guard !style.usesColour else { return text }
         while text.hasSuffix(" ") { text.removeLast() }
         return text

@@ -6,10 +6,10 @@
 ///                on this disk
 ///     places     varint count, then window(8) log(8) each: where former positions of this node's own window stand in
 ///                its log
-///     flags      u8; 1: it took writes before everybody had said whether its name had been used before; 2: its peers
+///     flags      u8; 1: it took writes before all peers had said whether its name had been used before; 2: its peers
 ///                have not yet told it all they had when it began with nothing
 ///     known      incarnation(16): as what the node is known; 0: as its directory says
-///     home       u64: where the identity lay when it was written, see `Disk.home`; 0: nobody knows
+///     home       u64: where the identity lay when it was written, see `Disk.home`; 0: unknown
 ///
 /// No bytes at all are a node that has met no peer. Another version is refused.
 import Base

@@ -1,7 +1,7 @@
 /// Making a node again out of its snapshot and its log.
 ///
 /// Several may work at once, each on its share of the partitions: every one is shown the whole log, and takes what
-/// concerns its own. Nothing is entered into a log here, and nobody else uses the partitions meanwhile.
+/// concerns its own. Nothing is entered into a log here, and no other thread uses the partitions meanwhile.
 import Base
 import Commands
 import Engine
@@ -29,7 +29,7 @@ public enum ReplayFailure: Error, Equatable, CustomStringConvertible {
 
 public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
     /// The first, because ThreadSanitizer takes the first word of this struct for what changes when the context does; if
-    /// that were the node, it would see a race between those who work at once.
+    /// that were the node, it would see a race between threads that work at once.
     private let context: UnsafeMutablePointer<ExecutionContext>
     private let node: Node
     private let partitions: PartitionArray
@@ -37,7 +37,7 @@ public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
     /// Partitions whose number leaves `share` when divided by `shareCount` are this one's.
     private let share: Int
     private let shareCount: Int
-    /// Whom the node writes as where the log has come to.
+    /// The replica that the node writes as where the log has come to.
     public private(set) var replica: Replica
     public private(set) var framesReplayed = 0
     private var framesSinceSettling = 0

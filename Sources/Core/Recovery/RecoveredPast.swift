@@ -9,12 +9,12 @@ public struct RecoveredPast: Sendable {
     public var members: [MemberEntry]
     public var cut: Stamp
     public var settleCut: Stamp
-    /// Nothing that was ever told to anybody can be missing: the node knew its own past, and then stopped in order, or
-    /// told nobody anything that was not on its disk.
+    /// Nothing that was ever told to a peer can be missing: the node knew its own past, and then stopped in order, or
+    /// told peers nothing that was not on its disk.
     public var isWhole: Bool
     /// How far of each peer's window everything is on this disk.
     public var resumePoints: [HandshakeFacts.ResumePoint]
-    /// It took writes before everybody had said whether its name had been used before, and has not heard since.
+    /// It took writes before all peers had said whether its name had been used before, and has not heard since.
     public var isUnsure: Bool
     /// It began with nothing, and ended before its peers had told it all they had.
     public var wasLoading: Bool
@@ -41,7 +41,7 @@ public struct RecoveredPast: Sendable {
 }
 
 extension Replicator {
-    /// Before anything else is done: everybody we knew is dialled, and nobody is told that we are new.
+    /// Runs first, so that the node dials the members it knew and does not pass for a newcomer.
     func resume(_ recovered: RecoveredPast) {
         members.merge(recovered.members)
         onDisk.membersVersion = members.version

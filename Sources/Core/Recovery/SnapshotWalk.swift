@@ -5,7 +5,7 @@ import Engine
 
 /// What a snapshot says of the node besides its keys: how what is in it is to be taken up again.
 public struct SnapshotOrigin: Equatable, Sendable {
-    /// Whom the node wrote as when the walk began.
+    /// The replica that the node wrote as when the walk began.
     public var replica: Replica
     /// It had met others then: what only it had was not stable.
     public var countsOthers: Bool
@@ -62,7 +62,7 @@ public struct SnapshotWalk<Lending: PartitionLending> {
         return !origin.countsOthers && !partitions[0].pointee.isSole
     }
 
-    /// The whole of a partition as it would be exported to somebody who has nothing. `write` gets it piece by piece:
+    /// The whole of a partition as it would be exported to a peer that has nothing. `write` gets it piece by piece:
     /// first the head, then slices.
     public func write<Failure: Error>(
         _ partition: Int, _ write: (_ bytes: ByteView, _ isSlice: Bool) throws(Failure) -> Void

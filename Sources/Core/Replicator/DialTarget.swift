@@ -26,7 +26,7 @@ struct DialTarget {
     var state = State.waiting
     var nextDialMilliseconds: Int64 = 0
     var backoff: Backoff
-    /// Who answered there.
+    /// The replica that answered there.
     var replica: Replica?
     var finding = Finding.nothingWrong
     /// What was last wrong with it, so that the same is not logged again and again.

@@ -1,6 +1,6 @@
 /// What of this node's knowledge would survive a crash.
 ///
-/// A node with a log announces to its peers only what is on its disk: whoever hears that a member has applied
+/// A node with a log announces to its peers only what is on its disk: a peer that hears that a member has applied
 /// something forgets what would be needed to tell it again. Readings of what has been applied are kept with the
 /// position where the log buffer ended then, and count once the log is durable up to there.
 import Base

@@ -94,8 +94,8 @@ struct HeldFrames {
         partitions[partition].map { ($0.origin, $0.frames[$0.first].bytes) }
     }
 
-    /// Lets go whatever is held of an origin that will not fill its holes any more: what anybody has applied of it comes
-    /// as state.
+    /// Lets go whatever is held of an origin that will not fill its holes any more: what other peers have applied of it
+    /// comes as state.
     mutating func removeAll(origin: Replica) {
         guard count(origin: origin) > 0 else { return }
         for partition in partitions.indices {

@@ -13,13 +13,14 @@ public enum PeerAction: Sendable {
     case endLogRead(link: Int)
     /// To be remembered over restarts.
     case keepMembers([MemberEntry])
-    /// To be remembered over restarts with what is written next; nobody waits for it. `onceSynced`: they hold when all
-    /// that has been entered into the log is on the disk, at the end of a process that ends in order.
+    /// To be remembered over restarts with what is written next; the replicator does not wait for it. `onceSynced`:
+    /// they hold when all that has been entered into the log is on the disk, at the end of a process that ends in
+    /// order.
     case noteResumePoints([HandshakeFacts.ResumePoint], onceSynced: Bool)
     /// To be remembered over restarts with what is written next: whether peers still have to tell a node that began with
     /// nothing what there is.
     case noteLoading(Bool)
-    /// To be remembered before anything is written under it. `isUnsure`: not everybody has said whether the name has
+    /// To be remembered before anything is written under it. `isUnsure`: not every peer has said whether the name has
     /// been used before.
     case keepReplica(Replica, incarnation: UInt128, isUnsure: Bool)
     /// The directory is no copy any more: all that was ever written under its names is in it, or known to be lost.

@@ -1,6 +1,6 @@
 /// One connection to a peer, as the Replicator knows it.
 ///
-/// Who dialled is the upstream: its frames flow to the acceptor, whose acknowledgements flow back. The shell
+/// The node that dialled is the upstream: its frames flow to the acceptor, whose acknowledgements flow back. The shell
 /// fills and empties the bytes; everything they mean is in here.
 import Base
 import Engine
@@ -142,14 +142,14 @@ final class PeerLink {
         var isResumed = false
         /// A heartbeat that waits until nothing of the peer's own is missing.
         var heartbeat: Heartbeat?
-        /// What the peer knew of everybody when it told its versions: ours too, once all it led in is repaired.
+        /// The peer's fences when it told its versions: ours too, once all it led in is repaired.
         var comparison: Versions?
         /// The versions of all partitions have not come yet.
         var awaitsVersions = true
         /// Whose pieces are coming.
         var stateRequest: UInt64?
         var lagMilliseconds: Int64?
-        /// Whom the peer counts; nil before its first heartbeat.
+        /// The replicas that the peer counts; nil before its first heartbeat.
         var announcedCounted: [Replica]?
         /// A member has told the peer that it is none any more.
         var isShutOut = false

@@ -1,4 +1,4 @@
-/// What this node lacks, by partition, and who has it: the order of state requests.
+/// What this node lacks, by partition, and which peer has it: the order of state requests.
 ///
 /// One request per partition is under way at a time, a few per link. A need is asked about again until what is
 /// here covers what its holder had; a frame that was let go meanwhile starts it over.

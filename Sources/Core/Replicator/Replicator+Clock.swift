@@ -61,7 +61,7 @@ extension Replicator {
         )
     }
 
-    /// Shuts the gate while our clock leads everybody's, and opens it when it does not any more.
+    /// Shuts the gate while our clock leads those of the peers, and opens it when it does not any more.
     func checkClock(_ now: Moment) {
         guard isCounting, !past.isAsking, standing.isStaying else { return }
         // What was written before the leap was seen has driven partitions ahead: their stamps would be held. By following

@@ -47,7 +47,7 @@ extension Replicator {
     }
 
     /// A time that both sides can speak of: what expired up to the settle cut may have been forgotten, by one of them
-    /// or by both, and the clock of whoever asks, which may be minutes behind, says nothing of that.
+    /// or by both, and the clock of the asking node, which may be minutes behind, says nothing of that.
     private func comparable(_ asked: Int64) -> Int64 {
         max(asked, stability.settleCut.unixMilliseconds.nearFutureMinute)
     }

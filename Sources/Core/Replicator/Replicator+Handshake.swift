@@ -5,7 +5,7 @@ import Engine
 import Replication
 
 extension Replicator {
-    /// Who we say we are: the name may have changed since the start.
+    /// How this node introduces itself: the name may have changed since the start.
     var identity: PeerIdentity {
         var identity = settings.identity
         identity.replica = replica
@@ -45,19 +45,19 @@ extension Replicator {
         }
     }
 
-    /// No cut of anybody in our cluster is later than this: what strangers wrote before it, some of us may take for
-    /// settled already, whatever our own cut is. Zero while nobody goes by our fences or we by theirs: a node that comes
-    /// back from its disk belongs to the cluster it belonged to, also before it has met anybody again.
+    /// No member's cut is later than this: a member may take what strangers wrote before it for settled. Zero while this
+    /// node shares fences with no peer. A node that comes back from its disk belongs to its former cluster before it has
+    /// met a peer again.
     var horizon: Stamp {
         let latest = fences.stamps.map(\.tick).max() ?? 0
         guard acquaintance.belongsToCluster(hasFences: latest > 0) else { return .zero }
-        // A clock that is refused has promised nothing, and would drive that of whoever comes new.
+        // A clock that is refused has promised nothing, and would drive that of a newcomer.
         let trusted = clock.isRefused ? 0 : executor.context.pointee.nowMilliseconds
         let now = UInt64(max(trusted - Stamp.epochMilliseconds, 0))
         return Stamp(tick: max(latest, stability.cut.tick, now << Stamp.counterBits), replica: replica).asCut
     }
 
-    /// What the handshake has to know of everybody else.
+    /// What the handshake has to know of the other peers.
     private var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
         facts.horizon = horizon
@@ -68,7 +68,7 @@ extension Replicator {
                     peer.identity.replica, incarnation: peer.identity.incarnation, position: $0)
             }
         }
-        // Of whom we have not met in this life the disk may know.
+        // The disk may have resume points of peers that this run has not met.
         facts.resumePoints += onDisk.resumePoints.filter { peer($0.replica) == nil }
         return facts
     }
@@ -127,7 +127,7 @@ extension Replicator {
         let isDuplicate = isTheirs && isProved && refusal.code == .duplicateNode
         targets[target].finding = isDuplicate ? .refusesAsDuplicate : .nothingWrong
         if isDuplicate { noteTakenName() }
-        // Our own former self goes away without anybody's doing, and a link kept down comes up.
+        // Our own former self goes away by itself, and a link kept down comes up.
         let isPassing = refusal.code == .duplicateNode || refusal.code == .busy
         let delay = isPassing ? targets[target].backoff.failed(&random) : targets[target].backoff.refused(&random)
         targets[target].nextDialMilliseconds = now.monotonicMilliseconds + delay
@@ -180,7 +180,7 @@ extension Replicator {
     private func reasonAgainst(_ peer: EstablishedPeer, _ now: Moment) -> String? {
         let node = peer.identity.replica.node
         if policies.isDown(node) { return "links with node \(node) are kept down" }
-        // Whoever comes new writes later than the cluster's cuts: not at a time that is an hour away.
+        // A newcomer writes later than the cluster's cuts: not at a time that is an hour away.
         guard !acquaintance.hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
         let lead = (peer.horizon.unixMilliseconds - now.unixMilliseconds) / 1000
         let reason =
@@ -190,9 +190,9 @@ extension Replicator {
         return reason
     }
 
-    /// Somebody has let us into his cluster since this handshake began, or may be about to. Whether this peer belongs to
-    /// it we shall hear in a moment; a stranger is to hear of it in the handshake, because he has to listen before he
-    /// speaks. Until then nobody may count us, nor we him, because of this link.
+    /// Another peer has let this node into its cluster since this handshake began, or may be about to. The member table
+    /// will soon say whether this peer belongs to that cluster. A stranger must hear of the cluster in the handshake,
+    /// because it has to listen before it speaks. Until then neither end may count the other because of this link.
     private func reasonToWait(_ link: PeerLink, _ peer: EstablishedPeer) -> Refusal? {
         guard link.handshake.horizon.isZero,
             members.entry(of: peer.identity.replica, incarnation: peer.identity.incarnation) == nil
@@ -202,7 +202,7 @@ extension Replicator {
         return mustWait ? .notYet(identity) : nil
     }
 
-    /// Somebody of a cluster has our proof, and may have counted us: of two clusters that let us in at once, each would
+    /// A member of a cluster has our proof, and may have counted us: of two clusters that let us in at once, each would
     /// take the other for its own.
     private func isBeingLetIn(besides link: PeerLink) -> Bool {
         horizon.isZero && links.contains { $0.number != link.number && $0.handshake.isBeingLetIn }
@@ -212,7 +212,7 @@ extension Replicator {
         horizon.isZero && links.contains { $0.number != link.number && $0.handshake.mayLetIn }
     }
 
-    /// Notes who it is; another incarnation of somebody we know has nothing of what the former had.
+    /// Notes the peer. A new incarnation of a known replica has nothing of what the former had.
     private func meet(_ identity: PeerIdentity, _ now: Moment) {
         guard let index = peers.firstIndex(where: { $0.identity.replica == identity.replica }) else {
             let position = peers.firstIndex { $0.identity.replica > identity.replica } ?? peers.count

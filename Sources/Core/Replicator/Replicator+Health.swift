@@ -1,5 +1,5 @@
-/// Who is up, as far as this node can tell. Health is reported and decides whom we dial; the one thing it ends is
-/// what an operator has asked for with --stability-timeout: a member dead for that long is expelled.
+/// Which peers are up, as far as this node can tell. Health is reported and decides whom we dial; the one thing it ends
+/// is what an operator has asked for with --stability-timeout: a member dead for that long is expelled.
 import Base
 import Commands
 import Replication
@@ -15,7 +15,7 @@ extension Replicator {
                 let link = links.first { $0.isEstablished && $0.peer?.replica == helper }
                 link?.send(.probe(sequence: sequence, about: about))
             case .changed(let peer, let former, let condition): noteCondition(peer, former, condition, now)
-            case .refuted: log(.warning, "somebody took this node for gone: it says that it is not")
+            case .refuted: log(.warning, "a peer reported this node as gone; this node has refuted that")
             }
         }
         expelTheLongDead(now)
@@ -27,12 +27,12 @@ extension Replicator {
         log(condition == .alive ? .notice : .warning, "\(name) is \(condition.name) (was \(former.name))")
         health.note(condition, of: peer, now)
         guard condition == .dead else { return }
-        // It will not send what it had not sent yet: whoever got more of it has to tell.
+        // The dead peer sends no more: other peers may have more of its writes.
         for link in links where link.isEstablished && !link.isUpstream { link.send(.versionsRequest) }
     }
 
-    /// What a node wrote under another generation before it lost its memory is closed by whoever admits it. Somebody who
-    /// hears of that former self only later does it here: nobody else will, and joiners wait for its word.
+    /// The member that admits a node's next generation closes the former one. A member that hears of the former one only
+    /// later closes it here: no other member will, and joiners wait for its word.
     private func closeFormerSelves(_ now: Moment) {
         let present = members.present
         guard present.contains(where: { detector.condition(of: $0.replica) == .dead }) else { return }
@@ -57,7 +57,7 @@ extension Replicator {
         }
     }
 
-    /// What a heartbeat says of its sender's clock and of everybody's health.
+    /// What a heartbeat says of its sender's clock and of the members' health.
     func observe(_ heartbeat: Heartbeat, of peer: PeerIdentity, _ now: Moment) {
         let trip = detector.roundTrip(with: peer.replica)?.milliseconds
         clock.limits?.heard(

@@ -31,12 +31,12 @@ extension Replicator {
     func isWorthDialling(_ target: DialTarget) -> Bool {
         if isGone { return false }
         guard let replica = target.replica else { return true }
-        // Another address of somebody we are linked with already.
+        // Another address of a peer that we are linked with already.
         if let peer = peer(replica), peer.upstream != nil { return false }
         return !policies.isDown(replica.node) && !isDeserted(target)
     }
 
-    /// We have left, or were expelled: nobody would link with us.
+    /// We have left, or were expelled: no member would link with us.
     var isGone: Bool { members.entry(of: replica, incarnation: incarnation)?.status.isGone == true }
 
     /// A row of the table that speaks of this node, by whatever name.
@@ -44,7 +44,7 @@ extension Replicator {
         entry.replica.node == replica.node && Incarnation.isOfOneDirectory(entry.incarnation, incarnation)
     }
 
-    /// Somebody links to us, so he can be reached: no reason to wait.
+    /// A peer that has linked to this node can be reached: the backoff ends.
     func dialAtOnce(_ identity: PeerIdentity, _ now: Moment) {
         for index in targets.indices
         where targets[index].replica == identity.replica || targets[index].address == identity.address {
@@ -53,7 +53,7 @@ extension Replicator {
         }
     }
 
-    /// Whoever was there is gone, and nobody else has come; a node's next generation is somebody else.
+    /// The member at this address is gone, and no other has come. A node's next generation counts as another member.
     func isDeserted(_ target: DialTarget) -> Bool {
         if members.present.contains(where: { $0.address == target.address }) { return false }
         return !target.isSeed || members.entries.contains { $0.address == target.address }

@@ -3,7 +3,7 @@
 ///
 /// To the peer it is one stream. Nothing is read ahead of what the link takes: one piece of a link is under way or
 /// waits for room in its output. Its heartbeats wait at their place in the stream, as behind frames of the window; so
-/// that the peer sees who is there and who counts him, others go out meanwhile which prove nothing.
+/// that the peer sees that this node lives and counts it, others go out meanwhile which prove nothing.
 import Base
 import Commands
 import Replication
@@ -139,8 +139,9 @@ extension Replicator {
         }
     }
 
-    /// For a peer whose heartbeats wait behind what is read, or behind a large value: who is there, and whom we count. No
-    /// fence, and nothing of what has been applied here: that is told behind everything that was written before.
+    /// For a peer whose heartbeats wait behind what is read, or behind a large value: the members' health, and the
+    /// replicas that this node counts. No fence, and nothing of what has been applied here: that is told behind
+    /// everything that was written before.
     func sendSign(of heartbeat: Heartbeat, _ link: PeerLink) {
         guard link.sending.fromLog != nil || link.sending.heartbeat != nil,
             link.unsentByteCount < chunkBytesWanted

@@ -1,6 +1,6 @@
-/// Who belongs to the cluster: admitting joiners, telling everybody, leaving, expelling.
+/// Membership: admitting joiners, telling the peers, leaving, expelling.
 ///
-/// The table goes out on every link the moment it changes, so before any heartbeat that follows from it: whoever
+/// The table goes out on every link the moment it changes, so before any heartbeat that follows from it: a peer that
 /// hears that we have applied something after a joiner came knows of the joiner already.
 import Base
 import Commands
@@ -15,10 +15,10 @@ extension Replicator {
         }
     }
 
-    /// Whom we announce that we count.
+    /// The replicas that this node announces as counted.
     var ownCounted: [Replica] { members.counted(own: replica, unfinished: departures.unfinished) }
 
-    /// Whom the cut waits for: everybody we count, and everybody whom any of them counts.
+    /// The cut waits for the replicas that this node counts, and for those that any of them counts.
     func recount() {
         var counted = members.countedByAny(own: replica, counted: ownCounted, announced: announcements)
         if faults.contains(.countsReachableOnly) {
@@ -31,7 +31,7 @@ extension Replicator {
         }
     }
 
-    /// Somebody has shown who he is.
+    /// Admits a peer that has passed the handshake.
     func announce(_ identity: PeerIdentity, _ now: Moment) {
         let before = members.version
         if members.admit(identity) {
@@ -43,7 +43,7 @@ extension Replicator {
     }
 
     func tellTable() {
-        // Whoever asks here sees it with the next turn.
+        // INFO and A2.PEERS show the change with the next turn.
         nextReportMilliseconds = 0
         for link in links where link.isEstablished { link.tell(members) }
     }
@@ -103,7 +103,7 @@ extension Replicator {
         startDepartures(members.currents.filter { $0.status.isGone }.map(\.replica).filter { !members.isForcedOut($0) })
     }
 
-    /// A member has told all it has, or is gone itself: what it had of those who went is here, or comes from others.
+    /// A member has told all it has, or is gone itself: what it had of departed replicas is here, or comes from others.
     func finishDepartures(with member: Replica) {
         if departures.noteCompared(with: member) { recount() }
     }
@@ -121,7 +121,7 @@ extension Replicator {
 
     // MARK: leaving and expelling
 
-    /// From here on nothing is written; gone is who has handed over all it wrote.
+    /// The node takes no more writes. It is gone once it has handed over all that it wrote.
     func leave(_ now: Moment) {
         guard !standing.isOut else { return }
         standing.leave()
@@ -129,11 +129,11 @@ extension Replicator {
         log(.notice, "this node leaves the cluster")
     }
 
-    /// Once all whom we reach have what we wrote; they are asked for it by those whom we do not.
+    /// Leaves once the members in reach have all that this node wrote. The others get it from them.
     func leaveWhenTold() {
         guard standing.isLeaving else { return }
         let end = node.window.end
-        // Who is out of reach for a moment is waited for: those in reach may be about to leave as well.
+        // A member that is out of reach for a moment is waited for: those in reach may be about to leave as well.
         let others = members.present.filter { $0.replica != replica && detector.condition(of: $0.replica) != .dead }
         let isTold = others.allSatisfy { other in
             links.contains {
@@ -141,12 +141,12 @@ extension Replicator {
                     && $0.sending.acknowledged >= end && $0.sending.exports.isEmpty
             } && hasAll(other.replica)
         }
-        // Who has peers and has met none has told nobody.
+        // A node that has met none of its peers has handed over nothing.
         let isLast = members.present.count < 2 && (acquaintance.hasMet || settings.seeds.isEmpty)
         guard isTold, !others.isEmpty || isLast else { return }
         standing.goOut()
         guard members.leave(replica) else { return }
-        log(.notice, "everybody in reach has what this node wrote: it has left the cluster")
+        log(.notice, "every member in reach has what this node wrote: it has left the cluster")
         tellTable()
         recount()
     }

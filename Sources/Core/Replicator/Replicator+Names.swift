@@ -5,7 +5,7 @@ import Commands
 import Replication
 
 extension Replicator {
-    /// A name that was never used, or else one that is free again: that only where somebody has told us all that was
+    /// A name that was never used, or else one that is free again: that only where a peer has told us all that was
     /// written under it.
     var nextName: Replica? {
         let names = (0..<4).map { Replica(node: settings.nodeNumber, generation: UInt8($0)) }
@@ -24,9 +24,10 @@ extension Replicator {
         actions.append(.keepReplica(name, incarnation: incarnation, isUnsure: past.isUnsure))
     }
 
-    /// Of who is gone everybody has everything once nobody counts him any more, and all of that is on everybody's disk
-    /// and has settled once the settle cut has passed this moment: the name is closed. Once it has passed that moment,
-    /// too, everybody has the table that says so, because it goes before any fence: the name may be taken up again.
+    /// Once no member counts a departed replica, every member has all its writes. When the settle cut has passed that
+    /// moment, they are settled on every disk, and this node closes the name. When the settle cut has passed the
+    /// closing too, every member has the table that says so, because a table goes before any fence. Then the name is
+    /// free.
     func closeDepartures() {
         for entry in members.currents where entry.status > .replaced && !entry.isFree {
             let gone = entry.replica
@@ -55,7 +56,7 @@ extension Replicator {
         }
     }
 
-    /// Whether anybody may still lack something of who is gone.
+    /// Whether a member may still lack writes of a departed replica.
     private func isCounted(_ gone: Replica) -> Bool {
         let missing = members.missingAcknowledgements(
             ofDeparture: gone, own: replica, counted: stability.counted, announced: announcements)

@@ -1,9 +1,9 @@
 /// Meeting a cluster for the first time, perhaps with content of our own.
 ///
-/// What was written here before is news to everybody, and the cluster's cut may have moved past it: all of it is
+/// What was written here before is news to every member, and the cluster's cut may have moved past it: all of it is
 /// renamed at once, to later than any of their cuts can be before they count us. Then we listen: peers hear neither
 /// frames nor versions of ours until we have joined what the first of them has. With the first state of a partition
-/// what we wrote there is written over it, by somebody who has seen it. Clients notice nothing of that.
+/// what we wrote there is written over it, as by a client that has seen it. Clients notice nothing of that.
 import Base
 import Commands
 import Replication
@@ -19,7 +19,7 @@ extension Replicator {
             acquaintance.noteRestamped(upTo: node.window.end)
             log(.notice, "met \(describe(peer.identity)): what was written here before counts as written now")
         }
-        // Who asks for his own past takes no writes before he has heard everybody.
+        // A node that asks for its past takes no writes before it has heard its peers.
         if past.isAsking && count == 0 || faults.contains(.speaksAtOnce) { return }
         acquaintance.listen()
     }
@@ -27,12 +27,12 @@ extension Replicator {
     /// A cluster has let this node in, and the node says nothing before it has heard what the cluster has.
     public var isListening: Bool { acquaintance.isListening }
 
-    /// Whether what was renamed when the first was met is on the disk under its new stamps. Until then nobody gets any of
-    /// it, and the disk does not remember that we have met: a crash brings the old stamps back, and who has a cluster
-    /// does not rename. His members would take them for settled and removed.
+    /// Whether what was renamed when the first was met is on the disk under its new stamps. Until then no peer gets any
+    /// of it, and the disk does not remember that we have met: a crash brings the old stamps back, and a node that has a
+    /// cluster does not rename. Its members would take them for settled and removed.
     var hasKeptNames: Bool { node.window.log.map { $0.durablePosition >= acquaintance.restampedPosition } ?? true }
 
-    /// All that somebody of the cluster has is here: now the others may hear what we have.
+    /// All that one member of the cluster has is here: now the others may hear what we have.
     func stopListening() {
         guard isListening else { return }
         acquaintance.speak(from: node.window.end)
@@ -43,7 +43,7 @@ extension Replicator {
         }
     }
 
-    /// Those who had let us in are all gone: there is nothing to hear any more, and whoever comes is to hear us.
+    /// The members that let this node in are all gone: it has nothing more to hear, and speaks to the next peer.
     func speakIfLastMember() {
         if members.present.allSatisfy({ $0.replica == replica }) { stopListening() }
     }

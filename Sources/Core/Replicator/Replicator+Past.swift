@@ -28,7 +28,7 @@ extension Replicator {
         node.writeGate = .asksForPast
     }
 
-    /// Somebody else runs under our name, perhaps on the original of our data directory: what he has written since is
+    /// Another process runs under our name, perhaps on the original of our data directory: what it has written since is
     /// not on our disk, whatever that says.
     func noteTakenName() {
         if past.isAsking { past.doubtDisk() }
@@ -41,7 +41,7 @@ extension Replicator {
         log(.error, refusal.text)
     }
 
-    /// He is gone, and the peer that has told us of him is about to tell us what he wrote.
+    /// The other process of this name is gone, and the peer that knew it is about to tell what it wrote.
     func askAgain(_ now: Moment) {
         past.wait(until: now.monotonicMilliseconds + settings.timing.ownPastMilliseconds)
     }
@@ -49,10 +49,10 @@ extension Replicator {
     func checkPast(_ now: Moment) {
         if past.open() { node.writeGate = nil }
         guard past.isAsking, !standing.isDoubted else { return }
-        // Of somebody who is gone the others may have learned since they answered: they are asked once more.
+        // Peers may have got writes of a departed replica since they answered: this node asks them once more.
         let isSure = departures.isEmpty && targets.allSatisfy { $0.isSelf || isDeserted($0) || hasTold($0) }
-        // Who is refused because its node id is taken may be its own former self, which will be missed soon. If not,
-        // it must not write under that name.
+        // The process that holds this node's id may be its own former run, which the peers will miss soon. If not, it
+        // must not write under that name.
         let taken = targets.first(where: \.refusesAsDuplicate)
         let isLate = hasWaitedEnough(now)
         let awaited = past.isCopy ? membersWhoHaveNotTold : []
@@ -82,12 +82,13 @@ extension Replicator {
         members.present.filter { $0.replica.node != replica.node && !hasTold($0.replica) }
     }
 
-    /// A next generation may have been written under already, and those who know may be the very ones who are away.
+    /// A next generation may have been written under already, and the members that know may be the very ones that are
+    /// away.
     private func tellWhomACopyAwaits(_ awaited: [MemberEntry]) {
         let names = awaited.filter { peer($0.replica)?.downstream == nil }.map(\.label).joined(separator: ", ")
         guard names != past.awaited else { return }
         past.awaited = names
-        // Those who are there are about to tell.
+        // The linked members are about to tell.
         if names.isEmpty { return node.writeGate = .asksForPast }
         let text =
             "the data directory of this node is a copy, or was restored: what was written since only its peers know, "
@@ -96,13 +97,13 @@ extension Replicator {
         log(.warning, text)
     }
 
-    /// Nobody knows more of it than it does.
+    /// No peer knows more of this node's past than its directory does: that is no copy any more.
     func settleHome() {
         if past.adoptDirectory() { actions.append(.keepHome) }
     }
 
-    /// Somebody who had forgotten everything himself may have learned of our past since he answered, from a life of another
-    /// that has ended meanwhile. Now that all are back, what they do not know is not to be had.
+    /// A peer that had lost its own data may have got writes of this node since it answered, from a process that has ended
+    /// meanwhile. Now that all are back, what they do not know is not to be had.
     private func confirmPast() {
         past.confirm()
         for link in links where link.isEstablished && !link.isUpstream {
@@ -135,7 +136,7 @@ extension Replicator {
         settleHome()
         let former = replica
         let hasPast = (0..<Slots.partitionCount).contains { !executor.versions($0)[replica].isZero }
-        // Who has met somebody in a former life may have written, told him, and lost all of it with the log's tail.
+        // A former run may have sent writes to a peer, and lost them with the log's tail.
         let mayHavePast = hasPast || acquaintance.origin == .cluster
         let wasUnsure = past.isUnsure
         past.noteAnswers(areComplete: isSure)
@@ -149,7 +150,7 @@ extension Replicator {
         } else if !isSure, !targets.contains(where: { hasTold($0) }) {
             goOnAlone(now)
         } else if !isSure {
-            log(.warning, "not all peers have answered; this node is new to those who did, and takes writes now")
+            log(.warning, "not all peers have answered; this node is new to the peers that did, and takes writes now")
         } else {
             log(.notice, "all peers have answered: this node takes writes\(hasPast ? ", its own past recovered" : "")")
         }
@@ -170,8 +171,8 @@ extension Replicator {
         members.entries.contains { $0.replica == replica && $0.incarnation != incarnation }
     }
 
-    /// Nobody has answered, so nobody can say which generations there have been: any but the first, which was the
-    /// likeliest. Should it have been used, peers refuse this node when they meet it.
+    /// No peer has said which generations there have been. The node takes any but the first, which is the likeliest to
+    /// be used. Should it have been used, peers refuse this node when they meet it.
     private func goOnAlone(_ now: Moment) {
         let generation = UInt8(1 + random.below(3))
         log(.warning, "no peer has answered: this node takes writes alone, as generation \(generation) of itself")
@@ -179,8 +180,8 @@ extension Replicator {
         goOn(as: Replica(node: settings.nodeNumber, generation: generation), now)
     }
 
-    /// Links there may have been, but nothing came over them: whoever comes next is the first. What is written until then
-    /// has seen nothing of what the others have settled, and must not pass for what removes it.
+    /// Links there may have been, but nothing came over them: the next peer counts as the first. What is written until
+    /// then has seen nothing of what the others have settled, and must not pass for what removes it.
     private func meetAnewWhereNothingCame() {
         if acquaintance.origin == .alone, !executor.knowsOthers() { acquaintance.forgetMeeting() }
     }
@@ -218,7 +219,7 @@ extension Replicator {
         members.admit(identity)
         detector = FailureDetector(
             own: free, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
-        // Everybody has to learn the new name.
+        // Every peer has to learn the new name.
         for link in links where !link.isClosing { close(link, "goes on as \(free)", now) }
         // What others have of the former is what this one is missing.
         startDepartures([former])

@@ -69,7 +69,8 @@ extension Replicator {
             && fences[replica].unixMilliseconds < now.unixMilliseconds - gap
     }
 
-    /// Whether all that a need is about is on its way by itself. Whoever asks for his own past does not wait for it.
+    /// Whether all that a need is about is on its way by itself. A node that asks for its own past does not wait for
+    /// it.
     private func isComing(_ need: RepairPlan.Need, from catchingUp: [Replica]) -> Bool {
         guard !catchingUp.isEmpty, !need.isOfOrigin, !need.wanted.stamps.isEmpty else { return false }
         let here = executor.versions(need.partition)
@@ -111,7 +112,7 @@ extension Replicator {
         _ link: PeerLink, request: UInt64, partition: Int, isLast: Bool, _ body: ByteView, _ now: Moment
     ) {
         guard repair.partition(request: request, link: link.number) == partition else {
-            return fail(link, "a state that nobody asked for")
+            return fail(link, "a state that this node did not ask for")
         }
         // The answers of a link come one behind the other, each whole.
         if link.receiving.stateRequest != request {
@@ -171,7 +172,7 @@ extension Replicator {
         }
     }
 
-    /// All that a peer led in when it told its versions is here: what it knew of everybody then, we know now.
+    /// All that a peer led in when it told its versions is here: its fences of then hold here now.
     private func finishComparison(_ link: PeerLink, _ now: Moment) {
         guard let known = link.receiving.comparison, !repair.isNeeded(link: link.number, ofOrigin: false) else {
             return
@@ -187,7 +188,7 @@ extension Replicator {
         adoptsCuts = true
     }
 
-    /// A peer has had everything of somebody up to a fence for a while, and we have not: ask what it has.
+    /// A peer has had everything of a replica up to a fence for a while, and we have not: ask what it has.
     func askAboutLeads(_ applied: Versions, _ link: PeerLink, _ now: Moment) {
         guard now.monotonicMilliseconds >= link.receiving.nextLeadMilliseconds else { return }
         let late = UInt64(settings.timing.gapMilliseconds) << Stamp.counterBits

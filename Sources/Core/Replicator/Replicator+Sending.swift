@@ -129,10 +129,10 @@ extension Replicator {
         return hasMessage
     }
 
-    /// Where nothing in the window was for the peer, it still has to hear how far it has come, for those who wait for
-    /// its acknowledgement: once a millisecond, or ahead of a heartbeat.
+    /// Where nothing in the window was for the peer, it still has to hear how far it has come, for clients that wait
+    /// for its acknowledgement: once a millisecond, or ahead of a heartbeat.
     private func maySayPosition(_ link: PeerLink) -> Bool {
-        // What comes back of our past is none of the stream: nobody is to go on from behind it unless told of it.
+        // What comes back of our past is none of the stream: no peer is to go on from behind it unless told of it.
         if past.isAsking, !past.isWhole {
             link.sending.owesPosition = false
             return false
@@ -181,7 +181,7 @@ extension Replicator {
             return fail(link, "a request for state that is none")
         }
         guard link.sending.exports.count < PeerLink.Sending.exportsMax else {
-            return fail(link, "requests for more states than anybody joins at a time")
+            return fail(link, "requests for more states than a node joins at a time")
         }
         link.sending.exports.append(
             PeerLink.Export(request: request, partition: partition, export: StateExport(wanted)))

@@ -28,7 +28,7 @@ extension Replicator {
         recount()
         onDisk.fences.note(fences, at: position)
         onDisk.cut.note(stability.cut, at: position)
-        // Whom a former life met is in the table, and counted: nothing is stable without him.
+        // Members that a former run met are in the table and counted: nothing is stable without them.
         guard acquaintance.hasEverMet else { return }
         let announced = announcedFences
         stability.note(applied: announced, cut: announcedCut, by: replica)
@@ -84,11 +84,11 @@ extension Replicator {
         standing.noteFence(fences[replica])
     }
 
-    /// Of who is gone and counted by nobody nothing comes any more: what has been applied here of all who count, has been of
-    /// him. Should his name be taken up again, that is above every cut, and what is settled here is told from it.
+    /// A departed replica that no member counts sends nothing more, so its fence follows the lowest fence of those counted.
+    /// A node that takes up its name again writes above every cut.
     private func raiseFencesOfGone() {
         let counted = stability.counted
-        // Alone we have compared with nobody.
+        // Alone we have compared with no peer.
         guard counted.contains(where: { $0 != replica }) else { return }
         guard let lowest = counted.map({ fences[$0].tick }).min(), lowest > 0,
             !faults.contains(.leavesFencesOfGone)
@@ -107,8 +107,8 @@ extension Replicator {
     }
 
     /// A fence that a former life of this replica gave holds for this one too, whatever its clock says now. And a cut
-    /// beyond our own fence is of before its sender counted us: it has gone by all his fences and no later one, and what
-    /// we write is to be later than that, too.
+    /// beyond our own fence is of before its sender counted us: it has gone by all the sender's fences and no later one,
+    /// and what we write is to be later than that, too.
     func keepFormerPromise(_ heartbeat: Heartbeat) {
         keepFormerPromise(in: heartbeat.applied)
         guard heartbeat.cut.tick > max(fences[replica].tick, past.promisedTick) else { return }

@@ -38,7 +38,7 @@ extension Replicator {
         checkStanding(now)
     }
 
-    /// To be looked at each turn: who is in reach changes too.
+    /// To be looked at each turn: links come and go.
     func checkStanding(_ now: Moment) {
         guard standing.isStaying else { return }
         // A member that means it refuses this node each time this node dials.

@@ -22,7 +22,7 @@ public final class Replicator<Lending: PartitionLending> {
     /// Ascending by number.
     var links: [PeerLink] = []
     var targets: [DialTarget] = []
-    /// Ascending by replica: everybody we have ever shaken hands with.
+    /// Ascending by replica: every peer that we have ever shaken hands with.
     var peers: [Peer] = []
 
     var members = MemberTable()
@@ -102,7 +102,7 @@ public final class Replicator<Lending: PartitionLending> {
             startAskingForPast(now)
             startLoading(now)
         } else {
-            // Nobody ever was there, or everybody that the disk remembers is gone.
+            // The node never had peers, or all that the disk remembers are gone.
             settleHome()
             if node.writeGate == .asksForPast { node.writeGate = nil }
             node.isLoading = false
@@ -204,7 +204,7 @@ struct ReplicationCounters {
     var heldAhead: UInt64 = 0
 }
 
-/// Somebody we have shaken hands with.
+/// A node that we have shaken hands with.
 struct Peer {
     var identity: PeerIdentity
     /// What of its window has been applied here, for going on where a link broke off.

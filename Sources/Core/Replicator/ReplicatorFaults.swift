@@ -22,13 +22,13 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let countsReachableOnly = ReplicatorFaults(rawValue: 64)
     /// What has been applied is announced before it is on the disk.
     public static let announcesUnsynced = ReplicatorFaults(rawValue: 128)
-    /// Who comes new to a cluster says what it has before it has heard what the others have.
+    /// A node that comes new to a cluster says what it has before it has heard what the others have.
     public static let speaksAtOnce = ReplicatorFaults(rawValue: 256)
     /// A joiner is counted by those members alone that it has met.
     public static let countsMetOnly = ReplicatorFaults(rawValue: 512)
     /// What is announced to have been applied is on the disk, but not that it was announced.
     public static let forgetsFences = ReplicatorFaults(rawValue: 1024)
-    /// Fences of who is gone stay where he left them.
+    /// The fences of a departed replica stay where it left them.
     public static let leavesFencesOfGone = ReplicatorFaults(rawValue: 4096)
     /// Under `fsync always` versions and states go out before the disk has what they tell of.
     public static let tellsUnsynced = ReplicatorFaults(rawValue: 8192)

@@ -3,7 +3,7 @@
 ///
 /// The order is derived from the cells: no record and no state speaks of it. An element leaves it before its cell changes. It
 /// comes in again when the frame ends, or earlier when a command asks for the order. So the order never points at an entry
-/// that has been freed, whoever changes the cell: a client, a peer's frame, a settling counter, or a draft taken back.
+/// that has been freed, whatever changes the cell: a client, a peer's frame, a settling counter, or a draft taken back.
 import Base
 import CRDT
 

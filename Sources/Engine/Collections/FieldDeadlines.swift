@@ -1,7 +1,7 @@
 /// Fields of a hash that expire.
 ///
 /// A field is a cell as a key is, and expires as one. What differs is how it is found: readers of the hash count its fields, so
-/// those that have expired are marked before anybody counts. The hash keeps the order of their deadlines for that.
+/// those that have expired are marked before a reader counts. The hash keeps the order of their deadlines for that.
 import Base
 import CRDT
 
@@ -66,8 +66,8 @@ extension Partition {
 
     // MARK: giving memory back
 
-    /// Forgets expired fields where everybody who counts has their deadline. Returns how many, and the earliest deadline that
-    /// is left.
+    /// Forgets expired fields where every member has their deadline. Returns how many, and the earliest deadline that is
+    /// left.
     mutating func reclaimFields(
         of collection: UnsafeMutablePointer<Collection>, at unixMilliseconds: Int64
     ) -> (count: Int, earliestMilliseconds: Int64) {

@@ -46,7 +46,7 @@ extension KeyHandle {
     @inline(never)
     func replaceCollections(_ change: DeadlineChange) -> DeadlineChange {
         var change = change
-        // A string behind it has a deadline of its own, which nobody has seen.
+        // A string behind it has a deadline of its own, which no client has seen.
         if case .keep = change, let shown = shownCollection()?.entry.collection {
             change = shown.deadline.map { .at(milliseconds: $0) } ?? .none
         }

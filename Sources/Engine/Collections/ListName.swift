@@ -33,8 +33,8 @@ public enum ListName {
         }
     }
 
-    /// The same for a list that comes from elsewhere as a whole: its first element has the number 0. Whoever imports the same
-    /// list gives its elements the same names.
+    /// The same for a list that comes from elsewhere as a whole: its first element has the number 0. Every node that imports
+    /// the same list gives its elements the same names.
     public static func write(to name: inout ByteBuffer, number: UInt64) {
         compose(&name, .empty, behind, .zero, number)
     }

@@ -214,8 +214,8 @@ extension Partition {
                     part: .deadline)))
     }
 
-    /// A client has written after the deadline, of which nobody here had heard: what it wrote must not go with the rest. The
-    /// rest is removed one by one, and the deadline taken back.
+    /// A client has written after the deadline, of which this node had not heard: what it wrote must not go with the rest.
+    /// The rest is removed one by one, and the deadline taken back.
     public mutating func lengthenOutlived(_ context: inout ExecutionContext) {
         let outlived = collections.outlived
         collections.outlived = []

@@ -11,7 +11,7 @@ extension Partition {
     public mutating func commitDraft(_ context: inout ExecutionContext) {
         if context.draft.isEmpty { return }
         let (drafts, leavesAccessAlone) = (context.drafts, context.leavesAccessAlone)
-        // What is written now is written for good, and nobody uses a key by it.
+        // What is written now is written for good, and counts as no use of a key.
         context.drafts = false
         context.leavesAccessAlone = true
         withUnsafeMutablePointer(to: &self) { partition in

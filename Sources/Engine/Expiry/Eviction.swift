@@ -54,7 +54,7 @@ extension Partition {
     private func evictionScore(
         _ entry: Entry, _ policy: EvictionPolicy, _ clock: AccessClock, _ random: inout SeededRandom
     ) -> UInt64 {
-        // Keys last written here go first: peers need not hear of what they own from somebody else.
+        // Keys last written here go first: a node evicts its own writes before those of its peers.
         let own: UInt64 = entry.stamp.replica == replica ? 1 : 0
         switch policy {
         case .noEviction: return 0

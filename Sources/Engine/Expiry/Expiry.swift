@@ -1,9 +1,9 @@
 /// Deadlines: expiry is a function of state and time; this file only gives memory back.
 ///
-/// A read never shows a key past its deadline, whether or not it was reclaimed. A sweep walks the partitions
-/// in slices and frees what has expired and is stable. Each partition knows the earliest deadline in it, and
-/// how well the last sweep paid, so idle partitions cost nothing and a million keys expiring at once are
-/// freed in slices that nobody notices.
+/// A read never shows a key past its deadline, whether or not it was reclaimed. A sweep walks the partitions in slices
+/// and frees what has expired and is stable. Each partition knows the earliest deadline in it, and how well the last
+/// sweep paid, so idle partitions cost nothing and a million keys expiring at once are freed in slices that no client
+/// notices.
 import Base
 import CRDT
 
@@ -67,14 +67,14 @@ extension Partition {
         arena.free(entry.address, entry.allocatedBytes)
     }
 
-    /// Forgets an expired key, where everybody who counts has it: nothing is sent, every node does the same.
+    /// Forgets an expired key, where every member has it: nothing is sent, every node does the same.
     @inline(never)
     mutating func reclaimExpired(
         _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64,
         _ context: inout ExecutionContext
     ) {
         if position.entry.kind == .collection, position.entry.collection.pointee.isTouched { return }
-        // Who only reads a hash leaves it as it is.
+        // A command that only reads a hash leaves it as it is.
         if let collection = collection(of: table), !collection.pointee.isTouched { return }
         guard !position.entry.isDrafted, mayReclaim(position.entry, context.nowMilliseconds) else { return }
         context.expiredKeys &+= 1
@@ -165,7 +165,7 @@ extension Partition {
             let hash = hash(of: Entry(address: address).key)
             guard let position = tables[sweep.database].find(hash, where: { $0.address == address }) else { continue }
             context.expiredKeys &+= 1
-            // Whoever watched it alive sees that it is gone; whoever watched it expired has missed nothing.
+            // A client that watched it alive sees that it is gone; one that watched it expired has missed nothing.
             forget(position, changeableTable(sweep.database), hash)
         }
         for collection in hashes {

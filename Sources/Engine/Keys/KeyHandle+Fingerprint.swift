@@ -7,7 +7,7 @@ extension KeyHandle {
     /// The key's whole state, in general form whatever form its entry has.
     public var state: KeyState { partition.pointee.state(of: self) }
 
-    /// Spoils what the key shows and tells nobody; false for a key that is not there.
+    /// Spoils what the key shows and tells no peer; false for a key that is not there.
     public func corrupt() -> Bool {
         partition.pointee.corrupt(database: database, key: name, &context.pointee)
     }

@@ -217,7 +217,7 @@ extension KeyHandle {
         return value
     }
 
-    /// In place while nobody is sending the block and it has room; into a larger copy otherwise.
+    /// In place while no connection is sending the block and it has room; into a larger copy otherwise.
     private func extendBlock(_ entry: Entry, to length: Int, _ stamp: Stamp) -> UnsafeMutablePointer<UInt8> {
         entry.stamp = stamp
         noteAccess(entry)

@@ -50,7 +50,7 @@ extension KeyHandle {
         return position == nil || !position.unsafelyUnwrapped.entry.isUnsettled
     }
 
-    /// Tells those who wait for it that the key was written: once for each frame that has a record of it, while the
+    /// Tells watching clients that the key was written: once for each frame that has a record of it, while the
     /// partition is held.
     @inline(__always)
     public func announce() {
@@ -161,7 +161,7 @@ extension KeyHandle {
         return true
     }
 
-    /// INCRBY: adds to whatever number stands there, concurrently with everybody else.
+    /// INCRBY: adds to whatever number stands there, concurrently with other nodes.
     @inline(__always)
     public func increment(by amount: Int64) throws(IncrementFailure) -> Int64 {
         if isCollection { throw .wrongType }
@@ -189,8 +189,8 @@ extension KeyHandle {
         return sum
     }
 
-    /// Goes on with this replica's run where nobody may have folded it, else begins one. False where it has grown too
-    /// large.
+    /// Goes on with this replica's run where no member may have folded it, else begins one. False where it has grown
+    /// too large.
     @inline(__always)
     func addIncrement(_ amount: Int64, to record: inout PlainRecord, _ entry: Entry?) -> Bool {
         guard let entry else {

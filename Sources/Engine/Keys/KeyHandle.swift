@@ -100,7 +100,7 @@ extension KeyHandle {
         return nil
     }
 
-    /// What somebody wrote without having seen the deadline outlives it; what is only remembered of a deleted key is no
+    /// What a node wrote without having seen the deadline outlives it; what is only remembered of a deleted key is no
     /// key. May give the entry another form.
     private func isVisible(_ position: SlotPosition) -> Bool {
         let entry = position.entry

@@ -1,7 +1,7 @@
 /// The keys of one partition that clients WATCH, each with whether it was written since.
 ///
 /// Nearly always empty, so a write pays one test. Otherwise it finds the watches of its key by their hash: a client that
-/// watches a hundred thousand keys makes nobody's writes slow.
+/// watches a hundred thousand keys slows no other client's writes.
 import Base
 
 struct WatchList {
@@ -44,7 +44,7 @@ struct WatchList {
         isEmpty = hashesByClient.isEmpty
     }
 
-    /// `isThere`: a reader sees the key after the write. Where none does, who has watched it as absent has missed nothing.
+    /// `isThere`: a reader sees the key after the write. Where none does, a client that has watched it as absent has missed nothing.
     @inline(never)
     mutating func markWritten(database: Int, key: ByteView, isThere: Bool = true) {
         let hash = keyHash(key, seed: seed)

@@ -93,6 +93,6 @@ extension Partition {
     @inline(__always)
     public mutating func takeDependencies() -> FewStamps { dependencyChain.take(receiver.versions, author: replica) }
 
-    /// The frame being drafted goes out without its records: whoever repairs what they did must not need it.
+    /// The frame being drafted goes out without its records: a peer that repairs what they did must not need it.
     public mutating func startDependenciesOver() { dependencyChain.startOver() }
 }

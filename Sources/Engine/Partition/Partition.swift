@@ -1,8 +1,8 @@
 /// One of the 256 partitions of a node: the keys of 64 consecutive slots, their clock and their context.
 ///
-/// The unit of locking. Whoever calls a method has been lent the partition; nothing here knows of threads.
-/// A write stamps itself with the partition's clock, applies, and leaves its record in the execution
-/// context; when the command is done, Core turns the records into a frame and closes the draft.
+/// The unit of locking. The caller of a method has been lent the partition; nothing here knows of threads. A write
+/// stamps itself with the partition's clock, applies, and leaves its record in the execution context; when the command
+/// is done, Core turns the records into a frame and closes the draft.
 import Base
 import CRDT
 
@@ -179,7 +179,7 @@ public struct Partition: ~Copyable {
         return draftStamp
     }
 
-    /// Who writes the frame being drafted, and what is known here.
+    /// The replica that writes the frame being drafted, and what is known here.
     mutating func author(_ context: inout ExecutionContext) -> Delta.Author {
         Delta.Author(
             stamp: stampForWrite(&context), nowMilliseconds: context.nowMilliseconds, announcedCut: announcedCut,

@@ -1,10 +1,9 @@
 /// Joining a cluster that has never heard of this replica, with what was written here meanwhile.
 ///
-/// What the cluster has settled has lost its name, and its cuts promise that whoever writes has seen it. That is not
-/// true of what was written alone: beside such a write, an increment that has settled at one member and not at another
-/// is a value here and an increment there. So the cluster's state is taken as by somebody who has nothing, and what
-/// was here is written over it, as now, by somebody who sees it. Until then nobody may have seen anything of this
-/// partition.
+/// What the cluster has settled has lost its name, and its cuts promise that every writer has seen it. That is not true
+/// of what was written alone: beside such a write, an increment that has settled at one member and not at another is a
+/// value here and an increment there. So the cluster's state is taken as by a node that has nothing, and what was here
+/// is written over it, as now, by a writer that sees it. Until then no peer may have seen anything of this partition.
 import Base
 import CRDT
 

@@ -9,7 +9,7 @@ extension Partition {
     /// What every member is known to have applied.
     public var announcedCut: Stamp { isSole ? latestOwnStamp : cut }
 
-    /// Somebody may have folded any run of this replica that ended at or before this: of a former life it is not known
+    /// A member may have folded any run of this replica that ended at or before this: of a former life it is not known
     /// which cut it announced last.
     var foldedUpTo: Stamp { max(announcedCut, formerOwnPast) }
 
@@ -20,8 +20,8 @@ extension Partition {
         return receiver.faults.contains(.settlesAtOwnCut) ? cut : announcedByAll
     }
 
-    /// The cut, where it speaks of everybody: not on a node that counts only itself, nor while there are writes here from
-    /// before both sides had heard of each other.
+    /// The cut, where it speaks of all members: not on a node that counts only itself, nor while there are writes here
+    /// from before both sides had heard of each other.
     var cutAgreed: Stamp { isSole || announcedByAll < settlesAfter ? .zero : cut }
 
     /// Whether what is here was written among others, as far as it shows.
@@ -70,10 +70,10 @@ extension Partition {
         self.cut = max(self.cut, cut)
         if walkers == 0 { announcedByAll = max(announcedByAll, settleCut) }
         returns.settle(settleCut)
-        // A state, or this node's former life, may have shown more of somebody than has been heard since.
+        // A state, or this node's former life, may have shown more of a replica than has been heard since.
         if fences.covers(self.fences) { self.fences = fences } else { self.fences.formUnion(fences) }
         if receiver.deferred.isEmpty, receiver.pendingClears.isEmpty { return }
-        // What a crash has lost everywhere never comes; nobody has to remember that it was removed.
+        // What a crash has lost everywhere never comes; no node has to remember that it was removed.
         var applied = receiver.versions
         applied.formUnion(fences)
         receiver.deferred.purge(applied)

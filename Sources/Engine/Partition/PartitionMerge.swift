@@ -149,7 +149,7 @@ extension Partition {
             guard database < databaseCount else { return nil }
             decoded.append(record)
         }
-        // Nobody removes, or builds on, what is still to be written.
+        // No frame removes, or builds on, what is still to be written.
         return reader.latestStamp <= frame.stamp ? decoded : nil
     }
 

@@ -117,8 +117,9 @@ extension Partition {
 
     // MARK: in between, and at the end
 
-    /// What every member had applied when the log came to this place, and the fences that go with it: who says that
-    /// he has settled up to a cut and not that he has everything up to there is taken for one who lost his memory.
+    /// What every member had applied when the log came to this place, and the fences that go with it: a node that says
+    /// that it has settled up to a cut and not that it has everything up to there is taken for one that lost its
+    /// memory.
     public mutating func replayCuts(
         cut: Stamp, settleCut: Stamp, fences: Versions, _ context: inout ExecutionContext
     ) {
@@ -148,8 +149,8 @@ extension Partition {
 }
 
 extension Partition {
-    /// Somebody writes this partition out for a snapshot, slice by slice. Until he is done nothing settles that had
-    /// not when he began: what is written meanwhile keeps its names in what he writes, and the log will repeat it.
+    /// A snapshot writes this partition out, slice by slice. Nothing more settles until it is done: writes in between
+    /// keep their stamps in the snapshot, and the log repeats them.
     public mutating func beginWalk() { walkers += 1 }
 
     public mutating func endWalk() {

@@ -1,9 +1,9 @@
-/// Renaming everything a partition holds, for a node that has met nobody yet; see CRDT/Restamping.
+/// Renaming everything a partition holds, for a node that has met no peer yet; see CRDT/Restamping.
 import Base
 import CRDT
 
 extension Partition {
-    /// Everything here is written anew under one stamp above `floor`. Nobody may have seen any of it.
+    /// Everything here is written anew under one stamp above `floor`. No peer may have seen any of it.
     public mutating func restamp(above floor: Stamp, _ context: inout ExecutionContext) {
         precondition(draftStamp.isZero, "restamped in the middle of a frame")
         clock.observe(floor)

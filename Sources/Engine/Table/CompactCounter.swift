@@ -159,8 +159,8 @@ struct CompactCounter {
         return append(Part(start: start, last: last, sum: sum))
     }
 
-    /// Everything live becomes resets, as a SET or DEL by somebody who has seen all of it leaves them: of each
-    /// replica its latest run.
+    /// Everything live becomes resets, as a SET or DEL by a node that has seen all of it leaves them: of each replica
+    /// its latest run.
     mutating func resetAll() -> Bool {
         let old = self
         clear { _ in true }
@@ -171,7 +171,7 @@ struct CompactCounter {
         return true
     }
 
-    /// Forgets what nobody can ask for any more.
+    /// Forgets what no frame can ask for any more.
     mutating func settle(_ cut: Stamp) -> Bool {
         if let deadline, deadline <= cut.unixMilliseconds { return false }
         guard modified <= cut else { return settlePartly(cut) }

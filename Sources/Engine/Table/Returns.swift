@@ -1,10 +1,10 @@
 /// Keys that came back: gone here without a trace, and made anew by a write older than the one that removed them. And
 /// keys that a state left as they are, though its sender may have removed of them what never came here.
 ///
-/// Such a key shows the older stamp alone. Somebody who has applied that write, but not the remove, would be told that
-/// the key is as he knows it, and keep what was removed. So their stamps are remembered, as a range, for as long as a
-/// member may lack the remove, and what is in it goes out under the stamp of the remove. The range is of two spans, of
-/// which the older is dropped once everybody has all removes it speaks of.
+/// Such a key shows the older stamp alone. A peer that has applied that write, but not the remove, would be told that
+/// the key is as the peer knows it, and keep what was removed. So their stamps are remembered, as a range, for as long
+/// as a member may lack the remove, and what is in it goes out under the stamp of the remove. The range is of two
+/// spans, of which the older is dropped once every member has all removes it speaks of.
 import Base
 import CRDT
 

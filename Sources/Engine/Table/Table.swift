@@ -295,7 +295,7 @@ struct Table: ~Copyable {
         if oldBucketCount <= 32 { move(bucketsMax: oldBucketCount, &arena, pages) }
     }
 
-    /// Shrinks when most buckets stand empty. Called by whoever removes in bulk or idles.
+    /// Shrinks when most buckets stand empty. Called after removals in bulk, and in idle time.
     mutating func shrinkIfSparse(_ arena: inout Arena, _ pages: PageSource) {
         guard !isMoving, bucketCount > 16, count * 2 < bucketCount * Self.entriesPerBucketMin else { return }
         var smaller = Self.size(below: bucketCount)
@@ -363,7 +363,7 @@ struct Table: ~Copyable {
         }
     }
 
-    /// The same for all entries of the bucket that holds `position`: for whoever looks at random places.
+    /// The same for all entries of the bucket that holds `position`: for samples from random places.
     func visitBucket(with position: UInt64, _ body: (SlotPosition) -> Void) -> UInt64? {
         guard let bucket = bucket(for: position) else { return nil }
         var at = bucket

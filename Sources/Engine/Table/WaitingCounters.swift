@@ -73,7 +73,7 @@ struct WaitingCounters {
         return place
     }
 
-    /// Shows the first of the line, for those who want to fetch them ahead.
+    /// Shows the first of the line, for prefetching.
     @inline(__always)
     func peek(_ countMax: Int, _ cut: Stamp, _ body: (Place) -> Void) {
         for place in line[head..<min(head + countMax, line.count)] where place.tick <= cut.tick { body(place) }
@@ -85,7 +85,7 @@ extension Partition {
     mutating func settleCounters(_ context: inout ExecutionContext) {
         if waitingCounters.isEmpty { return }
         let cut = isSole ? Stamp.distantFuture : settleCut
-        // Nobody has used what merely settles.
+        // Settling counts as no use of a key.
         let leavesAccessAlone = context.leavesAccessAlone
         context.leavesAccessAlone = true
         defer { context.leavesAccessAlone = leavesAccessAlone }
@@ -204,7 +204,7 @@ extension Partition {
         return true
     }
 
-    /// A plain number as a counter that nobody has incremented; nil for what is no number.
+    /// A plain number as a counter without increments; nil for what is no number.
     mutating func counter(plain entry: Entry) -> CompactCounter? {
         guard let number = entry.kind == .integer ? entry.integer : entry.inlineBytes.canonicalInteger else {
             return nil
@@ -214,7 +214,7 @@ extension Partition {
             isSettled: isSole || entry.stamp <= settleCut)
     }
 
-    /// Gives a counter the general form, for those who look at what a deadline has left of it.
+    /// Gives a counter the general form, for callers that look at what a deadline has left of it.
     mutating func generalize(_ position: SlotPosition, _ handle: KeyHandle) {
         let state = CompactCounter(position.entry).state
         let entry = handle.shape(

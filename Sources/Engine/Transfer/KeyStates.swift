@@ -8,7 +8,7 @@ import Base
 import CRDT
 
 extension Partition {
-    /// Writes the states of keys. Those that are not here are left out: whoever has them keeps them.
+    /// Writes the states of keys. Those that are not here are left out: a peer that has them keeps them.
     public func writeKeyStates(_ keys: [(database: Int, name: [UInt8])], into out: inout ByteBuffer) {
         out.append(StateExport.version)
         out.append(littleEndian: settleCut.rawValue)
@@ -95,7 +95,7 @@ private func precedes(_ left: KeyState, _ right: KeyState) -> Bool {
     return leftBytes.view < rightBytes.view
 }
 
-/// The states that `writeKeyStates` wrote, for those who look at them without taking them over.
+/// The states that `writeKeyStates` wrote, for tools that look at them without taking them over.
 public struct KeyStatesReader {
     private var reader: ByteReader
     private let settledUpTo: Stamp

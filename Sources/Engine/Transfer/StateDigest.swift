@@ -42,7 +42,7 @@ public struct StateDigest: Equatable, Sendable {
         }
     }
 
-    /// Adds what one call of `StateExport.writeSlice` has written, for whoever never has the whole.
+    /// Adds what one call of `StateExport.writeSlice` has written, for a caller that never has the whole.
     public mutating func add(slice bytes: ByteView, databases: Int = Limits.databasesMax) throws(StateFailure) {
         var reader = ByteReader(bytes)
         guard reader.byte() == StateExport.Tag.slice else { throw .malformed }

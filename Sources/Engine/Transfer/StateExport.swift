@@ -10,9 +10,9 @@
 ///     entry    = 16 + (1 deadline · 2 integer · 4 raw), place stamp(8) [deadline(8)] value or integer(8)
 ///              | 32 place state | 48 hash(8): a cell at this place is here, and was left out
 ///
-/// Versions raise the receiver's only as far as the head's, which are older than every key. What a slice's keys
-/// lack is judged by the slice's own, as the partition stood then. The hash of a name is salted, so that nobody
-/// can choose names that pass for each other.
+/// Versions raise the receiver's only as far as the head's, which are older than every key. What a slice's keys lack is
+/// judged by the slice's own, as the partition stood then. The hash of a name is salted, so that no client can choose
+/// names that pass for each other.
 import Base
 import CRDT
 
@@ -53,7 +53,7 @@ public struct StateExport: Sendable {
         head.context = StateContext(
             versions: versions, fences: partition.pointee.fences, settleCut: partition.pointee.settleCut,
             deferred: partition.pointee.receiver.deferred, pendingClears: partition.pointee.receiver.pendingClears)
-        // A node that counts only itself has a cut that nobody else has agreed to.
+        // A node that counts only itself has a cut that no peer has agreed to.
         head.cut = partition.pointee.isSole ? .zero : partition.pointee.cut
         head.chains = partition.pointee.exportChains
         head.encode(to: &out)
@@ -135,7 +135,7 @@ public struct StateExport: Sendable {
         if next == nil { collections.removeLast() }
     }
 
-    /// For those who put a state together without a partition.
+    /// For tools that put a state together without a partition.
     public static func beginSlice(
         versions: Versions, fences: Versions, settleCut: Stamp, into out: inout ByteBuffer
     ) {
@@ -231,7 +231,7 @@ extension StateEntry {
 }
 
 extension Partition {
-    /// Differs from one state to the next, and nobody outside can tell it in advance.
+    /// Differs from one state to the next, and no client can tell it in advance.
     func exportSalt(_ versions: Versions) -> UInt64 {
         var bytes = ByteBuffer(capacity: 64)
         bytes.append(versions)

@@ -53,7 +53,7 @@ extension Partition {
         clock.observe(latest)
         if known.coversAll(of: document.head.context) { return .joined(keysChanged: 0) }
         if meetsStrangers {
-            // Whatever cut passes this was announced by those who count both.
+            // Whatever cut passes this was announced by members that count both.
             let tick = max(clock.tick, announcedByAll.tick) + 1
             settlesAfter = Stamp(tick: tick, replica: replica).asCut
         }

@@ -10,8 +10,8 @@ struct StateJoiner {
     private(set) var keysChanged = 0
     /// The highest cut that anything joined may have been settled at.
     private(set) var settledUpTo = Stamp.zero
-    /// The lowest stamp of a key that stays as it is here although the sender has it otherwise. What he removed of it may
-    /// never have come here, and nothing of the key tells of that.
+    /// The lowest stamp of a key that stays as it is here although the sender has it otherwise. What the sender removed
+    /// of it may never have come here, and nothing of the key tells of that.
     private(set) var keptFrom = Stamp.distantFuture
     /// What the sender's keys show beyond its head's versions, of each replica the latest.
     private(set) var seenAhead = Versions()
@@ -112,7 +112,7 @@ struct StateJoiner {
             return
         }
         if !mine.isBlank, joined.modified <= mine.modified {
-            // It changed by what is gone, and who does not know that yet must not take it for known.
+            // It changed by what is gone, and a peer that does not know that yet must not take it for known.
             joined.raiseModified(to: rule.there.versions.stamps.max() ?? .zero)
         }
         handle.become(joined)

@@ -86,7 +86,7 @@ struct StateDocument {
     }
 }
 
-/// A state read from front to back, for those who look at one without joining it.
+/// A state read from front to back, for tools that look at one without joining it.
 public struct StateReader {
     public enum Item {
         /// What the sender knew when it wrote the keys that follow; `deferred` and clears are the head's.

@@ -17,7 +17,7 @@ public struct StateRequest: Equatable, Sendable {
         self.isEmpty = isEmpty
     }
 
-    /// Of somebody who has nothing.
+    /// Of a node that has nothing.
     public static let everything = StateRequest(versions: Versions(), fences: Versions(), isEmpty: true)
 
     public func encode(to out: inout ByteBuffer) {

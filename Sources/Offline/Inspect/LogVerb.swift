@@ -262,7 +262,7 @@ extension JSONOutput {
 /// Cutting off what a crash has left at the end of a log.
 private enum LogFix {
     static func run(_ tool: Tool) throws -> Int32 {
-        // Alone: whoever serves from it would write on behind the cut.
+        // Alone: a node that serves from it would write on behind the cut.
         let directory = try DataDirectory(
             tool.dataDirectory, on: SystemDisk(), for: .serving(processIdentifier: Int(ProcessFacts.id)))
         let reading = try LogReading(directory)

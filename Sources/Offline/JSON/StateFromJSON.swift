@@ -1,5 +1,5 @@
-/// Reading back what `StateJSON` wrote. The bytes made are read once more by those who read states, so nothing comes
-/// out of here that a node would refuse.
+/// Reading back what `StateJSON` wrote. The bytes made are read once more by `StateReader`, so nothing comes out of
+/// here that a node would refuse.
 import Base
 import CRDT
 import Engine

@@ -1,4 +1,4 @@
-/// A snapshot made of what another database had: all keys written at one moment by one replica, which nobody else
+/// A snapshot made of what another database had: all keys written at one moment by one replica, which no other node
 /// knows yet.
 ///
 /// A dump's keys come in any order and a snapshot's by partition. A file is gone through several times, each time for

@@ -115,7 +115,7 @@ final class RDBReader {
         guard version >= 5 else { return try checkNothingFollows() }
         let computed = source.checksum
         let stored = try source.littleEndian(UInt64.self)
-        // Zero: whoever wrote it was told not to compute one.
+        // Zero: the server that wrote it was told not to compute one.
         guard stored == 0 || stored == computed else {
             throw .corrupt(
                 "\(source.name): the checksum says \(String(stored, radix: 16)) and the bytes say "

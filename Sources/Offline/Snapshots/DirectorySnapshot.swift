@@ -1,5 +1,5 @@
-/// A data directory as a snapshot: the newest snapshot in it and the log behind that, put together as a node would
-/// that starts. Nothing in the directory is changed, and nobody may be serving from it.
+/// A data directory as a snapshot: the newest snapshot in it and the log behind that, put together as a node would that
+/// starts. Nothing in the directory is changed, and no node may be serving from it.
 import Base
 import CRDT
 import Commands
@@ -10,7 +10,7 @@ import Options
 import Replication
 import Storage
 
-/// Nobody else is there: nothing to lock.
+/// No other thread is there: nothing to lock.
 struct Undisturbed: PartitionLending {
     func acquire(_ partition: Int) {}
     func release(_ partition: Int) {}

@@ -1,7 +1,7 @@
 /// A snapshot as if all of it had been written now, by one node alone: nothing is left of the stamps it had.
 ///
 /// For a cluster whose stamps lie ahead of its clocks. A clock never goes back behind a stamp that it has followed, and
-/// tells its peers; so the only way back is a directory in which nobody has followed anything.
+/// tells its peers; so the only way back is a directory in which no clock has followed any stamp.
 import Base
 import CRDT
 import Core

@@ -1,6 +1,6 @@
 /// `a2 snapshot restore`: a data directory out of a snapshot, or its keys into a running node.
 ///
-/// Whoever restores an old snapshot under the name it was written as would write stamps that its peers have seen
+/// A node restored from an old snapshot under the name it was written as would write stamps that its peers have seen
 /// already, and they would silently drop what they stand for. So the node gets a new incarnation and goes on as the
 /// next generation, and its identity says that it did not stop in order: peers are asked for its past first.
 import Base
@@ -59,7 +59,7 @@ enum RestoreVerb {
             throw ToolFailure.refused("\(path) holds a node's data already; --force replaces it")
         }
         if tool.has("dry-run") { return }
-        // Nobody may be serving from it.
+        // No node may be serving from it.
         do {
             let directory = try DataDirectory(path, on: SystemDisk(), for: .reading)
             _ = directory.path
@@ -142,7 +142,7 @@ enum WriteReport {
     }
 }
 
-/// Who the node of a restored directory will be.
+/// The identity that the node of a restored directory gets.
 struct RestorePlan {
     private let survey: SnapshotSurvey
     private let owner: LogOwner

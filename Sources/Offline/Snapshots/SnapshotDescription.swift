@@ -29,7 +29,7 @@ protocol SnapshotSource {
     /// Gives every section in ascending order, and returns what the end says. Can be called again, unless the source
     /// is a pipe.
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter
-    /// One partition's state, for those who compare two snapshots side by side; empty where it is not in it.
+    /// One partition's state, for comparing two snapshots side by side; empty where it is not in it.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8]
 }
 

@@ -25,7 +25,7 @@ public enum SnapshotMain {
 }
 
 extension Tool {
-    /// Where results go; nobody is given a binary file on a terminal by mistake.
+    /// Where results go; a binary file never goes to a terminal.
     func output(isText: Bool) throws -> String {
         guard let path = value("output") else {
             throw UsageError("\(verb) needs --output FILE, or - for standard output")

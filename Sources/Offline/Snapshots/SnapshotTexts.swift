@@ -44,7 +44,7 @@ final class TextSnapshot: SnapshotSource {
     let name: String
     /// Where it is not a file.
     private let contents: FileContents?
-    /// Once somebody has asked for a single partition.
+    /// Once the caller has asked for a single partition.
     private var states: [Int: [UInt8]]?
 
     init(_ path: String) {

@@ -112,7 +112,7 @@ public enum ManualPages {
         text += ".Ss [console.nodes]\n"
         text += Mdoc.text(
             "Nodes by name, for a2 console: a key is a name, its value a text, redis:// URI or host:port. a2 console NAME "
-                + "connects there, @NAME COMMAND sends it there, @all COMMAND to all of them. Not for the server; who "
+                + "connects there, @NAME COMMAND sends it there, @all COMMAND to all of them. Not for the server; a user who "
                 + "reads the file reads the passwords of URIs in it.")
         text += "\n"
         text += ".Sh EXAMPLES\n.Bd -literal -offset indent\n"

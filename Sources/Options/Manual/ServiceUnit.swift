@@ -3,14 +3,14 @@
 /// For systemd 252 and later. What it forbids, a2 does not need.
 
 public enum ServiceUnit {
-    /// Nothing a unit should say, because everybody may read it, or cannot, because it starts in another directory.
+    /// Nothing a unit should say, because every user may read it, or cannot, because it starts in another directory.
     public static func text(executable: String, flags: [FlagValue]) throws(UsageError) -> String {
         var command = [executable, "serve"]
         for flag in flags {
             guard let row = OptionTable.row(named: flag.option.name) else { preconditionFailure("no \(flag.spelling)") }
             if row.isSecret {
                 throw UsageError(
-                    "everybody may read a unit: give a password with --password-file, not \(flag.spelling)")
+                    "every user may read a unit: give a password with --password-file, not \(flag.spelling)")
             }
             if row.kind == .path, !flag.value.hasPrefix("/"), !flag.value.hasPrefix("%"), !flag.value.isEmpty {
                 throw UsageError("a unit needs the whole path: \(flag.spelling)=/...")

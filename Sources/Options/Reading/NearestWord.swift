@@ -14,7 +14,7 @@ public func nearestWord(to word: String, among words: [String]) -> String? {
 
 /// Insertions, deletions, replacements and swaps of neighbours that make one word of the other.
 func editDistance(_ left: [UInt8], _ right: [UInt8]) -> Int {
-    // Nobody means a word this long by another; the table stays small.
+    // A word this long gets no suggestion, so that the table stays small.
     if max(left.count, right.count) > 64 { return .max }
     var rows = [Array(0...right.count)]
     for row in 0..<left.count {

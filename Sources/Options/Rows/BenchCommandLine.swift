@@ -123,7 +123,7 @@ private let benchConnection: [CommandFlag] = [
     CommandFlag("user", value: "NAME", section: "Connection", "User to authenticate as. Default: default."),
     CommandFlag(
         "password", letter: "a", value: "PASSWORD", aliases: ["pass"], section: "Connection",
-        "Password, visible to whoever sees this machine's processes: prefer --askpass, --password-file or the "
+        "Password, visible to every user who sees this machine's processes: prefer --askpass, --password-file or the "
             + "variable REDISCLI_AUTH."),
     CommandFlag("askpass", section: "Connection", "Ask for the password on the terminal."),
     CommandFlag("password-file", value: "FILE", section: "Connection", "File whose first line is the password."),

@@ -1,8 +1,8 @@
 /// Parameters of Redis that tools ask for and a2 answers with a constant.
 ///
-/// Each says truthfully what a2 does (it writes no RDB, no AOF, is nobody's replica) or what Redis' default is
-/// where a2 works differently and the number has no effect. CONFIG SET accepts the value they have, no other. Only the
-/// thresholds can be changed: OBJECT ENCODING answers by them.
+/// Each says truthfully what a2 does (it writes no RDB, no AOF, is no replica) or what Redis' default is where a2 works
+/// differently and the number has no effect. CONFIG SET accepts the value they have, no other. Only the thresholds can
+/// be changed: OBJECT ENCODING answers by them.
 
 public enum CompatibilityOptions {
     /// Up to which size Redis keeps a collection in a compact encoding. Older releases say ziplist for listpack.

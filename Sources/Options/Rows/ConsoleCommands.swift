@@ -35,7 +35,7 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand("quit", "Ends the console."),
     ]
 
-    /// Views of the cluster: who is asked tells of the others. All take --json and --timeout.
+    /// Views of the cluster: the node that is asked tells of the others. All take --json and --timeout.
     public static let views: [ConsoleCommand] = [
         ConsoleCommand(
             "top", "[--interval TIME]", "Shows all nodes at once, live: lag, digests, rates, queues, clocks."),
@@ -83,7 +83,7 @@ public struct ConsoleCommand: Sendable {
                 [
                     "One node is enough: the others are learned from it. With --json each prints a document. A script "
                         + "that asks with -c ends with 0 when all is well, 1 when something is diverged, down or "
-                        + "missing, 3 when nobody answers."
+                        + "missing, 3 when no node answers."
                 ] + lines(views)
             ),
         ]

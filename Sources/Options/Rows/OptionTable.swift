@@ -103,7 +103,7 @@ public enum OptionTable {
             "File whose first line, of 16 bytes or more, is the secret all nodes of the cluster share."),
         OptionRow(
             .peerPlaintext, section: "peers", .flag, "no",
-            "Link with other machines without encryption, knowingly: on networks nobody listens to."),
+            "Link with other machines without encryption, knowingly: on trusted networks."),
         OptionRow(
             .peerBufferBytes, section: "peers", .bytes(1 << 20...Int.max), "64mb",
             "Bytes that may wait for one peer; one that is slower repairs later what it missed."),

@@ -24,7 +24,7 @@ extension Subcommand {
     ]
 
     private static let snapshotSave = Subcommand(
-        "save", "Take a snapshot of a running node, or of a data directory that nobody serves.",
+        "save", "Take a snapshot of a running node, or of a data directory that no node serves.",
         flags: [
             output,
             CommandFlag(

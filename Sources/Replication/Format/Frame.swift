@@ -14,9 +14,9 @@
 ///     records       to the end
 ///
 /// A cut is nearly always a fence: the last stamp of some replica's whole millisecond. No stamp in a frame, its records
-/// included, is later than its own: whoever follows that follows them all.
+/// included, is later than its own: a clock that follows that follows them all.
 ///
-/// Whoever reads a frame of another version refuses it by number.
+/// A reader refuses a frame of another version by its number.
 import Base
 import CRDT
 
@@ -118,7 +118,7 @@ public enum FrameCodec {
         return (Int(bytes[prefixBytes + 1]), byteCount)
     }
 
-    /// Who wrote the frame at the front of `bytes`, where `place` has found one.
+    /// The replica that wrote the frame at the front of `bytes`, where `place` has found one.
     @inline(__always)
     public static func origin(of bytes: ByteView) throws(Failure) -> Replica {
         guard bytes.count >= prefixBytes + 10 else { throw .malformed }

@@ -8,7 +8,7 @@ public enum FramesOfEntry {
     case frames(ByteView)
     /// What was written before has other stamps since: no peer can go on from there.
     case renamed
-    /// Some of what this node had written came back as a state: as frames nobody has it from here.
+    /// Some of what this node had written came back as a state: as frames no peer has it from here.
     case recovered
 
     /// `content` may be the front of an entry of which the rest is of no use here.

@@ -10,7 +10,7 @@
 /// side may refuse; the text names both sides, because it ends up in both logs.
 import Base
 
-/// Who has come, once both are content.
+/// The peer, once both ends are content.
 public struct EstablishedPeer: Equatable, Sendable {
     public var identity: PeerIdentity
     public var protocolVersion: UInt8
@@ -71,8 +71,8 @@ public struct Handshake: Sendable {
         if case .over = state { true } else { false }
     }
 
-    /// We have dialled somebody who may have a cluster: he has not said yet, or counts us as one of it already, or is
-    /// about to, with his welcome on the way.
+    /// This node has dialled a peer that may have a cluster. The peer has not said yet, or counts this node already, or
+    /// has its welcome on the way.
     public var mayLetIn: Bool {
         switch state {
         case .challengeAwaited: true
@@ -86,7 +86,7 @@ public struct Handshake: Sendable {
         if case .welcomeAwaited(let identity, _, _) = state { identity } else { nil }
     }
 
-    /// He has one, and has our proof.
+    /// The peer has a cluster, and has this node's proof.
     public var isBeingLetIn: Bool {
         if case .welcomeAwaited = state { mayLetIn } else { false }
     }

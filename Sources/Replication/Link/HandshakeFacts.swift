@@ -1,4 +1,4 @@
-/// What a node knows when somebody introduces himself, and whom it turns away for it.
+/// What a node knows when a peer introduces itself, and which peers it turns away for it.
 import Base
 
 public struct HandshakeFacts: Sendable {
@@ -16,15 +16,15 @@ public struct HandshakeFacts: Sendable {
     }
 
     public var table: MemberTable
-    /// Whoever has an established link with this node now, in either direction.
+    /// Every peer that has an established link with this node now, in either direction.
     public var connected: [PeerIdentity]
     public var resumePoints: [ResumePoint]
     /// No cut in our cluster is later than this now; zero where we have none.
     public var horizon = Stamp.zero
-    /// We have none, and somebody else whom we have dialled may be letting us into his: who has none either waits, or we
-    /// would bring him along as somebody that cluster never heard.
+    /// This node has no cluster, and another peer that it has dialled may be letting it in. A peer without a cluster
+    /// waits, or this node would bring it into a cluster that never heard it.
     public var mayBeLetIn = false
-    /// We have none, and somebody else has our proof, who has one.
+    /// This node has no cluster, and another peer, which has one, has this node's proof.
     public var isBeingLetIn = false
 
     public init(
@@ -59,8 +59,8 @@ public struct HandshakeFacts: Sendable {
                 + "empty where it reaches a peer")
     }
 
-    /// Whether it is in the table, or its former self is: it may have gone on as its next generation where nobody heard
-    /// of it.
+    /// Whether it is in the table, or its former self is: it may have gone on as its next generation where no member
+    /// heard of it.
     func knows(_ theirs: PeerIdentity) -> Bool {
         table.entries.contains {
             $0.replica.node == theirs.replica.node
@@ -113,7 +113,7 @@ public struct HandshakeFacts: Sendable {
         }
     }
 
-    /// `other` is running now: nobody else may have its node id, or a copy of its data directory.
+    /// `other` is running now: no other process may have its node id, or a copy of its data directory.
     static func checkDuplicate(_ theirs: PeerIdentity, _ other: PeerIdentity) throws(Refusal) {
         let isSameNode = theirs.replica.node == other.replica.node
         if Incarnation.isOfOneDirectory(theirs.incarnation, other.incarnation) {

@@ -1,8 +1,8 @@
 /// What two nodes say to each other on a link.
 ///
 /// The dialler is the upstream: its frames, heartbeats and state flow to the acceptor, whose acknowledgements and
-/// requests flow back. Both directions use one envelope, see MessageWriting. Bulk bodies are views into the bytes
-/// that were read: whoever keeps them copies them.
+/// requests flow back. Both directions use one envelope, see MessageWriting. Bulk bodies are views into the bytes that
+/// were read: a handler that keeps them copies them.
 import Base
 
 public enum LinkMessage: Equatable {
@@ -64,7 +64,7 @@ public enum LinkLane: UInt8, Sendable, CaseIterable {
     case bulk = 1
 }
 
-/// Who a node says it is.
+/// How a node introduces itself.
 public struct PeerIdentity: Equatable, Sendable {
     public var cluster: String
     public var replica: Replica
@@ -97,7 +97,7 @@ public struct Hello: Equatable, Sendable {
     public var nonce: UInt128
     /// No cut in the dialler's cluster is later than this; zero for one that has no cluster.
     public var horizon: Stamp
-    /// The dialler has taken writes without having heard of its own past from everybody.
+    /// The dialler has taken writes without having heard of its own past from all peers.
     public var isUnsure: Bool
 
     public init(
@@ -203,7 +203,7 @@ public struct Heartbeat: Equatable, Sendable {
 }
 
 extension Heartbeat {
-    /// Who is there and whom it counts: no fence, and nothing of what it has applied.
+    /// The members' health and the replicas that the sender counts: no fence, and nothing of what it has applied.
     public var sign: Heartbeat {
         var sign = self
         sign.fenceTick = 0
@@ -298,7 +298,7 @@ public struct DigestRequest: Equatable, Sendable {
     }
 
     public var request: UInt64
-    /// Keys that expire before this are left out on both sides; whoever answers may have to name a later time.
+    /// Keys that expire before this are left out on both sides; the peer that answers may have to name a later time.
     public var expiryUnixMilliseconds: Int64
     public var level: Level
 

@@ -273,7 +273,7 @@ extension ByteReader {
         var heartbeat = Heartbeat(unixMilliseconds: 0)
         heartbeat.fenceTick = tick()
         heartbeat.unixMilliseconds = zigzag()
-        // Times are subtracted: before 1970 nobody's clock stands.
+        // Times are subtracted: no clock stands before 1970.
         guard heartbeat.unixMilliseconds >= 0 else { return nil }
         heartbeat.position = varint()
         let applied = appliedFences()

@@ -1,7 +1,7 @@
 /// Messages as bytes, appended to what a link is to send.
 ///
 ///     length   u32   bytes after the checksums
-///     check    u32   of the length alone, so that nobody waits for bytes that a turned bit has promised
+///     check    u32   of the length alone, so that no reader waits for bytes that a turned bit has promised
 ///     crc32c   u32   of everything after it
 ///     type     u8    MessageKind
 ///     body

@@ -1,6 +1,6 @@
 /// Where a node's peer port is reached: "host:port", "[v6]:port", or a host alone for the default port.
 ///
-/// The host stays a name; whoever dials resolves it, each time anew. Two spellings of one name are one address:
+/// The host stays a name; the peer thread resolves it, each time anew. Two spellings of one name are one address:
 /// letters are kept in lower case.
 
 public struct PeerAddress: Hashable, Sendable {

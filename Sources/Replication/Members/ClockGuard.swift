@@ -1,9 +1,9 @@
 /// Whether this node's clock can be trusted with stamps.
 ///
-/// A stamp far ahead of everybody's clock wins every conflict until time has caught up with it, so frames of such
+/// A stamp far ahead of every node's clock wins every conflict until time has caught up with it, so frames of such
 /// stamps are held, and a node that would write them refuses its clients' writes. Peers' clocks are known from their
-/// heartbeats and kept against our monotonic clock: a jump of our own wall shows at once, without waiting for anybody.
-/// A clock that steps back harms nothing: stamps go on from the last one. Where all step back together, nobody's stamps
+/// heartbeats and kept against our monotonic clock: a jump of our own wall shows at once, without waiting for a peer. A
+/// clock that steps back harms nothing: stamps go on from the last one. Where all step back together, no node's stamps
 /// are ahead of what all clocks have said before: so that counts, and not what ours says now.
 import Base
 
@@ -25,7 +25,7 @@ public struct ClockGuard: Sendable {
 
     /// Our wall gains at most one part in this many on the monotonic clock by being slewed; more is a jump.
     private static let slewDivisor: Int64 = 60
-    /// Nobody waits longer than that for writes to be taken again.
+    /// No client waits longer than that for writes to be taken again.
     private static let longMilliseconds: Int64 = 600_000
 
     public let limitMilliseconds: Int64

@@ -1,9 +1,9 @@
-/// Who of the peers is up, as far as this node can tell. It reports and dials; it decides nothing about stability.
+/// Which of the peers is up, as far as this node can tell. It reports and dials; it decides nothing about stability.
 ///
-/// After SWIM, over the links that exist anyway: every node hears every other one several times a second, so nobody has
-/// to be chosen to be pinged. What a heartbeat says of the others is first-hand, the time since its sender itself heard
-/// them; a peer that is silent here but heard elsewhere is unreachable from here, not dead. On silence a few others, in
-/// turn, are asked directly as well, because a reply to a question is known to be new.
+/// After SWIM, over the links that exist anyway: every node hears every other one several times a second, so no peer
+/// has to be chosen to be pinged. What a heartbeat says of the others is first-hand, the time since its sender itself
+/// heard them; a peer that is silent here but heard elsewhere is unreachable from here, not dead. On silence a few
+/// others, in turn, are asked directly as well, because a reply to a question is known to be new.
 ///
 /// Suspicion travels with the incarnation of the suspect that it is about; the suspect answers by raising it. A word
 /// about a lower incarnation is old and has no effect.
@@ -14,9 +14,9 @@ public enum PeerCondition: UInt8, Sendable, CaseIterable {
     case alive
     /// We do not hear it, others do.
     case unreachable
-    /// Nobody we know of hears it.
+    /// No known peer hears it.
     case suspect
-    /// It has been suspect long enough for somebody to vouch for it, or for itself to answer.
+    /// It has been suspect long enough for another peer to vouch for it, or for itself to answer.
     case dead
 
     public var name: String {
@@ -65,9 +65,9 @@ public struct FailureDetector: Sendable {
         self.incarnation = incarnation
     }
 
-    // MARK: Whom to watch
+    // MARK: Which peers to watch
 
-    /// Watches exactly these from now on; whoever is new gets the time of a suspicion to be heard.
+    /// Watches exactly these from now on; a new peer gets the time of a suspicion to be heard.
     public mutating func watch(_ replicas: [Replica], _ now: Moment) {
         peers.removeAll { !replicas.contains($0.replica) }
         probes.removeAll { !replicas.contains($0.about) || !replicas.contains($0.helper) }
@@ -94,7 +94,7 @@ public struct FailureDetector: Sendable {
         peers[index].roundTrip.measured(milliseconds: roundTripMilliseconds)
     }
 
-    /// A heartbeat of `author` says this of somebody.
+    /// A heartbeat of `author` says this of another replica.
     public mutating func learn(_ report: PeerReport, from author: Replica, _ now: Moment) {
         let underWay = index(of: author).map { peers[$0].roundTrip.milliseconds / 2 } ?? 0
         learn(report, from: author, saidAtMilliseconds: now.monotonicMilliseconds - underWay, now)
@@ -119,7 +119,7 @@ public struct FailureDetector: Sendable {
     }
 
     private mutating func refute(_ report: PeerReport) {
-        // One that cannot be raised any more is nobody's.
+        // One that cannot be raised any more is ignored.
         guard report.incarnation < .max else { return }
         if report.health > .alive, report.incarnation >= incarnation {
             incarnation = report.incarnation + 1
@@ -173,7 +173,7 @@ public struct FailureDetector: Sendable {
         return events
     }
 
-    /// While this process stood still nobody could be heard: that is nobody's silence.
+    /// This process could hear no peer while it stood still: that time counts as no peer's silence.
     private mutating func excuseOwnPause(_ present: Int64) {
         let gap = present - (lastTickMilliseconds ?? present)
         lastTickMilliseconds = present

@@ -1,7 +1,7 @@
 /// One data directory, or the life of one node that has none.
 ///
 /// The low 112 bits are drawn once and say which directory it is; the high 16 count, and grow when the node takes up a
-/// name that is free again: under a new incarnation nobody takes it for whom had that name before.
+/// name that is free again: under a new incarnation no peer takes it for the run that had that name before.
 import Base
 
 public enum Incarnation {

@@ -1,11 +1,11 @@
-/// Whom stability waits for, and when a change of that has taken effect.
+/// Which replicas stability waits for, and when a change of that has taken effect.
 ///
 /// Each node announces in its heartbeats which replicas it counts. A replica is counted as long as any counted one
-/// counts it, so a decision holds only when everybody has announced it, and until then the cut waits for more replicas
-/// than needed, never for fewer. What somebody's health is has no say in any of this.
+/// counts it, so a decision holds only when every member has announced it, and until then the cut waits for more
+/// replicas than needed, never for fewer. A member's health has no say in any of this.
 ///
-/// On a link a table goes out before the first announcement that follows from it: whoever reads that a joiner is
-/// counted then knows everybody who had joined before, and waits for their word as well.
+/// On a link a table goes out before the first announcement that follows from it: a node that reads that a joiner is
+/// counted then knows all replicas that had joined before, and waits for their word as well.
 import Base
 
 /// What one member has announced last; a member that was never heard is not in the list of these.
@@ -20,9 +20,9 @@ public struct CountAnnouncement: Equatable, Sendable {
 }
 
 extension MemberTable {
-    /// Whom a node with this table announces that it counts, ascending: everybody who joins or is a member, itself,
-    /// and of those that are gone the ones in `unfinished`, of which it still lacks writes up to their cut. An expel by
-    /// force is not waited for.
+    /// The replicas that a node with this table announces that it counts, ascending: joiners, members, itself, and of
+    /// those that are gone the ones in `unfinished`, of which it still lacks writes up to their cut. An expel by force
+    /// is not waited for.
     public func counted(own: Replica, unfinished: [Replica] = []) -> [Replica] {
         var counted = [own]
         for replica in replicas {
@@ -33,8 +33,8 @@ extension MemberTable {
         return Self.ascending(counted)
     }
 
-    /// Whom the cut waits for, ascending: what the node counts itself, and whatever anybody among these counts. Those
-    /// that are gone have no say any more.
+    /// The replicas that the cut waits for, ascending: what the node counts itself, and whatever any of these counts.
+    /// Those that are gone have no say any more.
     public func countedByAny(own: Replica, counted: [Replica], announced: [CountAnnouncement]) -> [Replica] {
         var found = Self.ascending(counted + [own]).filter { !isForcedOut($0) || $0 == own }
         var asked = 0
@@ -62,7 +62,7 @@ extension MemberTable {
         }.sorted()
     }
 
-    /// Whose word is still missing before `joiner` becomes a member: only when all others count it does nobody drop
+    /// Whose word is still missing before `joiner` becomes a member: only when all others count it does no member drop
     /// anything that it will need, and its base may be cut. Others who are joining are asked too: of two that become
     /// members at the same time, neither may have missed the other.
     public func missingAcknowledgements(
@@ -101,7 +101,7 @@ extension MemberTable {
 
     private func hasSay(_ replica: Replica) -> Bool { current(replica)?.status.isGone != true }
 
-    /// Everybody present but one, ascending.
+    /// All present members but one, ascending.
     private func voters(without replica: Replica) -> [Replica] {
         replicas.filter { $0 != replica && hasSay($0) }
     }

@@ -1,18 +1,18 @@
 /// What the cluster knows of one replica under one incarnation; the rows of the member table.
 ///
-/// Two versions of a row merge part by part, each part by a maximum: the status only rises, so that nobody who left or
-/// was expelled comes back under the same incarnation because a message was late; of concurrent expels the later cut
+/// Two versions of a row merge part by part, each part by a maximum: the status only rises, so that no node that left
+/// or was expelled comes back under the same incarnation because a message was late; of concurrent expels the later cut
 /// counts; and name, region, address and client port are those of the higher epoch.
 import Base
 
 public enum MemberStatus: UInt8, Comparable, Sendable, CaseIterable {
-    /// Known and counted by whoever knows it, but not yet by every member: its base may not be cut.
+    /// Counted by the members that know it, but not yet by every member: its base may not be cut.
     case joining = 1
     /// Acknowledged by every member.
     case member = 2
     /// Another incarnation has taken over the replica.
     case replaced = 3
-    /// Went by itself, after everybody had what it wrote.
+    /// Went by itself, after its peers had what it wrote.
     case left = 4
     /// Was shut out; of its writes only those up to the entry's cut count.
     case expelled = 5
@@ -55,7 +55,7 @@ public struct MemberEntry: Equatable, Sendable {
     public var epoch: UInt64
     /// The last stamp that counts of a replica that is gone; zero: all of them.
     public var cut: Stamp
-    /// An expel that waits for nobody's acknowledgement.
+    /// An expel that waits for no member's acknowledgement.
     public var isForced: Bool
     /// It is gone, every member has all that it wrote, and all of that has settled.
     public var isClosed: Bool
@@ -118,7 +118,7 @@ public struct MemberEntry: Equatable, Sendable {
 
     private func isDetailsOlder(than other: MemberEntry) -> Bool {
         if epoch != other.epoch { return epoch < other.epoch }
-        // Changed in two places at once: any order will do as long as everybody has it.
+        // Changed in two places at once: any order will do as long as every node has it.
         if address != other.address {
             return (address.host, address.port) < (other.address.host, other.address.port)
         }

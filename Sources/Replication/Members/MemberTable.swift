@@ -1,4 +1,4 @@
-/// Who belongs to the cluster: a table that every node holds and merges with everybody else's.
+/// The members of the cluster: a table that every node holds and merges with those of its peers.
 ///
 /// A row per replica and incarnation, so that a join is a maximum per row and nothing depends on which message came
 /// first. Of several rows of a replica one is current; the others say which of its incarnations are gone, and stay.
@@ -55,7 +55,7 @@ public struct MemberTable: Equatable, Sendable {
     /// All replicas of the table, ascending.
     public var replicas: [Replica] { names.map(\.replica) }
 
-    /// The current rows of all replicas that are not gone, ascending: whom to dial.
+    /// The current rows of all replicas that are not gone, ascending: the peers to dial.
     public var present: [MemberEntry] { currents.filter { !$0.status.isGone } }
 
     /// Replicas that two incarnations claim at once, because two nodes admitted them without knowing of each other.
@@ -158,13 +158,13 @@ public struct MemberTable: Equatable, Sendable {
         end(replica, .left, cut: cut, isForced: false)
     }
 
-    /// `cut`: the highest stamp of it that anybody holds, found by the proposer.
+    /// `cut`: the highest stamp of it that any member holds, found by the proposer.
     @discardableResult
     public mutating func expel(_ replica: Replica, cut: Stamp, isForced: Bool) -> Bool {
         end(replica, .expelled, cut: cut, isForced: isForced)
     }
 
-    /// Ends every incarnation of the replica that is not gone. What has left may still be expelled, because somebody
+    /// Ends every incarnation of the replica that is not gone. What has left may still be expelled, because a member
     /// goes on counting it, and an expel may still be forced.
     private mutating func end(_ replica: Replica, _ status: MemberStatus, cut: Stamp, isForced: Bool) -> Bool {
         var changed = entries.filter { entry in
@@ -196,7 +196,7 @@ public struct MemberTable: Equatable, Sendable {
         return merge([entry])
     }
 
-    /// Whether somebody may go on under the name, as another incarnation.
+    /// Whether a node may go on under the name, as another incarnation.
     public func isFree(_ replica: Replica) -> Bool { current(replica)?.isFree == true }
 
     /// Epochs come from peers too: one that cannot grow stays.

@@ -32,7 +32,7 @@ public struct RoundTrip: Equatable, Sendable {
 /// All times are milliseconds of the monotonic clock.
 struct PeerHearing: Sendable {
     let replica: Replica
-    /// The highest incarnation of the peer's detector that anybody has named.
+    /// The highest incarnation of the peer's detector that any node has named.
     private(set) var incarnation: UInt64 = 0
     /// When something last came from the peer itself.
     private(set) var heardAtMilliseconds: Int64?

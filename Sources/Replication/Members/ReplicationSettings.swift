@@ -1,4 +1,4 @@
-/// What a node's replication is told at start: who it is, whom to dial, and how long to wait for what.
+/// What a node's replication is told at start: its identity, which peers to dial, and how long to wait for what.
 import Base
 
 public struct ReplicationSettings: Sendable {
@@ -11,7 +11,7 @@ public struct ReplicationSettings: Sendable {
     public var incarnation: UInt128
     /// Where peers reach this node.
     public var advertise: PeerAddress
-    /// Where clients reach this node, on the same host; 0: nobody is told.
+    /// Where clients reach this node, on the same host; 0: peers are not told.
     public var clientPort: UInt16 = 0
     /// Dialled without being asked; the rest of the cluster is learned from them.
     public var seeds: [PeerAddress]
@@ -60,7 +60,7 @@ public struct ReplicationTiming: Equatable, Sendable {
     public var antiEntropyMilliseconds: Int64 = 30_000
     /// How long a node asks for its own past before it goes on as its next generation.
     public var ownPastMilliseconds: Int64 = 5000
-    /// How far ahead of our clock a frame may be, and we ahead of everybody else.
+    /// How far ahead of our clock a frame may be, and we ahead of our peers.
     public var clockLeadMilliseconds: Int64 = 60_000
     /// A link on which nothing came for this long is given up.
     public var linkSilenceMilliseconds: Int64 = 5000
@@ -84,9 +84,9 @@ public struct ReplicationBounds: Equatable, Sendable {
 public struct DetectorTiming: Equatable, Sendable {
     /// Silence after which others are asked whether they hear the peer.
     public var probeMilliseconds: Int64 = 1000
-    /// Nobody has heard it for this long: suspect.
+    /// No node has heard it for this long: suspect.
     public var suspectMilliseconds: Int64 = 3000
-    /// A suspect that nobody vouches for is dead after so much more.
+    /// A suspect that no peer vouches for is dead after so much more.
     public var deadMilliseconds: Int64 = 5000
     /// How many others are asked at a time.
     public var helperCount = 3

@@ -1,11 +1,10 @@
 /// What every member is known to have applied, and the cuts that follow from it.
 ///
-/// A fence is a promise: its author writes nothing at or below it any more, and whoever announces the fence as
-/// applied has everything its author wrote up to there, in every partition. Members announce, inside their own
-/// streams, the fences they have applied and the cut they computed from what others announced. The lowest
-/// fence anybody has applied of anybody is the cut; the lowest announced cut is the settle cut, the one history
-/// is forgotten at: whoever's frame arrives later had, when it was written, seen everything up to it.
-/// Neither ever goes back.
+/// A fence is a promise: its author writes nothing at or below it any more, and a member that announces the fence as
+/// applied has everything its author wrote up to there, in every partition. Members announce, inside their own streams,
+/// the fences they have applied and the cut they computed from what others announced. The lowest fence that any member
+/// has applied of any other is the cut; the lowest announced cut is the settle cut, the one history is forgotten at:
+/// the author of a later frame had, when it was written, seen everything up to it. Neither ever goes back.
 import Base
 
 public struct Stability: Sendable {
@@ -31,7 +30,7 @@ public struct Stability: Sendable {
 
     public var counted: [Replica] { members.map(\.replica) }
 
-    /// Declares who counts. What is known of those who stay remains known.
+    /// Declares who counts. What is known of the replicas that stay remains known.
     public mutating func count(_ replicas: [Replica]) {
         var kept: [Member] = []
         for replica in replicas.sorted() {
@@ -54,7 +53,7 @@ public struct Stability: Sendable {
         members.first { $0.replica == replica }?.applied ?? Versions()
     }
 
-    /// A node that counted only itself until now meets others: nobody else ever relied on its cut.
+    /// A node that counted only itself until now meets others: no peer ever relied on its cut.
     public mutating func startOver() {
         cut = .zero
         settleCut = .zero

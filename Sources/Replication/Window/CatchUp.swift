@@ -11,7 +11,7 @@ public enum CatchUp: Equatable, Sendable {
     case state(Reason)
 
     public enum Reason: Equatable, Sendable, CustomStringConvertible {
-        /// Nobody knows what the peer has, or not as positions of this window.
+        /// This node does not know what the peer has, or not as positions of this window.
         case placeUnknown
         case noLog
         case logBeginsLater

@@ -1,12 +1,12 @@
 /// The log's side of the window: how far it has been read, and what stands beside the ring.
 ///
 /// Peers may fall behind the window; the log must not, because what it has not read would be lost. Clients are held
-/// back long before the ring is full of unread entries; whoever writes all the same waits here for room.
+/// back long before the ring is full of unread entries; a thread that writes all the same waits here for room.
 import Base
 import CIntrinsics
 import Synchronization
 
-/// Bytes too many for the ring, on their way into the log. Nobody changes them any more.
+/// Bytes too many for the ring, on their way into the log. No thread changes them any more.
 public final class LargeBody: @unchecked Sendable {
     private let buffer: ByteBuffer
 
@@ -27,7 +27,7 @@ public final class LogBuffer: Sendable {
     private let besideBytes = Atomic<Int>(0)
     private let beside = Guarded<[(position: UInt64, body: LargeBody)]>([])
     private let places = Guarded<LogPlaces>(LogPlaces())
-    /// Called again and again by a writer who waits for room in the middle of what he does: somebody has to read.
+    /// Called again and again by a writer that waits for room in the middle of a frame: a thread has to read.
     private let hastenReader: (@Sendable () -> Void)?
     /// Returns how far the lease goes once the disk knows that it goes beyond this time.
     private let extendLease: (@Sendable (Int64) -> Int64)?

@@ -2,8 +2,8 @@
 /// the log's segments.
 ///
 /// A place is the beginning of a batch of the log. Not every batch is one: places lie some hundred kilobytes apart, and
-/// whoever begins at the place before his position gets a little twice, which costs nothing but the sending. The end of
-/// what is written is always known exactly, because there the window takes over again.
+/// a peer that begins at the place before its position gets a little twice, which costs nothing but the sending. The
+/// end of what is written is always known exactly, because there the window takes over again.
 
 public struct LogPlace: Equatable, Sendable {
     /// A position of the window …

@@ -44,7 +44,7 @@ public final class Window: @unchecked Sendable {
     /// The first position. Those of a former life of the node lie before it.
     public let start: UInt64
     private let reserved: Atomic<UInt64>
-    /// Who keeps the log, if anybody does.
+    /// Nil on a node without a log.
     public let log: LogBuffer?
 
     private static let wordBytes = 8

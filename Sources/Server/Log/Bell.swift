@@ -1,4 +1,4 @@
-/// Wakes a thread that follows the window, at the cost of one load a turn for those who write into it.
+/// Wakes a thread that follows the window, at the cost of one load a turn for the loops that write into it.
 import OS
 import Replication
 import Synchronization
@@ -11,7 +11,7 @@ final class Bell: Sendable {
     init() throws(SystemError) { wakeUp = try WakeUp() }
 
     /// Called at the end of a turn in which something may have been written: one load while the thread is awake or wants
-    /// nothing. It is not woken for what somebody else has seen to, up to `donePosition`.
+    /// nothing. It is not woken for what another thread has seen to, up to `donePosition`.
     @inline(__always)
     func ringIfAsleep(_ window: Window, besides donePosition: @autoclosure () -> UInt64 = 0) {
         #if !arch(x86_64)

@@ -12,9 +12,9 @@ final class IdentityKeeper: @unchecked Sendable {
     private var file: IdentityFile<SystemDisk>
     private let lock = Guarded<Void>(())
     private var kept: KeptReplication
-    /// The directory was written somewhere else than here: whoever has what this was copied from may have written since.
+    /// The directory was written somewhere else than here: a node on the original may have written since.
     let isCopy: Bool
-    /// Until nobody knows more of it than it does, a copy is one.
+    /// A copy counts as one until no peer knows more of its past than it does.
     private var isAtHome: Bool
     private var lastResumePoints: [HandshakeFacts.ResumePoint]?
 
@@ -101,7 +101,7 @@ final class IdentityKeeper: @unchecked Sendable {
         if isAtHome { kept.home = file.home }
         identity.members = kept.encoded
         if isAtHome, !file.hasRoom(for: identity) {
-            // It is made anew, and lies somewhere else then: nobody knows where before that is written.
+            // It is made anew, and lies somewhere else then: the place is unknown until the file is written.
             kept.home = 0
             identity.members = kept.encoded
             try file.write(identity)

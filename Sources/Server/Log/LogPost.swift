@@ -18,7 +18,7 @@ final class LogPost: Sendable {
     enum Request: Sendable {
         /// No snapshot that is kept needs what lies before this position of the log.
         case dropBefore(UInt64)
-        /// Sync now: somebody waits for it.
+        /// Sync now: a client waits for it.
         case sync
         /// The last: write everything, sync, and say that the end is clean.
         case end
@@ -34,9 +34,9 @@ final class LogPost: Sendable {
     /// Clients' writes are held back: so much waits to be written, or it waits so long, that more would be lost; or the
     /// disk knows of no stamps that could be given to them.
     let holdsWrites = Atomic<Bool>(false)
-    /// Since when the oldest batch is not synced that is not, by the clock that nobody sets; 0 where all is.
+    /// Monotonic time of the oldest unsynced batch; 0 if there is none.
     let unsyncedSinceMilliseconds = Atomic<Int64>(0)
-    /// Nothing is promised of the disk: `fsync no`. Syncs are far apart, and nobody waits for one.
+    /// Nothing is promised of the disk: `fsync no`. Syncs are far apart, and no client waits for one.
     let syncsLazily = Atomic<Bool>(false)
     /// Where the next batch of the log begins.
     let endPosition = Atomic<UInt64>(0)
@@ -64,7 +64,7 @@ final class LogPost: Sendable {
         snapshots = try SnapshotPost()
     }
 
-    /// By whoever may have written. What is on the disk already is no reason to wake anybody.
+    /// Called by every thread that may have written. What is on the disk already is no reason to wake the log thread.
     @inline(__always)
     func ringIfAsleep(_ window: Window) { bell.ringIfAsleep(window, besides: buffer.durablePosition) }
 
@@ -114,7 +114,8 @@ final class LogPost: Sendable {
         bell.wakeUp.signal()
     }
 
-    /// At the start, and as soon as it is changed: who is told that it is `always` is owed that from his next write on.
+    /// At the start, and as soon as it is changed: a client that is told that it is `always` is owed that from its next
+    /// write on.
     func follow(_ policy: FsyncPolicy) {
         isAlways.store(policy == .always, ordering: .relaxed)
         if policy == .always { buffer.isSynchronous.store(true, ordering: .relaxed) }
@@ -125,9 +126,9 @@ final class LogPost: Sendable {
 
     // MARK: Holding writes back
 
-    /// Ahead of the clocks of all partitions, which peers may have driven ahead of this machine's. Nobody is waited for:
-    /// who holds a partition may be waiting for room in the ring, for which the pump has to be turned. False where one was
-    /// held, whose clock is to be looked at a little later.
+    /// Ahead of the clocks of all partitions, which peers may have driven ahead of this machine's. It waits for no lock: a
+    /// thread that holds a partition may be waiting for room in the ring, for which the pump has to be turned. False where
+    /// one was held, whose clock is to be looked at a little later.
     func renewLease(_ shared: ProcessState, logPosition: UInt64, _ now: Int64) throws(StorageError) -> Bool {
         var latest = now
         var hasSeenAll = true
@@ -180,7 +181,7 @@ final class LogPost: Sendable {
         bell.wakeUp.signal()
     }
 
-    /// Somebody may have seen to what is held for just now, and nobody else would let go.
+    /// Another thread may just have removed the reason for the hold, and no later one would lift it.
     @inline(never)
     private func hold() {
         if !holdsWrites.exchange(true, ordering: .sequentiallyConsistent) { bell.wakeUp.signal() }
@@ -188,7 +189,7 @@ final class LogPost: Sendable {
 
     func isBehind(_ window: Window) -> Bool { buffer.backlogBytes(end: window.end) > window.capacity / 2 }
 
-    /// By every loop, because whoever is at the disk may stand still there.
+    /// By every loop, because the thread that is at the disk may stand still there.
     func lookAtAge(_ steadyMilliseconds: Int64) {
         if isTooOld(steadyMilliseconds) { hold() }
     }

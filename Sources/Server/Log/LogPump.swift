@@ -1,12 +1,12 @@
-/// Moves what the window gets to the disk, in batches. Whoever needs that turns it, one at a time.
+/// Moves what the window gets to the disk, in batches. A thread that needs that turns it, one at a time.
 ///
 /// The log thread does at its pace. With `fsync always` a loop whose replies wait for the disk goes there itself, where
-/// the disk is quick: to wake a thread, and to be woken by it, would take as long as the sync. Who finds somebody here
-/// does not wait; he is told when to come again, and what he has written may be on the disk by then.
+/// the disk is quick: to wake a thread, and to be woken by it, would take as long as the sync. A loop that finds
+/// another thread here does not wait. It is told when to come again, and its writes may be on the disk by then.
 ///
 /// A failed write or sync is the end of the process: what the system still holds in memory may not be what is on the
-/// disk, and nobody can find out from here. A full disk is not: that shows while a whole segment is still free, and
-/// until there is room again clients' writes are refused and peers' frames wait.
+/// disk, and the process cannot find out. A full disk is not: that shows while a whole segment is still free, and until
+/// there is room again clients' writes are refused and peers' frames wait.
 import Base
 import Commands
 import Engine
@@ -22,7 +22,7 @@ final class LogPump: @unchecked Sendable {
     let window: Window
     /// Guards everything below that changes and is not atomic.
     private let lock = Lock()
-    /// Somebody has come while another was here.
+    /// A thread has come while another was here.
     private let isWanted = Atomic<Bool>(false)
     /// The last sync was over sooner than another thread would have seen to it.
     let isDiskQuick = Atomic<Bool>(true)
@@ -63,7 +63,7 @@ final class LogPump: @unchecked Sendable {
         post.buffer.note(LogPlace(window: position, log: writer.endPosition))
     }
 
-    // MARK: Who turns it
+    // MARK: The threads that turn it
 
     /// What the log thread goes by when it rests.
     struct Rest {
@@ -80,12 +80,12 @@ final class LogPump: @unchecked Sendable {
     func turn(_ requests: [LogPost.Request], isEnding: Bool) -> Rest {
         lock.lock()
         defer { leave(for: nil) }
-        // Pauses go by a clock that nobody sets.
+        // Pauses go by the monotonic clock.
         let now = SystemClock.monotonicMilliseconds
         do throws(StorageError) {
             try obey(requests, isEnding: isEnding, now)
         } catch {
-            // Before anybody else comes in and finds only that the log is closed.
+            // Before another thread comes in and finds only that the log is closed.
             post.die(error)
         }
         letWritesGoOn()
@@ -113,8 +113,8 @@ final class LogPump: @unchecked Sendable {
         try syncIfDue(atOnce: wantsSync)
     }
 
-    /// By a loop whose replies wait: all that is whole in the window now goes to the disk. Returns at once where another
-    /// is here, who tells the loop when he leaves.
+    /// By a loop whose replies wait: all that is whole in the window now goes to the disk. Returns at once if another
+    /// thread is here; that thread tells the loop when it leaves.
     func commit(for loop: Int) {
         guard tryEnter() else { return }
         defer { leave(for: loop) }
@@ -124,7 +124,7 @@ final class LogPump: @unchecked Sendable {
         let end = window.end
         do throws(StorageError) {
             try lookForRoom(now)
-            // What somebody was just writing before this loop did is whole after a sync.
+            // What another thread was just writing before this loop did is whole after a sync.
             for _ in 0..<2 where writtenPosition < end {
                 try writeAll(upTo: end, now)
                 try syncIfDue(atOnce: true)
@@ -155,20 +155,20 @@ final class LogPump: @unchecked Sendable {
 
     private func tryEnter() -> Bool {
         if lock.tryLock() { return true }
-        // Before the second try: who leaves after that sees it.
+        // Before the second try: a thread that leaves after that sees it.
         isWanted.store(true, ordering: .sequentiallyConsistent)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         return lock.tryLock()
     }
 
-    /// Others are told behind the lock: who is woken comes here next. `loop` looks for itself.
+    /// Others are told behind the lock: a loop that is woken comes here next. `loop` looks for itself.
     private func leave(for loop: Int?) {
         let hasNews = hasNews
         self.hasNews = false
         lock.unlock()
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let isWanted = isWanted.load(ordering: .sequentiallyConsistent)
-        // Before they are told, so that whoever comes now is told by the next.
+        // Before they are told, so that a loop that comes now is told by the next.
         if isWanted { self.isWanted.store(false, ordering: .sequentiallyConsistent) }
         if hasNews || isWanted { tellLoops(but: loop) }
         if hasNews { tellThoseWhoWaitForPeers() }

@@ -52,7 +52,7 @@ final class LogThread {
                 if rest.isDiskFull, !hopesForRoom() { return endWithoutRoom() }
             }
             let end = pump.finish()
-            // Who still asks for its past has to ask again.
+            // A node that still asks for its past has to ask again.
             post.keeper.note(post.buffer.placesNow.sample)
             if post.knowsOwnPast.load(ordering: .acquiring) { try post.keeper.markClean(logPosition: end) }
         } catch {
@@ -81,7 +81,7 @@ final class LogThread {
         let requests = post.takeAll()
         if requests.contains(where: { $0.isEnd }) { isEnding = true }
         let now = SystemClock.monotonicMilliseconds
-        // The pump may be turned meanwhile: nobody's replies wait for this.
+        // The pump may be turned meanwhile: no client's replies wait for this.
         try renewLease(now)
         let rest = pump.turn(requests, isEnding: isEnding)
         askForSnapshot(now)
@@ -132,6 +132,6 @@ final class LogThread {
         post.bell.disarm()
     }
 
-    /// Unless somebody asks for something, or waits for room in the window.
+    /// Unless another thread asks for something, or waits for room in the window.
     private func pause(milliseconds: Int) { _ = poller.wait(timeoutMilliseconds: milliseconds) }
 }

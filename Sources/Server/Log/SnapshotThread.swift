@@ -1,4 +1,4 @@
-/// The thread that writes snapshots while everybody else goes on: partition by partition, in slices.
+/// The thread that writes snapshots while the loops serve clients: partition by partition, in slices.
 ///
 /// The log is replayed from where it stood when the walk began, so nothing has to stand still. A snapshot counts once
 /// the log is on the disk up to the walk's end: until then it may hold what the log would lose in a crash.
@@ -100,7 +100,8 @@ final class SnapshotThread {
             try walk.write(partition) { (bytes, isSlice) throws(StorageError) in
                 if isSlice { try? digest.add(slice: bytes, databases: shared.node.databaseCount) }
                 try writer.append(partition: partition, bytes)
-                // The partition's lock comes next, and whoever has to wait for that waits for this thread's core, too.
+                // The partition's lock comes next, and a loop that has to wait for that waits for this thread's core,
+                // too.
                 Thread.yield()
             }
             try writer.end(partition: partition)

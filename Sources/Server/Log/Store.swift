@@ -21,7 +21,7 @@ private struct Writing: ~Copyable {
 
 final class Store: Sendable {
     let keeper: IdentityKeeper
-    /// Whom the node writes as, as far as its identity knows.
+    /// The replica that the node writes as, as far as its identity knows.
     let replica: Replica
     let incarnation: UInt128
     /// Positions of the window before this one belong to former lives of the node.
@@ -31,7 +31,7 @@ final class Store: Sendable {
     private let manifest: Guarded<Manifest>
     private let writing = Guarded<Writing>(Writing(writer: nil))
     private let isRepairing: Bool
-    /// It has stopped in order, and here: nobody has written on since.
+    /// It has stopped in order, and here: no process has written on since.
     private var isAsLeft: Bool { identity.ending == .clean && !keeper.isCopy }
     private let logger: Logger
 

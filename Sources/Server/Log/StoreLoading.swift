@@ -27,7 +27,7 @@ struct StoreLoader {
     /// From where on the log is replayed.
     let start: UInt64
     let origin: SnapshotOrigin?
-    /// Whom the identity says that this node is.
+    /// The replica that the identity says that this node is.
     let replica: Replica
     let leaseMilliseconds: Int64
 

@@ -1,7 +1,7 @@
 /// What the peer thread obeys: a node's replication as a state machine without sockets, clocks or threads.
 ///
 /// Everything is called on the peer thread. Link numbers are given by the thread and never used again. For every link
-/// that was dialled or accepted `closed` is called exactly once, whoever ended it.
+/// that was dialled or accepted `closed` is called exactly once, whichever side ended it.
 import Base
 import Commands
 import Core

@@ -1,6 +1,6 @@
 /// What the settings say about links between nodes, checked before anything is opened.
 ///
-/// Links are not encrypted and whoever may link reads and writes everything. So nothing leaves this machine, and
+/// Links are not encrypted and a peer that may link reads and writes everything. So nothing leaves this machine, and
 /// nothing from outside is let in, unless a secret is given and --peer-plaintext says that the network is trusted. And
 /// no node is let in at all where the settings speak of none, or where only clients need a password.
 import OS
@@ -125,7 +125,7 @@ public struct PeerOptions: Sendable {
             throw SettingsError(place: path, message: "the peer secret repeats a few characters; \(remedy)")
         }
         if let permissions = Files.permissions(path), permissions & 0o004 != 0 {
-            warnings.append("\(path), the peer secret, can be read by everybody on this machine: chmod 600 it")
+            warnings.append("\(path), the peer secret, can be read by every user on this machine: chmod 600 it")
         }
     }
 

@@ -29,7 +29,7 @@ extension PeerThread where Machine: ~Copyable {
         let link = newLink()
         var dial = PeerSocket.Dial(
             target: target, address: address, untilMilliseconds: now.monotonicMilliseconds + Self.dialMillisecondsMax)
-        // A number needs nobody to be asked.
+        // A numeric address needs no resolver.
         let port = UInt16(truncatingIfNeeded: address.port)
         let numbers = try? SocketAddress.resolve(address.host, port: port, numbersOnly: true)
         dial.candidates = numbers ?? []
@@ -93,9 +93,9 @@ extension PeerThread where Machine: ~Copyable {
             dial.failure = SystemError(operation: "connect to \(dial.address)", errno: -error).description
             return connectNext(socket, dial)
         }
-        // Where nobody listens on a port of the range that outgoing connections get, one may meet itself.
+        // Where no process listens on a port of the range that outgoing connections get, a socket may meet itself.
         if address == Socket.localAddress(socket.descriptor) {
-            dial.failure = "cannot connect to \(dial.address): nobody listens there"
+            dial.failure = "cannot connect to \(dial.address): no process listens there"
             return connectNext(socket, dial)
         }
         socket.address = address
@@ -172,7 +172,7 @@ extension PeerThread where Machine: ~Copyable {
             ["address": .text(address), "reason": .text(reason), "refused-before": .number(withheld)])
     }
 
-    /// A listener that cannot be served would report for ever: for a moment nobody is listened to.
+    /// A listener that cannot be served would report for ever: for a moment the thread accepts no links.
     private func rest(_ failure: SystemError) {
         refuse("unknown", failure.description)
         for listener in listeners { poller.remove(listener) }

@@ -88,7 +88,7 @@ extension PeerThread where Machine: ~Copyable {
         socket.isPaused = waiting > bound || socket.delayed.count > bound || shared.isLogBehind
     }
 
-    /// What nobody will read: until the other end has closed too.
+    /// Drops what arrives until the other end has closed too.
     private func discardInput(_ socket: PeerSocket) {
         socket.mayHaveInput = false
         var buffer = ByteBuffer(capacity: Self.receiveBytesMin)

@@ -50,7 +50,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     var needsTurn = true
     /// Of the machine's: the log thread has been rung for these.
     private var logEntriesSeen: UInt64 = 0
-    /// Accepting has failed for want of descriptors: until then nobody is listened to.
+    /// Accepting has failed for want of descriptors: until then the thread accepts no links.
     var deafUntilMilliseconds: Int64?
     var refusals = LogLimiter(intervalMilliseconds: 10_000)
     private var noteCountSeen: UInt64 = 0
@@ -213,7 +213,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         }
     }
 
-    // MARK: Those who wait
+    // MARK: Waiting clients
 
     /// Tells the loops in which clients wait that peers have acknowledged something.
     private func wakeThoseWhoWait() {

@@ -119,7 +119,7 @@ public final class Logger: Sendable {
     @inline(__always)
     public func logs(_ level: LogLevel) -> Bool { level.rawValue >= leastLevel.load(ordering: .relaxed) }
 
-    /// Opens the log file again by its name, after somebody moved it away. A file that cannot be opened leaves
+    /// Opens the log file again by its name, after log rotation has moved it away. A file that cannot be opened leaves
     /// the old one in use.
     public func reopen() throws(SystemError) {
         guard let path else { return }

@@ -120,8 +120,8 @@ final class Operations {
             ])
     }
 
-    /// CONFIG REWRITE for everybody who has asked for it. Here, because a loop does not wait for a disk
-    /// whose answer its clients do not wait for.
+    /// CONFIG REWRITE for every client that has asked for it. Here, because a loop does not wait for a disk whose
+    /// answer its clients do not wait for.
     func rewriteConfiguration() {
         for asker in shared.takeRewriteRequests() {
             shared.mailboxes[asker.loop].post(.configurationRewritten(asker, failure: rewriteOnce()))
@@ -170,7 +170,7 @@ final class Operations {
         guard let interval = notify.watchdogIntervalMilliseconds, notify.isSupervised else { return nil }
         if now < nextBeatMilliseconds { return nextBeatMilliseconds }
         nextBeatMilliseconds = now + Int64(interval)
-        // Before the turns: who is back has turned.
+        // Before the turns: a loop that is back has turned.
         let atDisk = shared.counters.indices.filter { shared.counters[$0].isAtDisk.load(ordering: .acquiring) }
         let turns = shared.counters.map { $0.turns.load(ordering: .relaxed) }
         let wasStalled = watch.isStalled

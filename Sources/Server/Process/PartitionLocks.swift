@@ -1,6 +1,6 @@
 /// The partitions in memory, each beside its lock, and how they are lent.
 ///
-/// Lock and partition share a cache line: whoever takes the lock has the partition's head with it.
+/// Lock and partition share a cache line: the thread that takes the lock has the partition's head with it.
 import Base
 import Commands
 import Core

@@ -1,7 +1,7 @@
 /// A thread that keeps memory resident ahead of its use.
 ///
-/// The kernel clears a huge page at its first touch, which on a virtual machine takes milliseconds; a loop
-/// that grows would stand still for each. So somebody else touches first.
+/// The kernel clears a huge page at its first touch, which on a virtual machine takes milliseconds; a loop that grows
+/// would stand still for each. So another thread touches the pages first.
 import OS
 import Synchronization
 

@@ -1,4 +1,4 @@
-/// The process as the node sees it: who it is, what it reads of itself, and what follows from CONFIG SET.
+/// The process as the node sees it: its identity, what it reads of itself, and what follows from CONFIG SET.
 import Base
 import Commands
 import OS

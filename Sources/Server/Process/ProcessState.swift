@@ -29,7 +29,7 @@ final class ProcessState: Sendable {
     /// Clients connected to all loops.
     let clientCount = Atomic<Int>(0)
     let monitorCount = Atomic<Int>(0)
-    /// Until when clients are held back, by the clock that nobody sets; 0 when they are not.
+    /// Until when clients are held back, by the monotonic clock; 0 when they are not.
     let pausedUntil = Atomic<Int64>(0)
     /// The pause holds back writes only.
     let pausesWritesOnly = Atomic<Bool>(false)
@@ -103,7 +103,7 @@ final class ProcessState: Sendable {
 final class LoopCounters: Sendable {
     let clients = Atomic<Int>(0)
     let blockedClients = Atomic<Int>(0)
-    /// In WAIT or WAITAOF: whom the peer thread tells what has been acknowledged.
+    /// Clients in WAIT or WAITAOF: the peer thread tells their loop what peers have acknowledged.
     let clientsWaiting = Atomic<Int>(0)
     /// Clients whose replies wait for the disk: they are told when there is more on it.
     let repliesWithheld = Atomic<Int>(0)

@@ -18,7 +18,7 @@ public enum ServerMain {
             return try serve(launch, peers, logger)
         } catch {
             logger.error("not started", ["reason": "\(error)"])
-            // Whoever started it by hand looks at the terminal, not at a file.
+            // An operator who started it by hand looks at the terminal, not at a file.
             if !launch.settings.text(.logFile).isEmpty { Terminal.printError("a2: \(error)\n") }
             if let failure = error as? StoreFailure { return failure.exitStatus }
             return error is SettingsError ? ExitStatus.configuration : ExitStatus.network

@@ -1,6 +1,6 @@
-/// The directory that holds a node: who may use it, and what is where.
+/// The directory that holds a node: which process may use it, and what is where.
 ///
-///     LOCK            locked by whoever serves from it, who writes its process identifier into it
+///     LOCK            locked by the node that serves from it, which writes its process identifier into it
 ///     identity        who the node is, and what it may have promised
 ///     MANIFEST        which snapshots count
 ///     log/            00000001.a2l …, and `next`, allocated ahead
@@ -14,15 +14,15 @@ public struct DataDirectory<D: Disk>: ~Copyable {
     public enum Use: Sendable {
         /// Alone: makes what is missing, removes what a crash has left behind.
         case serving(processIdentifier: Int)
-        /// While nobody serves from it.
+        /// While no node serves from it.
         case reading
-        /// Whoever else uses it; what is read may be changing.
+        /// Beside any other process; what is read may be changing.
         case watching
     }
 
     public let disk: D
     public let path: String
-    /// Nobody has been given an identity here yet.
+    /// The directory has no identity yet.
     public let isNew: Bool
     private let lock: DiskFile?
 
@@ -37,7 +37,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         switch use {
         case .serving(let processIdentifier):
             try Self.makeDirectory(path, on: disk)
-            // Looked at before anything is written into it, and again when nobody else can change it.
+            // Looked at before anything is written into it, and again when no other process can change it.
             _ = try Self.checkContents(path, on: disk, mayBeNew: true)
             let held = try Self.hold(path, on: disk, processIdentifier)
             do throws(StorageError) {
@@ -70,13 +70,13 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         }
     }
 
-    /// Whether the directory has an identity. Refuses one that is somebody else's.
+    /// Whether the directory has an identity. Refuses one that holds another program's files.
     private static func checkContents(_ path: String, on disk: D, mayBeNew: Bool) throws(StorageError) -> Bool {
         let names = try disk.list(path)
         if names.contains(FileNames.identity) { return true }
         let own: Set<String> = [FileNames.lock, FileNames.manifest, FileNames.log, FileNames.snapshot]
         let foreign = names.filter {
-            // A file system's own directory is nobody's.
+            // A file system's own directory does not count.
             !own.contains($0) && !$0.hasSuffix(FileNames.besideSuffix) && $0 != "lost+found"
         }
         if let first = foreign.sorted().first {

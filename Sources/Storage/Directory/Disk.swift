@@ -6,7 +6,7 @@
 import Base
 import OS
 
-/// An open file of a disk. Whoever opened it closes it, once.
+/// An open file of a disk. The code that opened it closes it, once.
 public struct DiskFile: Equatable, Sendable {
     public let number: Int32
     public init(number: Int32) { self.number = number }

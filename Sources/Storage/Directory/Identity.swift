@@ -1,4 +1,4 @@
-/// Who a node is, and what it may have promised: the one file that is written over in place, every second or so.
+/// A node's names, and what it may have promised: the one file that is written over in place, every second or so.
 ///
 ///     preamble(16) capacity(8) crc(4), zeros to 4096; then two copies, each `capacity` bytes apart
 ///     copy      sequence(8) length(4) crc(4), then `length` bytes of payload

@@ -1,10 +1,10 @@
 /// Opens the log after a stop of any kind and decides what what cannot be read means.
 ///
 /// Of all that was written, a crash may lose whatever was not synced, in any part and any order; nothing else. So an
-/// unreadable place is a *torn tail* when it lies in the last segment at or beyond every position that anything on
-/// disk knows to be durable: the headers of batches (also of those that stand behind the place), the headers of
-/// segments, the identity, the manifest. It is dropped. Anywhere below, it is *corruption*: what was there has been
-/// promised to somebody, and is refused rather than forgotten.
+/// unreadable place is a *torn tail* when it lies in the last segment at or beyond every position that anything on disk
+/// knows to be durable: the headers of batches (also of those that stand behind the place), the headers of segments,
+/// the identity, the manifest. It is dropped. Anywhere below, it is *corruption*: what was there has been promised to a
+/// client or a peer, and is refused rather than forgotten.
 import Base
 
 public enum LogRecovery {

@@ -1,4 +1,4 @@
-/// Follows a log that somebody is writing: batch by batch, those that are complete on disk. Takes no lock.
+/// Follows a log that a node is writing: batch by batch, those that are complete on disk. Takes no lock.
 import Base
 
 public struct LogTail<D: Disk>: ~Copyable {
@@ -57,7 +57,7 @@ public struct LogTail<D: Disk>: ~Copyable {
         let contentOffset = offset + LogBatchHeader.byteCount
         guard try header.length <= disk.length(file, path: path) - contentOffset else { return nil }
         buffer.removeAll()
-        // What nobody wants to see need not be read.
+        // Batches before the wanted position are not read.
         if header.end > from, try !readContent(file, at: contentOffset, header) { return nil }
         let batch = LogBatch(header: header, segment: number, fileOffset: offset, content: buffer.view)
         offset = contentOffset + header.length

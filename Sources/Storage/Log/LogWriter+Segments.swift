@@ -1,4 +1,5 @@
-/// The log's files: the next one allocated ahead, the move to it, and the removal of those that nobody needs any more.
+/// The log's files: the next one allocated ahead, the move to it, and the removal of those that the node does not need
+/// any more.
 import Base
 
 extension LogWriter {

@@ -4,8 +4,8 @@
 /// segment to fill. Moving on to it syncs the old one first and makes the new one's header and name durable before
 /// anything is written behind it: of all segments only the last can hold what was never synced.
 ///
-/// A failed write or sync is final. The writer then refuses everything, and its owner ends the process: what the
-/// system still holds in memory may not be what is on the disk, and nobody can find out from here.
+/// A failed write or sync is final. The writer then refuses everything, and its owner ends the process: what the system
+/// still holds in memory may not be what is on the disk, and the process cannot find out.
 import Base
 
 public enum NextSegment: Equatable, Sendable {
@@ -45,8 +45,8 @@ public struct LogWriter<D: Disk>: ~Copyable {
     let disk: D
     let directory: String
     let segmentBytes: Int
-    /// For who syncs after every batch. A file system notes in its journal, at the sync, that what was only allocated
-    /// has been written now; where zeros were before, the sync writes the batch and nothing else.
+    /// For an owner that syncs after every batch. A file system notes in its journal, at the sync, that what was only
+    /// allocated has been written now; where zeros were before, the sync writes the batch and nothing else.
     public var writesAhead = false
     /// Stands in the header of segments that are begun from now on.
     public var owner: LogOwner
@@ -160,7 +160,7 @@ public struct LogWriter<D: Disk>: ~Copyable {
         do throws(StorageError) {
             try disk.writeZeros(touched - end, to: current.file, at: end, path: current.path)
         } catch {
-            // Where blocks are never written in place, these need others; and nobody needs the zeros.
+            // Where blocks are never written in place, these need others; and no reader needs the zeros.
             guard error.isFull else { throw error }
         }
         self.current?.touched = touched
