@@ -9,8 +9,8 @@ import PackageDescription
 ///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options
 ///     OS → Base CLinux
 ///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
-///     Core → Commands           Commands → Engine RESP Replication Options      Engine → CRDT
-///     Replication → CRDT        CRDT RESP Options → Base → CIntrinsics
+///     Core → Commands CLua      Commands → Engine RESP Replication Options      Engine → CRDT
+///     Replication → CRDT        CRDT RESP Options → Base → CIntrinsics          CLua → CIntrinsics
 let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"] != nil
 
 let settings: [SwiftSetting] =
@@ -38,6 +38,10 @@ let package = Package(
     targets: [
         .target(name: "CIntrinsics"),
         .target(name: "CLinux"),
+        // LuaJIT's static library, with its compiler off: Debian keeps it mended, and no longer the Lua that Redis has.
+        .target(
+            name: "CLua", dependencies: ["CIntrinsics"],
+            linkerSettings: [.linkedLibrary(":libluajit-5.1.a"), .linkedLibrary("m"), .linkedLibrary("dl")]),
         module("Base", ["CIntrinsics"]),
         module("CRDT", ["Base"]),
         module("RESP", ["Base"]),
@@ -45,7 +49,7 @@ let package = Package(
         module("Options", ["Base"]),
         module("Engine", ["Base", "CIntrinsics", "CRDT"]),
         module("Commands", ["Base", "CIntrinsics", "CRDT", "Replication", "Engine", "RESP", "Options"]),
-        module("Core", ["Base", "CRDT", "Replication", "RESP", "Engine", "Commands"]),
+        module("Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "Commands"]),
         module("OS", ["Base", "CLinux"]),
         module("Storage", ["Base", "CIntrinsics", "Replication", "OS"]),
         module("Client", ["Base", "RESP", "OS", "Options"]),

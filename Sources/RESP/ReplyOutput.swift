@@ -46,6 +46,9 @@ extension ReplyWriter {
         Mark(position: bufferBytesSent + buffer.count, segmentOrdinal: segmentsForgotten + segments.count)
     }
 
+    /// Before everything that has not been sent.
+    public var start: Mark { Mark(position: bufferBytesSent, segmentOrdinal: segmentsForgotten) }
+
     /// Takes back everything written since `mark`, none of which may have been sent; `release` gets the tokens
     /// of the segments among it.
     @inline(__always)

@@ -30,6 +30,7 @@ extension Substring {
     @Test func lcsRepliesInMapsAsRedis() { replay(lcsTranscriptRESP3, protocolVersion: 3) }
     @Test func bitmapsReplyAsRedis() { replay(bitmapTranscript) }
     @Test func fieldsExpireAsInRedis() { replay(fieldExpiryTranscript) }
+    @Test func scriptsReplyAsRedis() { replay(scriptTranscript) }
     @Test func bitfieldsReplyAsRedis() { replay(bitfieldTranscript) }
 
     @Test("A million elements are estimated well") func estimates() {

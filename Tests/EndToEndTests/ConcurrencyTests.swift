@@ -43,6 +43,28 @@ extension EndToEnd {
             }
         }
 
+        @Test("Scripts that do not say which keys they write lose nothing")
+        func undeclaredKeys() throws {
+            let server = try startSubject(.init(threads: 4))
+            let port = server.port
+            let script = "redis.call('incr', ARGV[1]) redis.call('decr', ARGV[2]) return redis.call('incr', 'total')"
+            let failures = concurrently(6) { worker in
+                let client = try RESPClient(port: port)
+                var random = SeededRandom(seed: UInt64(worker))
+                for _ in 0..<500 {
+                    let keys = (0..<2).map { _ in "key\(random.below(30))" }
+                    let reply = try client.call(["EVAL", script, "0"] + keys)
+                    guard case .integer = reply else { throw TestSupportError("EVAL: \(reply)") }
+                }
+            }
+            #expect(failures == [])
+            let client = try server.connect()
+            #expect(try client.call("GET", "total").string == "3000")
+            var sum = 0
+            for key in 0..<30 { sum += try client.call("GET", "key\(key)").string.flatMap { Int($0) } ?? 0 }
+            #expect(sum == 0)
+        }
+
         @Test("WATCH loops of several clients lose no increment", arguments: [2, 3])
         func watchLoops(protocolVersion: Int) throws {
             let server = try startSubject(.init(threads: 4))

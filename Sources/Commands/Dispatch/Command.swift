@@ -38,6 +38,9 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let protected = CommandFlags(rawValue: 1 << 21)
     /// Looks at every partition, one after the other.
     public static let walks = CommandFlags(rawValue: 1 << 20)
+    /// EVAL and its kin, which the executor runs: their commands may need partitions that no argument names.
+    public static let runsScript = CommandFlags(rawValue: 1 << 22)
+    public static let noMandatoryKeys = CommandFlags(rawValue: 1 << 23)
 }
 
 /// Where keys stand among the arguments, and what is done with them: as COMMAND INFO tells it.

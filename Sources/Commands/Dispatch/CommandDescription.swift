@@ -11,6 +11,7 @@ extension CommandFlags {
         (.stale, "stale"), (.skipMonitor, "skip_monitor"), (.skipSlowLog, "skip_slowlog"), (.fast, "fast"),
         (.noAuth, "no_auth"), (.mayReplicate, "may_replicate"), (.sentinelOnly, "only_sentinel"),
         (.noAsyncLoading, "no_async_loading"), (.noMulti, "no_multi"), (.movableKeys, "movablekeys"),
+        (.noMandatoryKeys, "no_mandatory_keys"),
         (.allowBusy, "allow_busy"),
     ]
 }

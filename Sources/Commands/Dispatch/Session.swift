@@ -116,6 +116,12 @@ public struct PartitionSet: Sendable, Equatable {
         words.3 |= other.words.3
     }
 
+    public func union(_ other: PartitionSet) -> PartitionSet {
+        var union = self
+        union.formUnion(other)
+        return union
+    }
+
     /// Visits the partitions in ascending order.
     @inline(__always)
     public func forEach(_ body: (Int) -> Void) {

@@ -20,9 +20,13 @@ public final class Node: Sendable {
     public let slowLog = SlowLog()
     public let latency = LatencyMonitor()
     public let rates = RateMeter()
+    public let scripts = ScriptStore()
 
     /// Commands that take longer are offered to the slow log and the latency monitor: the lower of the two.
     public let slowTicks = Atomic<UInt64>(.max)
+    /// How long a script may run.
+    public let scriptTicksMax = Atomic<UInt64>(.max)
+    private let scriptBytesMax = Atomic<Int>(0)
     let slowLogTicks = Atomic<UInt64>(.max)
     let latencyTicks = Atomic<UInt64>(.max)
     /// 0: no limit.
@@ -137,6 +141,12 @@ public final class Node: Sendable {
         return care == Care.none || care == Care.ofWrites && !flags.contains(.write)
     }
 
+    /// Whether clients may run scripts, and how much memory those of one loop may take.
+    public var scriptSettings: (isAllowed: Bool, memoryBytesMax: Int) {
+        let bytes = scriptBytesMax.load(ordering: .relaxed)
+        return (bytes > 0, bytes)
+    }
+
     public var evictionPolicy: EvictionPolicy {
         EvictionPolicy(rawValue: policyNumber.load(ordering: .relaxed)) ?? .noEviction
     }
@@ -161,10 +171,13 @@ public final class Node: Sendable {
         if change != 0 { dataBytes.add(change, ordering: .relaxed) }
     }
 
+    /// No node is so empty that it takes less.
+    private static let ownBytes = 1024
+
     /// Whether data and clients together take more than maxmemory.
     public var isOverMemoryLimit: Bool {
         let limit = memoryLimitBytes.load(ordering: .relaxed)
-        return limit > 0 && usedBytes() + clientBytes.load(ordering: .relaxed) > limit
+        return limit > 0 && usedBytes() + clientBytes.load(ordering: .relaxed) + Self.ownBytes > limit
     }
 
     /// Clients can have at most this much of the data evicted: what one of them queues or leaves unread goes by itself,
@@ -274,6 +287,11 @@ public final class Node: Sendable {
         let logged = slower < 0 || settings.integer(.slowlogMaxLen) == 0 ? UInt64.max : ticks(microseconds: slower)
         let threshold = settings.integer(.latencyMonitorThreshold)
         let monitored = threshold == 0 ? UInt64.max : ticks(microseconds: min(threshold, 1 << 40) * 1000)
+        let scriptLimit = settings.integer(.scriptTimeLimit)
+        scriptTicksMax.store(
+            scriptLimit == 0 ? .max : ticks(microseconds: scriptLimit * 1000), ordering: .relaxed)
+        scriptBytesMax.store(
+            settings.flag(.scripts) ? settings.integer(.scriptMemoryMax) : 0, ordering: .relaxed)
         slowLogTicks.store(logged, ordering: .relaxed)
         latencyTicks.store(monitored, ordering: .relaxed)
         slowTicks.store(min(logged, monitored), ordering: .relaxed)

@@ -72,7 +72,7 @@ let serverCommands: [Command] = [
             clusterRow("MYSHARDID", [.stale], 2, "", "Returns the shard ID of a node."),
             clusterRow("NODES", [.stale], 2, "", "Returns the cluster configuration for a node."),
             clusterRow("REPLICAS", [.admin, .stale], 3, "node-id", "Lists the replica nodes of a master node."),
-            clusterRow("RESET", [.admin, .stale], -2, "[HARD | SOFT]", "Resets a node."),
+            clusterRow("RESET", [.admin, .noScript, .stale], -2, "[HARD | SOFT]", "Resets a node."),
             clusterRow("SHARDS", [.stale], 2, "", "Returns the mapping of cluster slots to shards."),
             clusterRow("SLOTS", [.stale], 2, "", "Returns the mapping of cluster slots to nodes."),
         ]),

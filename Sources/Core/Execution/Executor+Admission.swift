@@ -64,6 +64,9 @@ extension Executor {
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
+        if command.pointee.flags.contains(.runsScript) {
+            return runScript(command, arguments, reply: reply, session: session)
+        }
         let effect = runKeyed(command, arguments, reply: reply, session: session)
         switch effect {
         case .exec: return runTransaction(command, arguments, reply: reply, session: session)

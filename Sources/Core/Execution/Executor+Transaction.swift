@@ -20,20 +20,10 @@ extension Executor {
         }
         var named = transaction.partitions
         named.formUnion(session.pointee.watchedPartitions)
-        named.forEach { lending.acquire($0) }
-        var isStale = false
-        session.pointee.watchedPartitions.forEach {
-            if partitions[$0].pointee.watchFailed(client: session.pointee.id, &context.pointee) { isStale = true }
-        }
-        forgetWatches(session)
-        if isStale {
-            named.forEach { lending.release($0) }
-            reply.pointee.nullArray()
-            return .none
-        }
-        context.pointee.drafts = true
         var effects: [PlacedRequest] = []
-        rehearse(named, session, reply) { executor in
+        let hasRun = runHolding(named, reply, session) { executor in
+            executor.hasFailedWatch(session)
+        } _: { executor in
             effects.removeAll()
             reply.pointee.array(transaction.queue.count)
             transaction.forEach { command, arguments in
@@ -41,8 +31,8 @@ extension Executor {
                 effects.append(PlacedRequest(request: request, place: reply.pointee.mark))
             }
         }
-        commit(named)
-        named.forEach { lending.release($0) }
+        unwatch(session)
+        if !hasRun { reply.pointee.nullArray() }
         return effects.isEmpty ? .none : .hostList(ordered(effects, reply))
     }
 
@@ -52,6 +42,10 @@ extension Executor {
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> HostRequest? {
+        if command.pointee.flags.contains(.runsScript) {
+            evaluate(command, arguments, reply: reply, session: session)
+            return nil
+        }
         var call = Invocation(
             arguments: arguments, command: command, reply: reply, session: session, context: context,
             partitions: partitions, node: node)
@@ -118,11 +112,12 @@ extension Executor {
         session.pointee.watchedPartitions = PartitionSet()
     }
 
-    /// The same where the partitions are already held.
-    private func forgetWatches(_ session: UnsafeMutablePointer<Session>) {
+    /// Whether a key that the client watches has been written since. The partitions are held.
+    private func hasFailedWatch(_ session: UnsafeMutablePointer<Session>) -> Bool {
+        var hasFailed = false
         session.pointee.watchedPartitions.forEach {
-            partitions[$0].pointee.unwatch(client: session.pointee.id)
+            if partitions[$0].pointee.watchFailed(client: session.pointee.id, &context.pointee) { hasFailed = true }
         }
-        session.pointee.watchedPartitions = PartitionSet()
+        return hasFailed
     }
 }

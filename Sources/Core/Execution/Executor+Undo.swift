@@ -18,18 +18,20 @@ extension Executor {
     }
 
     #if DEBUG
-        /// Runs `body`, which drafts; every tenth time twice, the first time in vain.
+        /// Runs `body`, which drafts in the partitions held; every tenth time twice, the first time in vain.
         mutating func rehearse(
-            _ named: PartitionSet, _ session: UnsafeMutablePointer<Session>,
-            _ reply: UnsafeMutablePointer<ReplyWriter>, _ body: (inout Self) -> Void
+            _ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>,
+            _ body: (inout Self) -> Void
         ) {
             draftsSeen += 1
             guard takesBack, draftsSeen % 10 == 0 else { return body(&self) }
             let (mark, database, drafts) = (reply.pointee.mark, session.pointee.database, context.pointee.drafts)
+            let named = held
             let before = witnesses(named)
             context.pointee.drafts = drafts
             body(&self)
-            undo(named, reply, to: mark)
+            if !missing.isEmpty || failure != nil { return }
+            undo(held, reply, to: mark)
             for (after, before) in zip(witnesses(named), before) where after != before {
                 preconditionFailure(
                     "a frame taken back has left \(after.difference(from: before)) of \(before.difference(from: after))"
@@ -48,8 +50,8 @@ extension Executor {
     #else
         @inline(__always)
         mutating func rehearse(
-            _ named: PartitionSet, _ session: UnsafeMutablePointer<Session>,
-            _ reply: UnsafeMutablePointer<ReplyWriter>, _ body: (inout Self) -> Void
+            _ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>,
+            _ body: (inout Self) -> Void
         ) { body(&self) }
     #endif
 }

@@ -25,6 +25,12 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         public var takesBack = false
         var draftsSeen = 0
     #endif
+    /// Of `runHolding`: the partitions held, those that turned out to be missing, and why nothing of it is to stay.
+    var held = PartitionSet()
+    var missing = PartitionSet()
+    var failure: CommandError?
+    /// Opened by the loop's first script.
+    var scripts: LoopScripts<Lending>?
     /// Whether the last dispatched command was let through, to run or to be queued.
     public internal(set) var hasAdmitted = false
 
@@ -76,7 +82,8 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         named.forEach { lending.acquire($0) }
         context.pointee.drafts = !command.pointee.hasSingleKey && command.pointee.flags.contains(.write)
         if context.pointee.drafts {
-            rehearse(named, session, reply) { $0.invoke(&call) }
+            held = named
+            rehearse(session, reply) { $0.invoke(&call) }
         } else {
             invoke(&call)
         }

@@ -4,7 +4,17 @@
 /// stands behind that. The server lends under locks, the simulator lends what nobody else can reach.
 public protocol PartitionLending: Sendable {
     func acquire(_ partition: Int)
+    /// Returns whether it is lent: at once, in any order.
+    func tryAcquire(_ partition: Int) -> Bool
     func release(_ partition: Int)
     /// A steadily rising count for measuring how long commands take; its rate is the server's affair.
     func ticks() -> UInt64
+}
+
+extension PartitionLending {
+    /// Where nobody else is there to hold one.
+    public func tryAcquire(_ partition: Int) -> Bool {
+        acquire(partition)
+        return true
+    }
 }

@@ -42,7 +42,6 @@ public enum CompatibilityOptions {
         ("list-compress-depth", "0"),
         ("list-max-listpack-size", "-2"),
         ("list-max-ziplist-size", "-2"),
-        ("lua-time-limit", "5000"),
         ("maxmemory-clients", "0"),
         ("maxmemory-eviction-tenacity", "10"),
         ("min-replicas-max-lag", "10"),

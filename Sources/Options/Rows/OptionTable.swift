@@ -12,6 +12,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, windowBytes
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, logSegmentBytes, repairFromPeers
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
+    case scripts, scriptMemoryMax, scriptTimeLimit
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
     case logLevel, logFormat, logFile
 
@@ -28,6 +29,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "log-segment-bytes", "repair-from-peers",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
+        "scripts", "script-memory-max", "script-time-limit",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
         "latency-tracking-info-percentiles",
         "log-level", "log-format", "log-file",
@@ -191,6 +193,16 @@ public enum OptionTable {
             "normal 0 0 0 slave 256mb 64mb 60 pubsub 32mb 8mb 60", changeable: true,
             "Replies a client may leave unread: class, hard limit, soft limit, seconds above it. MONITOR counts as pubsub."
         ),
+        OptionRow(
+            .scripts, section: "server", .flag, "yes", changeable: true,
+            "Let clients run scripts: EVAL and its kin."),
+        OptionRow(
+            .scriptMemoryMax, section: "server", .bytes(1 << 20...Int.max), "256mb", changeable: true,
+            "Memory that the scripts of one thread may take."),
+        OptionRow(
+            .scriptTimeLimit, section: "server", .integer(0...natural.upperBound), "5000", alias: "lua-time-limit",
+            changeable: true,
+            "Milliseconds after which a script is ended, and what it has written taken back; 0 for never."),
         OptionRow(
             .slowlogLogSlowerThan, section: "monitoring", .integer(-1...Int.max), "10000", changeable: true,
             "Microseconds from which a command is in SLOWLOG; -1 for none, 0 for all."),

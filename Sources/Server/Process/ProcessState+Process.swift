@@ -15,6 +15,8 @@ final class SharedBox: Sendable {
 
     var peers: PeerPost? { box.withLock { $0?.peers } }
 
+    var logger: Logger? { box.withLock { $0?.logger } }
+
     /// Other nodes are members of this one's cluster.
     var hasPeers: Bool {
         guard let node = box.withLock({ $0?.node }) else { return false }
@@ -52,6 +54,10 @@ extension ProcessInterface {
         let ticks: UInt64 = 1 << 30
         nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
         releaseMemory = { ProcessFacts.trimHeap() }
+        log = { level, text in
+            let levels: [LogLevel] = [.debug, .info, .notice, .warning]
+            box.logger?.log(levels[level], "a script says: \(text)")
+        }
     }
 }
 

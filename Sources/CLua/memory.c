@@ -1,0 +1,50 @@
+// The memory of a state: counted, and refused above the limit, so that a script fails and not the server.
+#include "state.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+void *a2_lua_allocate(void *context, void *old, size_t old_count, size_t count) {
+    a2_script_state *state = context;
+    if (count == 0) {
+        free(old);
+        state->memory -= old_count;
+        return NULL;
+    }
+    if (count > old_count && count - old_count > state->memory_max - state->memory) return NULL;
+    void *bytes = realloc(old, count);
+    // Lua relies on getting less whenever it asks for less.
+    if (bytes == NULL) return count <= old_count ? old : NULL;
+    state->memory += count - old_count;
+    return bytes;
+}
+
+void a2_lua_grow(lua_State *lua, a2_lua_buffer *buffer, size_t more) {
+    a2_script_state *state = a2_lua_state(lua);
+    size_t wanted = buffer->capacity < 256 ? 256 : buffer->capacity;
+    while (wanted - buffer->count < more && wanted < state->memory_max) wanted *= 2;
+    uint8_t *start = NULL;
+    if (wanted - buffer->count >= more) start = a2_lua_allocate(state, buffer->start, buffer->capacity, wanted);
+    if (start == NULL) luaL_error(lua, "not enough memory");
+    buffer->start = start;
+    buffer->capacity = wanted;
+}
+
+void a2_lua_shrink(a2_script_state *state, a2_lua_buffer *buffer, size_t kept) {
+    buffer->count = 0;
+    if (buffer->capacity <= kept) return;
+    a2_lua_allocate(state, buffer->start, buffer->capacity, 0);
+    buffer->start = NULL;
+    buffer->capacity = 0;
+}
+
+void a2_lua_append(lua_State *lua, a2_lua_buffer *buffer, const void *bytes, size_t count) {
+    if (count == 0) return;
+    memcpy(a2_lua_reserve(lua, buffer, count), bytes, count);
+    buffer->count += count;
+}
+
+void a2_lua_append_byte(lua_State *lua, a2_lua_buffer *buffer, uint8_t byte) {
+    *a2_lua_reserve(lua, buffer, 1) = byte;
+    buffer->count += 1;
+}

@@ -1,0 +1,273 @@
+// The globals of a script: Redis' libraries and no others, none of which a script can change for the next one.
+//
+// LuaJIT has no read-only tables. So a script gets empty ones, whose metatables show what is behind them, refuse new fields, and
+// cannot be had. What changes a table past its metatable is replaced here by functions that refuse those.
+#include "state.h"
+
+#include <math.h>
+#include <string.h>
+
+static int refuse_change(lua_State *lua) { return luaL_error(lua, "Attempt to modify a readonly table"); }
+
+static int refuse_unknown(lua_State *lua) {
+    const char *name = lua_isstring(lua, 2) ? lua_tostring(lua, 2) : luaL_typename(lua, 2);
+    return luaL_error(lua, "Script attempted to access nonexistent global variable '%s'", name);
+}
+
+// MARK: closed tables
+
+// What getmetatable shows of a closed table: empty, and closed as well.
+static void push_closed(lua_State *lua) { lua_getfield(lua, LUA_REGISTRYINDEX, "closed"); }
+
+static void make_closed(lua_State *lua) {
+    lua_newtable(lua);
+    lua_createtable(lua, 0, 2);
+    lua_pushcfunction(lua, refuse_change);
+    lua_setfield(lua, -2, "__newindex");
+    lua_pushvalue(lua, -2);
+    lua_setfield(lua, -2, "__metatable");
+    lua_setmetatable(lua, -2);
+    a2_lua_state(lua)->closed = lua_topointer(lua, -1);
+    lua_setfield(lua, LUA_REGISTRYINDEX, "closed");
+}
+
+// Puts an empty table that shows it in the place of the one on top of the stack.
+static void close_table(lua_State *lua) {
+    lua_newtable(lua);
+    lua_createtable(lua, 0, 3);
+    lua_pushvalue(lua, -3);
+    lua_setfield(lua, -2, "__index");
+    lua_pushcfunction(lua, refuse_change);
+    lua_setfield(lua, -2, "__newindex");
+    push_closed(lua);
+    lua_setfield(lua, -2, "__metatable");
+    lua_setmetatable(lua, -2);
+    lua_replace(lua, -2);
+}
+
+static bool is_closed(lua_State *lua, int index) {
+    if (!lua_getmetatable(lua, index)) return false;
+    lua_pushliteral(lua, "__metatable");
+    lua_rawget(lua, -2);
+    bool is_closed = lua_topointer(lua, -1) == a2_lua_state(lua)->closed;
+    lua_pop(lua, 2);
+    return is_closed;
+}
+
+static void check_open(lua_State *lua) {
+    luaL_checktype(lua, 1, LUA_TTABLE);
+    if (is_closed(lua, 1)) refuse_change(lua);
+}
+
+// MARK: functions that would reach behind a metatable
+
+static int set_metatable(lua_State *lua) {
+    check_open(lua);
+    luaL_argcheck(lua, lua_isnil(lua, 2) || lua_istable(lua, 2), 2, "nil or table expected");
+    if (luaL_getmetafield(lua, 1, "__metatable")) return luaL_error(lua, "cannot change a protected metatable");
+    lua_settop(lua, 2);
+    lua_setmetatable(lua, 1);
+    return 1;
+}
+
+static int set_raw(lua_State *lua) {
+    check_open(lua);
+    luaL_checkany(lua, 2);
+    luaL_checkany(lua, 3);
+    lua_settop(lua, 3);
+    lua_rawset(lua, 1);
+    return 1;
+}
+
+static int insert(lua_State *lua) {
+    check_open(lua);
+    int end = (int)lua_objlen(lua, 1) + 1;
+    int place = end;
+    if (lua_gettop(lua) == 3) {
+        place = luaL_checkint(lua, 2);
+        if (place > end) end = place;
+        for (int index = end; index > place; index--) {
+            lua_rawgeti(lua, 1, index - 1);
+            lua_rawseti(lua, 1, index);
+        }
+    } else if (lua_gettop(lua) != 2) {
+        return luaL_error(lua, "wrong number of arguments to 'insert'");
+    }
+    lua_rawseti(lua, 1, place);
+    return 0;
+}
+
+// The function in the upvalue, for a table that scripts may change.
+static int call_if_open(lua_State *lua) {
+    check_open(lua);
+    lua_pushvalue(lua, lua_upvalueindex(1));
+    lua_insert(lua, 1);
+    lua_call(lua, lua_gettop(lua) - 1, LUA_MULTRET);
+    return lua_gettop(lua);
+}
+
+// load and loadstring, the function in the upvalue: texts only, and no globals but the script's.
+static int load_text(lua_State *lua) {
+    lua_settop(lua, 2);
+    lua_pushliteral(lua, "t");
+    lua_pushvalue(lua, lua_upvalueindex(1));
+    lua_insert(lua, 1);
+    lua_call(lua, 3, LUA_MULTRET);
+    return lua_gettop(lua);
+}
+
+// What redis.call raises is a table; pcall shows its text, as it did before Redis 7.
+static int protected_call(lua_State *lua) {
+    luaL_checkany(lua, 1);
+    int status = lua_pcall(lua, lua_gettop(lua) - 1, LUA_MULTRET, 0);
+    if (a2_lua_state(lua)->outcome == a2_script_ended) return a2_lua_end(lua);
+    if (status != 0 && lua_istable(lua, -1)) {
+        lua_pushliteral(lua, "err");
+        lua_rawget(lua, -2);
+        if (lua_isstring(lua, -1)) {
+            lua_replace(lua, -2);
+        } else {
+            lua_pop(lua, 1);
+        }
+    }
+    luaL_checkstack(lua, 1, "too many results");
+    lua_pushboolean(lua, status == 0);
+    lua_insert(lua, 1);
+    return lua_gettop(lua);
+}
+
+// A script must not leave the collector stopped for the next one.
+static int collect_garbage(lua_State *lua) {
+    const char *wish = luaL_optstring(lua, 1, "collect");
+    if (strcmp(wish, "count") == 0) {
+        lua_pushnumber(lua, lua_gc(lua, LUA_GCCOUNT, 0) + lua_gc(lua, LUA_GCCOUNTB, 0) / 1024.0);
+    } else if (strcmp(wish, "step") == 0) {
+        lua_pushboolean(lua, lua_gc(lua, LUA_GCSTEP, luaL_optint(lua, 2, 0)));
+    } else {
+        if (strcmp(wish, "collect") == 0) lua_gc(lua, LUA_GCCOLLECT, 0);
+        lua_pushinteger(lua, 0);
+    }
+    return 1;
+}
+
+// MARK: chance
+
+static uint64_t next_random(a2_script_state *state) {
+    uint64_t mixed = state->random += 0x9E3779B97F4A7C15u;
+    mixed = (mixed ^ mixed >> 30) * 0xBF58476D1CE4E5B9u;
+    mixed = (mixed ^ mixed >> 27) * 0x94D049BB133111EBu;
+    return mixed ^ mixed >> 31;
+}
+
+static int random_number(lua_State *lua) {
+    lua_Number share = (lua_Number)(next_random(a2_lua_state(lua)) >> 11) * 0x1p-53;
+    int count = lua_gettop(lua);
+    if (count == 0) {
+        lua_pushnumber(lua, share);
+        return 1;
+    }
+    if (count > 2) return luaL_error(lua, "wrong number of arguments");
+    lua_Number low = count == 2 ? floor(luaL_checknumber(lua, 1)) : 1;
+    lua_Number high = floor(luaL_checknumber(lua, count));
+    luaL_argcheck(lua, low <= high, count, "interval is empty");
+    lua_pushnumber(lua, floor(share * (high - low + 1)) + low);
+    return 1;
+}
+
+static int seed_random(lua_State *lua) {
+    lua_Number seed = luaL_checknumber(lua, 1);
+    memcpy(&a2_lua_state(lua)->random, &seed, sizeof seed);
+    return 0;
+}
+
+// MARK: opening
+
+static void open_library(lua_State *lua, const char *name, lua_CFunction open) {
+    lua_pushcfunction(lua, open);
+    lua_pushstring(lua, name);
+    lua_call(lua, 1, 0);
+}
+
+// Wraps a field of the table on top of the stack.
+static void replace_field(lua_State *lua, const char *name, lua_CFunction function) {
+    lua_getfield(lua, -1, name);
+    lua_pushcclosure(lua, function, 1);
+    lua_setfield(lua, -2, name);
+}
+
+static void rename_field(lua_State *lua, const char *name, const char *alias) {
+    lua_getfield(lua, -1, name);
+    lua_setfield(lua, -2, alias);
+}
+
+static void adapt_libraries(lua_State *lua) {
+    lua_getglobal(lua, "table");
+    replace_field(lua, "insert", insert);
+    replace_field(lua, "remove", call_if_open);
+    replace_field(lua, "sort", call_if_open);
+    lua_pushnil(lua);
+    lua_setfield(lua, -2, "move");
+    lua_getglobal(lua, "math");
+    replace_field(lua, "random", random_number);
+    replace_field(lua, "randomseed", seed_random);
+    rename_field(lua, "fmod", "mod");
+    lua_getglobal(lua, "string");
+    rename_field(lua, "gmatch", "gfind");
+    lua_pop(lua, 3);
+    static const char *const gone[] = {"print", "dofile", "loadfile", "newproxy", "getfenv", "setfenv", "module", "require"};
+    for (size_t index = 0; index < sizeof gone / sizeof *gone; index++) {
+        lua_pushnil(lua);
+        lua_setglobal(lua, gone[index]);
+    }
+    lua_pushvalue(lua, LUA_GLOBALSINDEX);
+    replace_field(lua, "load", load_text);
+    replace_field(lua, "loadstring", load_text);
+    lua_pop(lua, 1);
+    lua_register(lua, "pcall", protected_call);
+    lua_register(lua, "setmetatable", set_metatable);
+    lua_register(lua, "rawset", set_raw);
+    lua_register(lua, "collectgarbage", collect_garbage);
+}
+
+int a2_lua_open_libraries(lua_State *lua) {
+    open_library(lua, "", luaopen_base);
+    open_library(lua, LUA_TABLIBNAME, luaopen_table);
+    open_library(lua, LUA_STRLIBNAME, luaopen_string);
+    open_library(lua, LUA_MATHLIBNAME, luaopen_math);
+    open_library(lua, LUA_BITLIBNAME, luaopen_bit);
+    adapt_libraries(lua);
+    a2_lua_push_redis(lua);
+    lua_setglobal(lua, "redis");
+    a2_lua_push_json(lua);
+    lua_setglobal(lua, "cjson");
+    a2_lua_push_msgpack(lua);
+    lua_setglobal(lua, "cmsgpack");
+    a2_lua_push_struct(lua);
+    lua_setglobal(lua, "struct");
+
+    make_closed(lua);
+    static const char *const tables[] = {"table", "string", "math",     "bit",   "coroutine",
+                                         "redis", "cjson",  "cmsgpack", "struct"};
+    for (size_t index = 0; index < sizeof tables / sizeof *tables; index++) {
+        lua_getglobal(lua, tables[index]);
+        close_table(lua);
+        lua_setglobal(lua, tables[index]);
+    }
+    // Of all strings: the methods in it are the ones behind `string`.
+    lua_pushliteral(lua, "");
+    lua_getmetatable(lua, -1);
+    push_closed(lua);
+    lua_setfield(lua, -2, "__metatable");
+
+    lua_pushvalue(lua, LUA_GLOBALSINDEX);
+    lua_createtable(lua, 0, 1);
+    lua_pushcfunction(lua, refuse_unknown);
+    lua_setfield(lua, -2, "__index");
+    lua_setmetatable(lua, -2);
+    lua_pushvalue(lua, -1);
+    close_table(lua);
+    lua_pushvalue(lua, -1);
+    lua_setfield(lua, -3, "_G");
+    lua_replace(lua, LUA_GLOBALSINDEX);
+    return 0;
+}

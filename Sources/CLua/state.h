@@ -1,0 +1,96 @@
+// What the files of this module share: the state, its buffers, and what each file adds to it.
+#pragma once
+
+#include "CLua.h"
+
+#include <luajit-2.1/lauxlib.h>
+#include <luajit-2.1/lua.h>
+#include <luajit-2.1/lualib.h>
+
+typedef struct {
+    uint8_t *start;
+    size_t count;
+    size_t capacity;
+} a2_lua_buffer;
+
+// What cjson's functions of the same names set.
+typedef struct {
+    bool sparse_converts;
+    int sparse_ratio;
+    int sparse_safe;
+    int encode_depth_max;
+    int decode_depth_max;
+    int precision;
+    // 0: an error, 1: as C prints them, 2: null.
+    int encode_invalid;
+    bool decode_invalid;
+} a2_lua_json_settings;
+
+struct a2_script_state {
+    lua_State *lua;
+    a2_script_host host;
+    size_t memory;
+    size_t memory_max;
+    // What getmetatable shows of a table that scripts cannot change.
+    const void *closed;
+    // Nil between two runs.
+    const a2_script_run *run;
+    a2_script_outcome outcome;
+    // What redis.setresp chose.
+    int protocol;
+    uint64_t random;
+    // The settings of `cjson`; those that cjson.new makes have their own.
+    a2_lua_json_settings *json;
+    // Of the run, for the client.
+    a2_lua_buffer reply;
+    // Of a call: the arguments' bytes, and where each lies.
+    a2_lua_buffer call_bytes;
+    a2_lua_buffer call_arguments;
+    // Where a codec puts a text together. None of them calls Lua meanwhile.
+    a2_lua_buffer text;
+};
+
+// The state is what Lua's allocator is called with.
+static inline a2_script_state *a2_lua_state(lua_State *lua) {
+    void *context;
+    lua_getallocf(lua, &context);
+    return context;
+}
+
+// memory.c: buffers count as the state's memory; where there is none left they raise Lua's error.
+void *a2_lua_allocate(void *context, void *old, size_t old_count, size_t count);
+void a2_lua_grow(lua_State *lua, a2_lua_buffer *buffer, size_t more);
+void a2_lua_shrink(a2_script_state *state, a2_lua_buffer *buffer, size_t kept);
+
+static inline uint8_t *a2_lua_reserve(lua_State *lua, a2_lua_buffer *buffer, size_t more) {
+    if (buffer->capacity - buffer->count < more) a2_lua_grow(lua, buffer, more);
+    return buffer->start + buffer->count;
+}
+
+void a2_lua_append(lua_State *lua, a2_lua_buffer *buffer, const void *bytes, size_t count);
+void a2_lua_append_byte(lua_State *lua, a2_lua_buffer *buffer, uint8_t byte);
+
+// values.c: replies of commands as values, and values as replies.
+void a2_lua_push_reply(lua_State *lua, a2_script_bytes reply);
+// Takes the value off the stack.
+void a2_lua_write_reply(lua_State *lua);
+// Line ends become spaces: nothing in the text can end the line.
+void a2_lua_write_line(lua_State *lua, char type, const char *text, size_t count);
+
+// library.c, json.c, msgpack.c, struct.c: each pushes one table of functions.
+void a2_lua_push_redis(lua_State *lua);
+void a2_lua_push_json(lua_State *lua);
+void a2_lua_push_msgpack(lua_State *lua);
+void a2_lua_push_struct(lua_State *lua);
+// json_decode.c
+int a2_lua_decode_json(lua_State *lua);
+// Settings that a script has made end with it.
+void a2_lua_reset_json(a2_script_state *state);
+
+// Pushes an error as redis.call raises it; `text` is without its code.
+void a2_lua_push_error(lua_State *lua, const char *text);
+
+// sandbox.c: a C function that opens all libraries and closes them off.
+int a2_lua_open_libraries(lua_State *lua);
+// Ends the run: whatever would catch that gets no further than its next instruction.
+int a2_lua_end(lua_State *lua);
