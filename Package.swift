@@ -9,7 +9,7 @@ import PackageDescription
 ///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options
 ///     OS → Base CLinux
 ///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
-///     Core → Commands CLua      Commands → Engine RESP Replication Options      Engine → CRDT
+///     Core → Commands           Commands → Engine RESP Replication Options CLua      Engine → CRDT
 ///     Replication → CRDT        CRDT RESP Options → Base → CIntrinsics          CLua → CIntrinsics
 let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"] != nil
 
@@ -48,7 +48,7 @@ let package = Package(
         module("Replication", ["Base", "CIntrinsics", "CRDT"]),
         module("Options", ["Base"]),
         module("Engine", ["Base", "CIntrinsics", "CRDT"]),
-        module("Commands", ["Base", "CIntrinsics", "CRDT", "Replication", "Engine", "RESP", "Options"]),
+        module("Commands", ["Base", "CIntrinsics", "CLua", "CRDT", "Replication", "Engine", "RESP", "Options"]),
         module("Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "Commands"]),
         module("OS", ["Base", "CLinux"]),
         module("Storage", ["Base", "CIntrinsics", "Replication", "OS"]),

@@ -20,7 +20,11 @@ public enum Limits {
     public static let sharedValueBytesMin = 16 * 1024
     /// A frame larger than this stays out of the window: peers fetch it by repair.
     public static let windowFrameBytesMax = 1024 * 1024
+    /// Databases that clients select.
     public static let databasesMax = 16
+    /// Behind those stand the system databases: 16 for scripts and libraries, 17 for users. They replicate and persist as
+    /// the others do; SELECT, FLUSHALL and eviction do not reach them.
+    public static let storedDatabases = 18
 }
 
 extension Limits {

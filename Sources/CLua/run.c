@@ -8,19 +8,32 @@
 #include <string.h>
 
 // Places at the bottom of the stack.
-enum { on_error = 1, on_run, on_failure, on_compile, bottom = on_compile };
+enum { on_error = 1, on_run, on_failure, on_compile, on_load, bottom = on_load };
 
-// About how many instructions pass between two looks at the time: half a millisecond.
-enum { instructions_between_looks = 100000 };
+// Instructions between two looks at the time. One of them may take milliseconds, as string.rep does.
+enum { instructions_between_looks = 1000 };
 
 // Above this, what a run has taken for its texts goes back.
 enum { buffer_kept = 65536 };
 
+// Threads that run scripts have many times this much: the hook looks only now and then.
+enum { stack_bytes_max = 256 << 10 };
+
+void a2_lua_check_stack(lua_State *lua) {
+    uintptr_t used = a2_lua_state(lua)->stack_start - (uintptr_t)__builtin_frame_address(0);
+    if (used > stack_bytes_max) luaL_error(lua, "C stack overflow");
+}
+
+void a2_lua_ask_host(lua_State *lua) {
+    a2_script_state *state = a2_lua_state(lua);
+    if (state->run == NULL && !state->is_loading) return;
+    if (state->outcome == a2_script_ended || !state->host.goes_on(state->host.context)) a2_lua_end(lua);
+    a2_lua_check_stack(lua);
+}
+
 static void look_up(lua_State *lua, lua_Debug *place) {
     (void)place;
-    a2_script_state *state = a2_lua_state(lua);
-    if (state->run == NULL) return;
-    if (state->outcome == a2_script_ended || !state->host.goes_on(state->host.context)) a2_lua_end(lua);
+    a2_lua_ask_host(lua);
 }
 
 int a2_lua_end(lua_State *lua) {
@@ -55,10 +68,18 @@ static int place_error(lua_State *lua) {
     for (int level = 1; level <= 2 && lua_getstack(lua, level, &place); level++) {
         lua_getinfo(lua, "Sl", &place);
         if (strcmp(place.what, "C") == 0) continue;
+        // On a copy: a metatable of the script's own table would run its code here, where hooks may be off.
+        lua_createtable(lua, 0, 4);
+        static const char *const kept[] = {"err", "ignore_error_stats_update"};
+        for (int index = 0; index < 2; index++) {
+            lua_pushstring(lua, kept[index]);
+            lua_rawget(lua, 1);
+            lua_setfield(lua, 2, kept[index]);
+        }
         lua_pushstring(lua, place.source);
-        lua_setfield(lua, 1, "source");
+        lua_setfield(lua, 2, "source");
         lua_pushinteger(lua, place.currentline);
-        lua_setfield(lua, 1, "line");
+        lua_setfield(lua, 2, "line");
         break;
     }
     return 1;
@@ -79,7 +100,7 @@ static int write_failure(lua_State *lua) {
     lua_pushlstring(lua, (const char *)name.start, name.count);
     const char *script = lua_tostring(lua, -1);
     if (lua_istable(lua, 1)) {
-        lua_getfield(lua, 1, "ignore_error_stats_update");
+        field(lua, "ignore_error_stats_update");
         if (lua_toboolean(lua, -1)) state->outcome = a2_script_failed_by_command;
         const char *text = field(lua, "err"), *source = field(lua, "source"), *line = field(lua, "line");
         if (text == NULL) text = "ERR unknown error";
@@ -108,18 +129,33 @@ static void push_texts(lua_State *lua, const a2_script_bytes *texts, size_t coun
     }
 }
 
-// Its upvalue is the table behind the globals.
+// Takes two values off the stack.
+static void set_global_arguments(lua_State *lua) {
+    for (int name = 3; name >= 2; name--) {
+        lua_pushvalue(lua, lua_upvalueindex(name));
+        lua_insert(lua, -2);
+        lua_rawset(lua, lua_upvalueindex(1));
+    }
+}
+
+// Its upvalues are the table behind the globals, "KEYS" and "ARGV".
 static int run_script(lua_State *lua) {
     const a2_script_run *run = lua_touserdata(lua, 1);
     lua_settop(lua, 0);
     lua_rawgeti(lua, LUA_REGISTRYINDEX, run->function);
     push_texts(lua, run->keys, run->key_count);
     push_texts(lua, run->arguments, run->argument_count);
+    a2_script_state *state = a2_lua_state(lua);
     if (run->is_library_function) {
+        if (state->has_global_arguments) {
+            lua_settop(lua, 5);
+            set_global_arguments(lua);
+        }
+        state->has_global_arguments = false;
         lua_call(lua, 2, 1);
     } else {
-        lua_setfield(lua, lua_upvalueindex(1), "ARGV");
-        lua_setfield(lua, lua_upvalueindex(1), "KEYS");
+        state->has_global_arguments = true;
+        set_global_arguments(lua);
         lua_call(lua, 0, 1);
     }
     a2_lua_write_reply(lua);
@@ -138,6 +174,7 @@ a2_script_outcome a2_script_execute(a2_script_state *state, const a2_script_run 
     lua_State *lua = state->lua;
     state->run = run;
     state->outcome = a2_script_replied;
+    state->stack_start = (uintptr_t)__builtin_frame_address(0);
     state->protocol = 2;
     state->random = run->seed;
     a2_lua_reset_json(state);
@@ -160,6 +197,8 @@ a2_script_outcome a2_script_execute(a2_script_state *state, const a2_script_run 
     }
     lua_settop(lua, bottom);
     state->run = NULL;
+    // Lua collects when its memory has doubled, which the limit would not allow any more.
+    if (state->memory > state->memory_max / 2) lua_gc(lua, LUA_GCCOLLECT, 0);
     if (reply->start == NULL) {
         reply->start = state->reply.start;
         reply->count = state->reply.count;
@@ -174,7 +213,7 @@ typedef struct {
     int32_t function;
 } compilation;
 
-// Bytecode is refused: whoever writes it by hand writes wherever it likes.
+// Bytecode is refused: a client that writes it by hand can write anywhere in memory.
 static int compile(lua_State *lua) {
     compilation *wanted = lua_touserdata(lua, 1);
     const char *text = (const char *)wanted->text.start;
@@ -195,6 +234,19 @@ int32_t a2_script_compile(a2_script_state *state, a2_script_bytes text, a2_scrip
     return -1;
 }
 
+bool a2_script_load_library(a2_script_state *state, a2_script_bytes text, a2_script_bytes *failure) {
+    lua_State *lua = state->lua;
+    lua_settop(lua, bottom);
+    state->outcome = a2_script_replied;
+    state->stack_start = (uintptr_t)__builtin_frame_address(0);
+    lua_pushvalue(lua, on_load);
+    lua_pushlightuserdata(lua, &text);
+    int status = lua_pcall(lua, 1, 0, 0);
+    lua_sethook(lua, look_up, LUA_MASKCOUNT, instructions_between_looks);
+    if (status != 0) failure->start = (const uint8_t *)lua_tolstring(lua, -1, &failure->count);
+    return status == 0;
+}
+
 void a2_script_forget(a2_script_state *state, int32_t function) {
     luaL_unref(state->lua, LUA_REGISTRYINDEX, function);
 }
@@ -208,9 +260,12 @@ static int open_state(lua_State *lua) {
     // What stays at the bottom, in its order.
     lua_pushcfunction(lua, place_error);
     lua_pushvalue(lua, 1);
-    lua_pushcclosure(lua, run_script, 1);
+    lua_pushliteral(lua, "KEYS");
+    lua_pushliteral(lua, "ARGV");
+    lua_pushcclosure(lua, run_script, 3);
     lua_pushcfunction(lua, write_failure);
     lua_pushcfunction(lua, compile);
+    lua_pushcfunction(lua, a2_lua_load_library);
     return bottom;
 }
 

@@ -31,8 +31,14 @@ static void make_closed(lua_State *lua) {
     lua_setfield(lua, LUA_REGISTRYINDEX, "closed");
 }
 
-// Puts an empty table that shows it in the place of the one on top of the stack.
-static void close_table(lua_State *lua) {
+void a2_lua_refuse_unknown(lua_State *lua) {
+    lua_createtable(lua, 0, 1);
+    lua_pushcfunction(lua, refuse_unknown);
+    lua_setfield(lua, -2, "__index");
+    lua_setmetatable(lua, -2);
+}
+
+void a2_lua_close_table(lua_State *lua) {
     lua_newtable(lua);
     lua_createtable(lua, 0, 3);
     lua_pushvalue(lua, -3);
@@ -87,6 +93,7 @@ static int insert(lua_State *lua) {
         place = luaL_checkint(lua, 2);
         if (place > end) end = place;
         for (int index = end; index > place; index--) {
+            if (index % 65536 == 0) a2_lua_ask_host(lua);
             lua_rawgeti(lua, 1, index - 1);
             lua_rawseti(lua, 1, index);
         }
@@ -99,6 +106,7 @@ static int insert(lua_State *lua) {
 
 // The function in the upvalue, for a table that scripts may change.
 static int call_if_open(lua_State *lua) {
+    a2_lua_check_stack(lua);
     check_open(lua);
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
@@ -108,6 +116,7 @@ static int call_if_open(lua_State *lua) {
 
 // load and loadstring, the function in the upvalue: texts only, and no globals but the script's.
 static int load_text(lua_State *lua) {
+    a2_lua_check_stack(lua);
     lua_settop(lua, 2);
     lua_pushliteral(lua, "t");
     lua_pushvalue(lua, lua_upvalueindex(1));
@@ -118,6 +127,7 @@ static int load_text(lua_State *lua) {
 
 // What redis.call raises is a table; pcall shows its text, as it did before Redis 7.
 static int protected_call(lua_State *lua) {
+    a2_lua_check_stack(lua);
     luaL_checkany(lua, 1);
     int status = lua_pcall(lua, lua_gettop(lua) - 1, LUA_MULTRET, 0);
     if (a2_lua_state(lua)->outcome == a2_script_ended) return a2_lua_end(lua);
@@ -133,6 +143,26 @@ static int protected_call(lua_State *lua) {
     luaL_checkstack(lua, 1, "too many results");
     lua_pushboolean(lua, status == 0);
     lua_insert(lua, 1);
+    return lua_gettop(lua);
+}
+
+// The handler runs after the stack has unwound. Called where the hook raised the error, it would run with hooks off, for ever.
+static int protected_call_with_handler(lua_State *lua) {
+    a2_lua_check_stack(lua);
+    luaL_checkany(lua, 2);
+    lua_pushvalue(lua, 2);
+    lua_remove(lua, 2);
+    lua_insert(lua, 1);
+    int status = lua_pcall(lua, lua_gettop(lua) - 2, LUA_MULTRET, 0);
+    if (a2_lua_state(lua)->outcome == a2_script_ended) return a2_lua_end(lua);
+    luaL_checkstack(lua, 2, "too many results");
+    if (status != 0) {
+        lua_pushvalue(lua, 1);
+        lua_insert(lua, 2);
+        lua_pcall(lua, 1, 1, 0);
+    }
+    lua_pushboolean(lua, status == 0);
+    lua_replace(lua, 1);
     return lua_gettop(lua);
 }
 
@@ -212,6 +242,7 @@ static void adapt_libraries(lua_State *lua) {
     replace_field(lua, "randomseed", seed_random);
     rename_field(lua, "fmod", "mod");
     lua_getglobal(lua, "string");
+    a2_lua_add_patterns(lua);
     rename_field(lua, "gmatch", "gfind");
     lua_pop(lua, 3);
     static const char *const gone[] = {"print", "dofile", "loadfile", "newproxy", "getfenv", "setfenv", "module", "require"};
@@ -224,6 +255,7 @@ static void adapt_libraries(lua_State *lua) {
     replace_field(lua, "loadstring", load_text);
     lua_pop(lua, 1);
     lua_register(lua, "pcall", protected_call);
+    lua_register(lua, "xpcall", protected_call_with_handler);
     lua_register(lua, "setmetatable", set_metatable);
     lua_register(lua, "rawset", set_raw);
     lua_register(lua, "collectgarbage", collect_garbage);
@@ -250,7 +282,7 @@ int a2_lua_open_libraries(lua_State *lua) {
                                          "redis", "cjson",  "cmsgpack", "struct"};
     for (size_t index = 0; index < sizeof tables / sizeof *tables; index++) {
         lua_getglobal(lua, tables[index]);
-        close_table(lua);
+        a2_lua_close_table(lua);
         lua_setglobal(lua, tables[index]);
     }
     // Of all strings: the methods in it are the ones behind `string`.
@@ -260,14 +292,12 @@ int a2_lua_open_libraries(lua_State *lua) {
     lua_setfield(lua, -2, "__metatable");
 
     lua_pushvalue(lua, LUA_GLOBALSINDEX);
-    lua_createtable(lua, 0, 1);
-    lua_pushcfunction(lua, refuse_unknown);
-    lua_setfield(lua, -2, "__index");
-    lua_setmetatable(lua, -2);
+    a2_lua_refuse_unknown(lua);
     lua_pushvalue(lua, -1);
-    close_table(lua);
+    a2_lua_close_table(lua);
     lua_pushvalue(lua, -1);
     lua_setfield(lua, -3, "_G");
     lua_replace(lua, LUA_GLOBALSINDEX);
+    a2_lua_open_functions(lua);
     return 0;
 }

@@ -35,6 +35,12 @@ struct a2_script_state {
     const void *closed;
     // Nil between two runs.
     const a2_script_run *run;
+    // The text of a library runs.
+    bool is_loading;
+    // Where the thread's stack stood when the run began.
+    uintptr_t stack_start;
+    // KEYS and ARGV of the last script still stand among the globals.
+    bool has_global_arguments;
     a2_script_outcome outcome;
     // What redis.setresp chose.
     int protocol;
@@ -94,3 +100,19 @@ void a2_lua_push_error(lua_State *lua, const char *text);
 int a2_lua_open_libraries(lua_State *lua);
 // Ends the run: whatever would catch that gets no further than its next instruction.
 int a2_lua_end(lua_State *lua);
+// Ends the run where the host says so: for loops of C, in which no hook fires.
+void a2_lua_ask_host(lua_State *lua);
+// Raises an error where the run has used up its share of the thread's stack. LuaJIT itself sets no limit to calls through C.
+void a2_lua_check_stack(lua_State *lua);
+// Puts an empty table that shows it in the place of the one on top of the stack.
+void a2_lua_close_table(lua_State *lua);
+// Makes it an error to read a field that the table on top of the stack lacks.
+void a2_lua_refuse_unknown(lua_State *lua);
+
+// functions.c: makes the globals of libraries, after those of scripts.
+void a2_lua_open_functions(lua_State *lua);
+// A C function that loads the library whose a2_script_bytes it is called with.
+int a2_lua_load_library(lua_State *lua);
+
+// patterns.c: puts find, match, gmatch and gsub into the table on top of the stack.
+void a2_lua_add_patterns(lua_State *lua);

@@ -121,6 +121,11 @@ public struct ReplyWriter: ~Copyable {
     @inline(__always)
     public mutating func bulk(_ literal: StaticString) { bulk(ByteView(literal)) }
 
+    /// A null for nil.
+    public mutating func bulk(bytes: [UInt8]?) {
+        if let bytes { bytes.withView { bulk($0) } } else { null() }
+    }
+
     public mutating func bulk(_ text: String) {
         var text = text
         text.withUTF8 { utf8 in

@@ -30,6 +30,16 @@ typedef struct {
     int32_t protocol;
 } a2_script_call;
 
+// What redis.register_function was called with.
+typedef struct {
+    int32_t function;
+    a2_script_bytes name;
+    // Its start is nil where there is none.
+    a2_script_bytes description;
+    // A comma stands behind each.
+    a2_script_bytes flags;
+} a2_script_function;
+
 // What a script asks for while it runs.
 typedef struct {
     void *_Nullable context;
@@ -41,6 +51,8 @@ typedef struct {
     void (*_Nonnull log)(void *_Nullable context, int32_t level, a2_script_bytes text);
     // Whether the command that `call` names exists.
     bool (*_Nonnull knows)(void *_Nullable context, const a2_script_call *_Nonnull call);
+    // A library that loads registers a function. Nil, and the host owns the function; or why the host refuses it.
+    const char *_Nullable (*_Nonnull registers)(void *_Nullable context, const a2_script_function *_Nonnull function);
 } a2_script_host;
 
 typedef struct {
@@ -62,7 +74,7 @@ typedef struct {
 
 typedef enum __attribute__((enum_extensibility(closed))) {
     a2_script_replied,
-    // The reply is an error that nobody has counted yet.
+    // The reply is an error that the host has not counted yet.
     a2_script_failed,
     // The reply is the error of a command.
     a2_script_failed_by_command,
@@ -80,6 +92,9 @@ size_t a2_script_memory(const a2_script_state *_Nonnull state);
 // The number of the function that a text has become, or -1 and why not, valid until the next call.
 int32_t a2_script_compile(a2_script_state *_Nonnull state, a2_script_bytes text, a2_script_bytes *_Nonnull failure);
 void a2_script_forget(a2_script_state *_Nonnull state, int32_t function);
+
+// Runs the text of a library, which registers its functions with the host. False, and why, valid until the next call.
+bool a2_script_load_library(a2_script_state *_Nonnull state, a2_script_bytes text, a2_script_bytes *_Nonnull failure);
 
 // `reply` is as the client reads it, and valid until the next run.
 a2_script_outcome a2_script_execute(

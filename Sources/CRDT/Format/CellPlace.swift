@@ -68,7 +68,7 @@ extension ByteReader {
     public mutating func cellPlace() -> CellPlace {
         let head = byte()
         var place = CellPlace(database: Int(head & 31), key: boundedString())
-        if place.database >= Limits.databasesMax { fail() }
+        if place.database >= Limits.storedDatabases { fail() }
         if head >= 32 { readPart(of: &place, type: head >> 5) }
         return place
     }

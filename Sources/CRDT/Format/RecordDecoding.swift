@@ -8,7 +8,7 @@ extension RecordCodec {
         let flags = Flags(rawValue: reader.byte())
         if flags.contains(.database) {
             let database = reader.byte()
-            guard flags == .database, reader.isValid, database < Limits.databasesMax else { return failed(&reader) }
+            guard flags == .database, reader.isValid, database < Limits.storedDatabases else { return failed(&reader) }
             return .clearDatabase(Int(database))
         }
         let place = reader.cellPlace()

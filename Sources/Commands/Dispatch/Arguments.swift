@@ -53,6 +53,9 @@ public struct Arguments {
         return Arguments(ranges: ranges + length, count: count - length, buffer: buffer, side: side, blocks: blocks)
     }
 
+    /// A copy that outlives the call.
+    public var words: [[UInt8]] { (0..<count).map { self[$0].array } }
+
     // MARK: Reading options
 
     public func integer(_ index: Int) throws(CommandError) -> Int64 {

@@ -41,6 +41,11 @@ public struct CommandFlags: OptionSet, Sendable {
     /// EVAL and its kin, which the executor runs: their commands may need partitions that no argument names.
     public static let runsScript = CommandFlags(rawValue: 1 << 22)
     public static let noMandatoryKeys = CommandFlags(rawValue: 1 << 23)
+    /// SCRIPT and FUNCTION: the handler has the thread's Lua, and the partition of the stored texts.
+    public static let managesScripts = CommandFlags(rawValue: 1 << 24)
+
+    /// Whether a frame may come of it.
+    public var mayWrite: Bool { !isDisjoint(with: [.write, .mayReplicate]) }
 }
 
 /// Where keys stand among the arguments, and what is done with them: as COMMAND INFO tells it.
@@ -263,6 +268,7 @@ public struct Command: Sendable {
 
     /// The partitions that a call looks at.
     public func partitions(of arguments: Arguments) -> PartitionSet {
+        if flags.contains(.managesScripts) { return PartitionSet(StoredCode.partition) }
         if flags.contains(.movableKeys), keys.contains(where: { $0.hasPattern(arguments) }) { return .all }
         var named = PartitionSet()
         forEachKey(arguments) { index, _ in named.insert(Slots.partition(of: arguments[index])) }

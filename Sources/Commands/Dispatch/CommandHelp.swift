@@ -13,3 +13,16 @@ extension Invocation {
         reply.simple("    Prints this help.")
     }
 }
+
+extension Invocation {
+    /// HELP of the command that this is a subcommand of, from the rows of its subcommands.
+    func replyHelpFromRows() {
+        let rows = CommandTable.shared.find(arguments[0])?.pointee.subcommands ?? []
+        let lines = rows.flatMap {
+            ["\($0.name)" + ($0.arguments.utf8CodeUnitCount == 0 ? "" : " \($0.arguments)"), "    \($0.summary)"]
+        }
+        let head = "\(arguments[0].string.uppercased()) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
+        reply.array(lines.count + 1)
+        for line in [head] + lines { line.withBytes { reply.simple($0) } }
+    }
+}

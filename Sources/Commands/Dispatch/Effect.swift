@@ -1,4 +1,4 @@
-/// What a handler leaves to be done by whoever runs it.
+/// What a handler leaves to be done by the executor or the loop.
 import Base
 
 public enum Effect {
@@ -14,13 +14,15 @@ public enum Effect {
     case host(HostRequest)
     /// What the commands of a transaction asked for, in order.
     case hostList([OrderedRequest])
+    /// Nothing has happened: a script takes long, or needs what a long one holds. The script thread is to run the command.
+    indirect case handOver(PartitionSet)
     /// Close the connection once the reply is out.
     case close
 }
 
 /// A command that looks at every partition, a slice at a time: KEYS, SCAN, FLUSHALL, DBSIZE, RANDOMKEY.
 ///
-/// The executor lends it one partition after the other, and between two slices whoever else waits gets its
+/// The executor lends it one partition after the other, and between two slices each other client gets its
 /// turn; inside MULTI all partitions are lent at once and it runs whole. It must therefore not assume that
 /// nothing changed between two visits.
 open class Walk {

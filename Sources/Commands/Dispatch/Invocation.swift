@@ -19,6 +19,8 @@ public struct Invocation: ~Copyable {
     public var effect = Effect.none
     /// Part of a MULTI: nothing may wait, and what follows the reply is decided after EXEC.
     public var isInTransaction = false
+    /// For a command that `managesScripts`; nil where scripts are turned off.
+    public var scriptState: Unmanaged<ScriptState>?
     /// The hash of the first key where the executor has worked it out already.
     @usableFromInline let firstKeyHash: UInt64
     @usableFromInline let firstKeyPartition: Int

@@ -78,6 +78,8 @@ public struct PartitionSet: Sendable, Equatable {
 
     public init() {}
 
+    public init(_ partition: Int) { insert(partition) }
+
     public static let all: PartitionSet = {
         var set = PartitionSet()
         set.words = (.max, .max, .max, .max)
@@ -120,6 +122,17 @@ public struct PartitionSet: Sendable, Equatable {
         var union = self
         union.formUnion(other)
         return union
+    }
+
+    public func intersects(_ other: PartitionSet) -> Bool {
+        let low = (words.0 & other.words.0) | (words.1 & other.words.1)
+        return low | (words.2 & other.words.2) | (words.3 & other.words.3) != 0
+    }
+
+    public var complement: PartitionSet {
+        var others = PartitionSet()
+        others.words = (~words.0, ~words.1, ~words.2, ~words.3)
+        return others
     }
 
     /// Visits the partitions in ascending order.

@@ -24,6 +24,24 @@ public final class Transaction {
 
     public init() {}
 
+    /// One command that outlives its request.
+    public convenience init(keeping command: Command.Reference, _ arguments: Arguments) {
+        self.init()
+        append(command, arguments)
+    }
+
+    /// One command that the node spells itself.
+    public convenience init(words: [[UInt8]]) {
+        self.init()
+        guard let command = words[0].withView({ CommandTable.shared.find($0) }) else {
+            preconditionFailure("the node calls a command that it does not have")
+        }
+        for word in words { word.withView { keep($0) } }
+        queue = [Queued(command: command, firstRange: 0, count: words.count)]
+        flags = command.pointee.flags
+        forEach { partitions = $0.pointee.partitions(of: $1) }
+    }
+
     deinit { releaseBlocks() }
 
     private func releaseBlocks() {
@@ -47,18 +65,13 @@ public final class Transaction {
         let first = ranges.count
         for index in 0..<arguments.count {
             switch arguments.value(index) {
-            case .bytes(let view) where bytes.count + view.count <= Int(Int32.max):
-                ranges.append(ArgumentRange(offset: Int32(bytes.count), count: view.count))
-                bytes.append(view)
-            case .bytes(let view):
-                keep(.copying(view))
-            case .block(let block):
-                keep(block)
+            case .bytes(let view): keep(view)
+            case .block(let block): keep(block)
             }
         }
         queue.append(Queued(command: command, firstRange: first, count: arguments.count))
         if command.pointee.flags.contains(.walks) { partitions = .all }
-        if command.pointee.hasKeys { partitions.formUnion(command.pointee.partitions(of: arguments)) }
+        partitions.formUnion(command.pointee.partitions(of: arguments))
     }
 
     /// Makes it as new, for the next MULTI of the same client.
@@ -75,13 +88,20 @@ public final class Transaction {
     /// Few clients should keep much for a MULTI that may never come.
     var isWorthKeeping: Bool { bytes.capacity <= 1024 && queue.capacity <= 32 && blocks.isEmpty }
 
+    @inline(__always)
+    private func keep(_ view: ByteView) {
+        guard bytes.count + view.count <= Int(Int32.max) else { return keep(.copying(view)) }
+        ranges.append(ArgumentRange(offset: Int32(bytes.count), count: view.count))
+        bytes.append(view)
+    }
+
     private func keep(_ block: CountedBlock) {
         ranges.append(ArgumentRange(offset: 0, count: block.count, block: Int32(blocks.count)))
         blocks.append(block)
         blockBytes += block.footprintBytes
     }
 
-    public var hasWrites: Bool { flags.contains(.write) }
+    public var hasWrites: Bool { flags.mayWrite }
 
     public var queuedBytes: Int { bytes.count + blockBytes + ranges.count * 16 + queue.count * 32 }
 

@@ -138,7 +138,9 @@ private struct SortedElement {
 private func sort(_ call: inout Invocation, stores: Bool) throws(CommandError) {
     var request = try SortRequest(call.arguments, stores: stores)
     let source = try call.sortable(1)
-    if request.keepsOrder, source?.type == .set, request.destination != nil { request.sortAlphabetically() }
+    if request.keepsOrder, source?.type == .set, request.destination != nil || call.isInTransaction {
+        request.sortAlphabetically()
+    }
     var elements: [SortedElement] = []
     let places = request.places(of: source?.count ?? 0)
     if let source, request.keepsOrder, source.type != .set {

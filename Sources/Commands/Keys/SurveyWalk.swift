@@ -56,7 +56,7 @@ final class SurveyWalk: Walk {
         self.node = node
         self.reply = reply
         survey = KeyspaceSurvey(
-            databases: Array(repeating: KeyspaceSurvey.Database(), count: node.databaseCount))
+            databases: Array(repeating: KeyspaceSurvey.Database(), count: node.clientDatabaseCount))
     }
 
     override func visit(_ visit: inout PartitionVisit) {

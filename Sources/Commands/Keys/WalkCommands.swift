@@ -205,7 +205,7 @@ private func flushDatabase(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func flushAll(_ call: inout Invocation) throws(CommandError) {
     try call.checkFlushMode()
-    call.effect = .walk(FlushWalk(databases: 0..<call.node.databaseCount))
+    call.effect = .walk(FlushWalk(databases: 0..<call.node.clientDatabaseCount))
 }
 
 extension Invocation {

@@ -148,6 +148,8 @@ struct InfoReport {
         let ratio = used == 0 ? 0 : Double(resident) / Double(used)
         let share = peak == 0 ? 0 : Double(used) * 100 / Double(peak)
         let data = node.usedBytes()
+        let (lua, evaluated) = (node.scripts.memoryBytes.load(ordering: .relaxed), node.scripts.evaluated)
+        let code = node.scripts.census.withLock { $0 }
         let dataShare = used == 0 ? 0 : Double(data) * 100 / Double(used)
         return [
             ("used_memory", "\(used)"), ("used_memory_human", String(humanBytes: used)),
@@ -161,12 +163,16 @@ struct InfoReport {
             ("allocator_resident", "\(resident)"),
             ("total_system_memory", "\(node.identity.physicalMemoryBytes)"),
             ("total_system_memory_human", String(humanBytes: node.identity.physicalMemoryBytes)),
-            ("used_memory_lua", "0"), ("used_memory_vm_eval", "0"), ("used_memory_lua_human", "0B"),
-            ("used_memory_scripts_eval", "0"), ("number_of_cached_scripts", "\(node.scripts.count)"),
-            ("number_of_functions", "0"),
-            ("number_of_libraries", "0"), ("used_memory_vm_functions", "0"), ("used_memory_vm_total", "0"),
-            ("used_memory_vm_total_human", "0B"), ("used_memory_functions", "0"), ("used_memory_scripts", "0"),
-            ("used_memory_scripts_human", "0B"), ("maxmemory", "\(limit)"),
+            ("used_memory_lua", "\(lua)"), ("used_memory_vm_eval", "\(lua)"),
+            ("used_memory_lua_human", String(humanBytes: lua)), ("used_memory_scripts_eval", "\(evaluated.bytes)"),
+            ("number_of_cached_scripts", "\(evaluated.count + code.loadedScripts)"),
+            ("number_of_functions", "\(code.functions)"), ("number_of_libraries", "\(code.libraries)"),
+            ("a2_library_troubles", "\(code.troubles.count)"), ("used_memory_vm_functions", "0"),
+            ("used_memory_vm_total", "\(lua)"), ("used_memory_vm_total_human", String(humanBytes: lua)),
+            ("used_memory_functions", "\(code.textBytes)"),
+            ("used_memory_scripts", "\(evaluated.bytes + code.textBytes)"),
+            ("used_memory_scripts_human", String(humanBytes: evaluated.bytes + code.textBytes)),
+            ("maxmemory", "\(limit)"),
             ("maxmemory_human", String(humanBytes: limit)), ("maxmemory_policy", settings.text(.maxmemoryPolicy)),
             ("allocator_frag_ratio", "1.00"), ("allocator_frag_bytes", "0"), ("allocator_rss_ratio", "1.00"),
             ("allocator_rss_bytes", "0"), ("rss_overhead_ratio", "1.00"), ("rss_overhead_bytes", "0"),

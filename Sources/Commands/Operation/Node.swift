@@ -24,7 +24,8 @@ public final class Node: Sendable {
 
     /// Commands that take longer are offered to the slow log and the latency monitor: the lower of the two.
     public let slowTicks = Atomic<UInt64>(.max)
-    /// How long a script may run.
+    /// How long a script may run on a loop, and how long at all.
+    public let loopScriptTicksMax = Atomic<UInt64>(.max)
     public let scriptTicksMax = Atomic<UInt64>(.max)
     private let scriptBytesMax = Atomic<Int>(0)
     let slowLogTicks = Atomic<UInt64>(.max)
@@ -77,6 +78,9 @@ public final class Node: Sendable {
         settingsBox = Guarded(settings)
         adopt(settings)
     }
+
+    /// Without the system databases.
+    var clientDatabaseCount: Int { min(databaseCount, Limits.databasesMax) }
 
     /// The replica that this node writes as.
     public var replica: Replica { Replica(rawValue: replicaNumber.load(ordering: .relaxed)) }
@@ -141,10 +145,10 @@ public final class Node: Sendable {
         return care == Care.none || care == Care.ofWrites && !flags.contains(.write)
     }
 
-    /// Whether clients may run scripts, and how much memory those of one loop may take.
-    public var scriptSettings: (isAllowed: Bool, memoryBytesMax: Int) {
+    /// What the scripts of one thread may take; nil where scripts are turned off.
+    public var scriptMemoryBytesMax: Int? {
         let bytes = scriptBytesMax.load(ordering: .relaxed)
-        return (bytes > 0, bytes)
+        return bytes > 0 ? bytes : nil
     }
 
     public var evictionPolicy: EvictionPolicy {
@@ -238,7 +242,7 @@ public final class Node: Sendable {
         UInt64(Double(ticks) * process.nanosecondsPerTick / 1000)
     }
 
-    private func ticks(microseconds: Int) -> UInt64 {
+    public func ticks(microseconds: Int) -> UInt64 {
         let ticks = Double(microseconds) * 1000 / process.nanosecondsPerTick
         // A command is slow when it takes more ticks than this: one less, so that the threshold itself counts.
         return ticks < 1 ? 0 : UInt64(min(ticks, 0x1p62)) - 1
@@ -287,6 +291,8 @@ public final class Node: Sendable {
         let logged = slower < 0 || settings.integer(.slowlogMaxLen) == 0 ? UInt64.max : ticks(microseconds: slower)
         let threshold = settings.integer(.latencyMonitorThreshold)
         let monitored = threshold == 0 ? UInt64.max : ticks(microseconds: min(threshold, 1 << 40) * 1000)
+        loopScriptTicksMax.store(
+            ticks(microseconds: min(max(settings.integer(.busyReplyThreshold), 1), 50) * 1000), ordering: .relaxed)
         let scriptLimit = settings.integer(.scriptTimeLimit)
         scriptTicksMax.store(
             scriptLimit == 0 ? .max : ticks(microseconds: scriptLimit * 1000), ordering: .relaxed)

@@ -64,7 +64,7 @@ public struct ProcessInterface: Sendable {
     public var objection: @Sendable (Settings, [Option]) -> ChangeError? = { _, _ in nil }
     /// After CONFIG SET: the settings as they are now, and which of them changed.
     public var onConfigurationChange: @Sendable (Settings, [Option]) -> Void = { _, _ in }
-    /// redis.log: a line in the process' log, with Redis' level from 0 to 3.
+    /// A line in the process' log, with Redis' level from 0 to 3.
     public var log: @Sendable (_ level: Int, _ text: String) -> Void = { _, _ in }
     /// MEMORY PURGE: gives free memory back to the system.
     public var releaseMemory: @Sendable () -> Void = {}

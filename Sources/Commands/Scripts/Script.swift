@@ -4,50 +4,40 @@ import CIntrinsics
 
 /// SHA-1 of the text.
 public struct ScriptHash: Hashable, Sendable {
-    private let high: UInt128
-    private let low: UInt32
+    private var bytes = InlineArray<20, UInt8>(repeating: 0)
 
     public init(of text: ByteView) {
-        var high: UInt128 = 0
-        var low: UInt32 = 0
-        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 20) { sum in
-            guard let start = sum.baseAddress else { return }
-            a2_sha1(text.start, text.count, start)
-            for index in 0..<16 { high = high << 8 | UInt128(sum[index]) }
-            for index in 16..<20 { low = low << 8 | UInt32(sum[index]) }
+        withUnsafeMutablePointer(to: &bytes) {
+            a2_sha1(text.start, text.count, UnsafeMutableRawPointer($0).assumingMemoryBound(to: UInt8.self))
         }
-        self.high = high
-        self.low = low
     }
 
     /// Nil for what are not 40 hexadecimal digits.
     public init?(digits: ByteView) {
         guard digits.count == 40 else { return nil }
-        var high: UInt128 = 0
-        var low: UInt32 = 0
+        var wrong: UInt8 = 0
         for index in 0..<40 {
-            let digit = digits[index] | 0x20
-            let value: UInt8
-            switch digits[index] {
-            case 48...57: value = digits[index] - 48
-            default:
-                guard 97...102 ~= digit else { return nil }
-                value = digit - 87
-            }
-            if index < 32 { high = high << 4 | UInt128(value) } else { low = low << 4 | UInt32(value) }
+            let digit = digits.start[index]
+            wrong |= (digit &- 48 < 10 ? 0 : 1) & ((digit | 0x20) &- 97 < 6 ? 0 : 1)
         }
-        self.high = high
-        self.low = low
+        if wrong != 0 { return nil }
+        func value(_ digit: UInt8) -> UInt8 { (digit & 15) &+ (digit >> 6) &* 9 }
+        for index in 0..<20 { bytes[index] = value(digits.start[2 * index]) << 4 | value(digits.start[2 * index + 1]) }
     }
 
-    public var digits: [UInt8] {
-        let alphabet = Array("0123456789abcdef".utf8)
-        return (0..<40).map { index in
-            let nibble =
-                index < 32
-                ? UInt8(truncatingIfNeeded: high >> UInt128(124 - 4 * index))
-                : UInt8(truncatingIfNeeded: low >> UInt32(28 - 4 * (index - 32)))
-            return alphabet[Int(nibble & 15)]
+    private var words: (UInt64, UInt64, UInt32) {
+        withUnsafeBytes(of: bytes) { $0.loadUnaligned(as: (UInt64, UInt64, UInt32).self) }
+    }
+
+    public static func == (left: ScriptHash, right: ScriptHash) -> Bool { left.words == right.words }
+
+    public func hash(into hasher: inout Hasher) { hasher.combine(words.2) }
+
+    public func withDigits<Result>(_ body: (ByteView) -> Result) -> Result {
+        let alphabet = ByteView("0123456789abcdef")
+        let digits = InlineArray<40, UInt8> { alphabet[Int($0 % 2 == 0 ? bytes[$0 / 2] >> 4 : bytes[$0 / 2] & 15)] }
+        return withUnsafePointer(to: digits) {
+            body(ByteView(start: UnsafeRawPointer($0).assumingMemoryBound(to: UInt8.self), count: 40))
         }
     }
 }
@@ -61,17 +51,16 @@ public struct ScriptRules: OptionSet, Sendable {
     public static let isDeclared = ScriptRules(rawValue: 1)
     public static let noWrites = ScriptRules(rawValue: 2)
     public static let allowOutOfMemory = ScriptRules(rawValue: 4)
-    /// What Redis Cluster and its replicas look at.
-    public static let forClusters = ScriptRules(rawValue: 8)
+
+    /// In the order of their bits. The last three are for Redis Cluster and its replicas.
+    private static let allWords = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"]
 
     init?(word: Substring) {
-        switch word {
-        case "no-writes": self = .noWrites
-        case "allow-oom": self = .allowOutOfMemory
-        case "allow-stale", "no-cluster", "allow-cross-slot-keys": self = .forClusters
-        default: return nil
-        }
+        guard let index = Self.allWords.firstIndex(of: String(word)) else { return nil }
+        rawValue = 2 << index
     }
+
+    var words: [String] { Self.allWords.indices.filter { rawValue & (2 << $0) != 0 }.map { Self.allWords[$0] } }
 }
 
 public final class Script: Sendable {
@@ -81,7 +70,7 @@ public final class Script: Sendable {
     /// Where the code begins: at the end of the first line, if that says what the script does, so that lines keep their numbers.
     public let codeStart: Int
 
-    init(_ text: ByteView, _ hash: ScriptHash) throws(CommandError) {
+    public init(_ text: ByteView, _ hash: ScriptHash) throws(CommandError) {
         self.hash = hash
         self.text = text.array
         guard text.count >= 2, text[0] == UInt8(ascii: "#"), text[1] == UInt8(ascii: "!") else {
@@ -100,7 +89,7 @@ public final class Script: Sendable {
         var rules = ScriptRules.isDeclared
         for word in words.dropFirst() {
             guard word.hasPrefix("flags=") else { throw .built("ERR Unknown lua shebang option: \(word)") }
-            for flag in word.dropFirst(6).split(separator: ",", omittingEmptySubsequences: false) {
+            for flag in word.dropFirst(6).split(separator: ",") {
                 guard let rule = ScriptRules(word: flag) else {
                     throw .built("ERR Unexpected flag in script shebang: \(flag)")
                 }

@@ -1,45 +1,57 @@
-/// What EVAL and EVALSHA are called with.
+/// What EVAL, EVALSHA and FCALL are called with.
 import Base
 
+public enum ScriptKind: Sendable {
+    case script, function
+
+    /// For a client that waits too long for one.
+    public var busy: CommandError {
+        self == .script
+            ? .fixed("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
+            : .fixed("BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.")
+    }
+}
+
 public struct ScriptCall {
-    public let hash: ScriptHash
-    /// Arguments that are KEYS, and those that are ARGV.
-    public let keys: Range<Int>
-    public let arguments: Range<Int>
-    /// EVAL_RO, EVALSHA_RO.
+    /// What the first argument is.
+    public enum Source {
+        case text(ScriptHash)
+        case hash(ScriptHash)
+        case function
+    }
+
+    public let source: Source
+    /// Arguments that are KEYS; ARGV follows them.
+    let keys: Range<Int>
+    /// EVAL_RO and its kin.
     public let isReadOnly: Bool
-    /// The text came along.
-    public let hasText: Bool
 
     public static let noSuchScript = CommandError.fixed("NOSCRIPT No matching script. Please use EVAL.")
 
-    public init(_ command: Command, _ arguments: Arguments) throws(CommandError) {
-        let name = ByteView(command.name)
-        isReadOnly = name[name.count - 1] == UInt8(ascii: "O")
-        hasText = !name.starts(with: "EVALSHA")
-        if hasText {
-            hash = ScriptHash(of: arguments[1])
+    public init(_ command: Command.Reference, _ arguments: Arguments) throws(CommandError) {
+        let name = ByteView(command.pointee.name)
+        isReadOnly = command.pointee.flags.contains(.readOnly)
+        if name[0] == UInt8(ascii: "F") {
+            source = .function
+            if arguments[2].canonicalInteger == nil { throw .fixed("ERR Bad number of keys provided") }
+        } else if name.count > 4, name[4] == UInt8(ascii: "S") {
+            guard let hash = ScriptHash(digits: arguments[1]) else { throw Self.noSuchScript }
+            source = .hash(hash)
         } else {
-            guard let called = ScriptHash(digits: arguments[1]) else { throw Self.noSuchScript }
-            hash = called
+            source = .text(ScriptHash(of: arguments[1]))
         }
         let keyCount = try arguments.integer(2)
         if keyCount > arguments.count - 3 { throw .fixed("ERR Number of keys can't be greater than number of args") }
         if keyCount < 0 { throw .fixed("ERR Number of keys can't be negative") }
         keys = 3..<3 + Int(keyCount)
-        self.arguments = keys.upperBound..<arguments.count
     }
 
-    /// The script of the call.
-    public func script(_ text: ByteView, in store: ScriptStore) throws(CommandError) -> Script {
-        if let known = store.find(hash) { return known }
-        guard hasText else { throw Self.noSuchScript }
-        return try Script(text, hash)
-    }
-}
+    public var kind: ScriptKind { if case .function = source { .function } else { .script } }
 
-extension ByteView {
-    fileprivate func starts(with word: StaticString) -> Bool {
-        count >= word.utf8CodeUnitCount && slice(0, word.utf8CodeUnitCount) == ByteView(word)
+    /// What error texts call the script.
+    @inline(__always)
+    func withName<Result>(_ arguments: Arguments, _ body: (ByteView) -> Result) -> Result {
+        guard case .text(let hash) = source else { return body(arguments[1]) }
+        return hash.withDigits(body)
     }
 }

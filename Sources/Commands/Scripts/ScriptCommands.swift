@@ -1,10 +1,11 @@
 /// Scripts in Lua. The executor runs them (Core/Scripts); here are their rows, and what only looks at the texts.
 import Base
+import CRDT
 import Engine
 import RESP
 
 private let conflict: StaticString =
-    "each region runs it on what it has; what it writes merges as the single commands do"
+    "each region runs it on what it has, so a check may pass in both; what it writes merges as the single commands do"
 
 let scriptCommands: [Command] = [
     row("EVAL", "script numkeys [key [key ...]] [arg [arg ...]]", "Executes a server-side Lua script.", since: "2.6.0"),
@@ -17,6 +18,10 @@ let scriptCommands: [Command] = [
     row(
         "EVALSHA_RO", "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         "Executes a read-only server-side Lua script by SHA1 digest.", since: "7.0.0", isReadOnly: true),
+    row("FCALL", "function numkeys [key [key ...]] [arg [arg ...]]", "Invokes a function.", since: "7.0.0"),
+    row(
+        "FCALL_RO", "function numkeys [key [key ...]] [arg [arg ...]]", "Invokes a read-only function.", since: "7.0.0",
+        isReadOnly: true),
     Command(
         name: "SCRIPT", arity: -2, summary: "A container for Lua scripts management commands.", since: "2.6.0",
         group: "scripting", complexity: "Depends on subcommand.",
@@ -26,17 +31,19 @@ let scriptCommands: [Command] = [
                 summary: "Sets the debug mode of server-side Lua scripts.", since: "3.2.0", group: "scripting",
                 handler: chooseDebugging),
             Command(
-                name: "EXISTS", arity: -3, flags: [.noScript], arguments: "sha1 [sha1 ...]",
+                name: "EXISTS", arity: -3, flags: [.noScript, .managesScripts], arguments: "sha1 [sha1 ...]",
                 summary: "Determines whether server-side Lua scripts exist in the script cache.", since: "2.6.0",
                 group: "scripting",
                 complexity:
                     "O(N) with N being the number of scripts to check (so checking a single script is an O(1) operation).",
                 handler: exists),
             Command(
-                name: "FLUSH", arity: -2, flags: [.noScript], arguments: "[ASYNC | SYNC]",
+                name: "FLUSH", arity: -2, flags: [.noScript, .managesScripts, .mayReplicate],
+                arguments: "[ASYNC | SYNC]",
                 summary: "Removes all server-side Lua scripts from the script cache.", since: "2.6.0",
                 group: "scripting", complexity: "O(N) with N being the number of scripts in cache",
-                conflict: "removes the scripts of this node", handler: flush),
+                conflict: "removes the loaded scripts it had seen from all nodes, and those of EVAL from this one",
+                handler: flush),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
                 summary: "Returns helpful text about the different subcommands.", since: "5.0.0", group: "scripting",
@@ -46,10 +53,10 @@ let scriptCommands: [Command] = [
                 summary: "Terminates a server-side Lua script during execution.", since: "2.6.0", group: "scripting",
                 handler: kill),
             Command(
-                name: "LOAD", arity: 3, flags: [.noScript, .stale, .runsScript], arguments: "script",
+                name: "LOAD", arity: 3, flags: [.noScript, .stale, .managesScripts, .mayReplicate], arguments: "script",
                 summary: "Loads a server-side Lua script to the script cache.", since: "2.6.0", group: "scripting",
                 complexity: "O(N) with N being the length in bytes of the script body.",
-                conflict: "the script is known to this node"),
+                conflict: "all nodes know the scripts of both", handler: load),
         ]),
 ]
 
@@ -70,21 +77,41 @@ private func exists(_ call: inout Invocation) throws(CommandError) {
     call.reply.array(call.arguments.count - 2)
     for index in 2..<call.arguments.count {
         let hash = ScriptHash(digits: call.arguments[index])
-        call.reply.integer(hash.flatMap { call.node.scripts.find($0) } == nil ? 0 : 1)
+        let isKnown = hash.map { call.node.scripts.find($0) != nil || call.loadedScript($0) != nil } ?? false
+        call.reply.integer(isKnown ? 1 : 0)
     }
+}
+
+@Sendable
+private func load(_ call: inout Invocation) throws(CommandError) {
+    let text = call.arguments[2]
+    let script = try Script(text, ScriptHash(of: text))
+    _ = try call.lua.compile(script, generation: 0)
+    if call.node.shutGate != nil || call.node.isOverMemoryLimit {
+        // A node that takes no writes still runs scripts that read.
+        call.node.scripts.remember(script)
+    } else if call.loadedScript(script.hash) == nil {
+        let stored = try call.collectionToFill(of: call.key(.scripts), .hash)
+        script.hash.withDigits { stored.elementToChange($0).set(.bytes(text)) }
+        call.noteChangeOfCode()
+    }
+    script.hash.withDigits { call.reply.bulk($0) }
 }
 
 @Sendable
 private func flush(_ call: inout Invocation) throws(CommandError) {
     let isKnown = call.arguments.count == 2 || call.arguments.isWord(2, "async") || call.arguments.isWord(2, "sync")
     guard call.arguments.count <= 3, isKnown else { throw .fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option") }
+    if let gate = call.node.shutGate { throw .built(gate.text) }
+    call.key(.scripts).delete()
     call.node.scripts.removeAll()
+    call.noteChangeOfCode()
     call.reply.ok()
 }
 
 @Sendable
 private func kill(_ call: inout Invocation) throws(CommandError) {
-    guard call.node.scripts.killAll() else { throw .fixed("NOTBUSY No scripts in execution right now.") }
+    try call.node.scripts.kill(.script)
     call.reply.ok()
 }
 
@@ -99,10 +126,5 @@ private func chooseDebugging(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func help(_ call: inout Invocation) throws(CommandError) {
-    call.replyHelp([
-        "DEBUG (YES|SYNC|NO)", "    Set the debug mode for subsequent scripts executed.", "EXISTS <sha1> [<sha1> ...]",
-        "    Return information about the existence of the scripts in the script cache.", "FLUSH [ASYNC|SYNC]",
-        "    Flush the Lua scripts cache.", "KILL", "    Kill the currently executing Lua script.", "LOAD <script>",
-        "    Load a script into the scripts cache without executing it.",
-    ])
+    call.replyHelpFromRows()
 }

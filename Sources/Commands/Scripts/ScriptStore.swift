@@ -1,73 +1,103 @@
-/// The scripts that a node knows, for all its loops, and the way to end those that run.
+/// What all threads of a node share of scripts: the texts that EVAL has brought, and the script that runs for long.
 import Base
+import Engine
 import Synchronization
+
+/// Where SCRIPT LOAD and FUNCTION LOAD keep their texts: two hashes in a system database, in one partition. So log,
+/// snapshots, peers and repair treat them as any hash: of two texts under one name the later stays.
+public enum StoredCode {
+    /// SHA-1 → text.
+    case scripts
+    /// Name in lower case → text.
+    case libraries
+
+    public static let database = Limits.databasesMax
+    public static let partition = Slots.partition(of: scripts.key)
+
+    public var key: ByteView { self == .scripts ? ByteView("{lua}scripts") : ByteView("{lua}libraries") }
+}
+
+extension Invocation {
+    /// The caller holds `StoredCode.partition`.
+    func key(_ code: StoredCode) -> KeyHandle { key(named: code.key).inDatabase(StoredCode.database) }
+
+    /// The text that SCRIPT LOAD has stored, on any node.
+    public func loadedScript(_ hash: ScriptHash) -> ByteView? {
+        guard let scripts = key(.scripts).peekCollection() else { return nil }
+        return hash.withDigits { scripts.key.bytes(of: scripts.element($0).peek()) }
+    }
+}
+
+/// The script on the script thread.
+public struct LongScript: Sendable {
+    public let kind: ScriptKind
+    let words: [[UInt8]]
+    let startMilliseconds: Int64
+
+    public init(_ kind: ScriptKind, _ arguments: Arguments, startMilliseconds: Int64) {
+        self.kind = kind
+        words = arguments.words
+        self.startMilliseconds = startMilliseconds
+    }
+}
 
 public final class ScriptStore: Sendable {
     private struct Texts {
         var scripts: [ScriptHash: Script] = [:]
-        /// Those that came with EVAL, the oldest first: they may go.
-        var evaluated: [ScriptHash] = []
-        var evaluatedBytes = 0
+        var oldestFirst: ArraySlice<ScriptHash> = []
+        var bytes = 0
     }
 
     private let texts = Guarded(Texts())
-    /// Changes when loops have to forget what they have compiled.
-    public let generation = Atomic<UInt64>(0)
-    /// Scripts under way.
-    public let running = Atomic<Int>(0)
-    /// Changes when those are to end.
-    public let kills = Atomic<UInt64>(0)
+    private let changes = Atomic<UInt64>(1)
+    /// As the thread that last compiled the libraries has counted them.
+    let census = Guarded(LibrarySet.Census())
+    /// Of the Lua states of all threads.
+    public let memoryBytes = Atomic<Int>(0)
+    public let long = Guarded<LongScript?>(nil)
+    /// SCRIPT KILL sets it, and the script thread clears it before its next script.
+    public let isKilled = Atomic<Bool>(false)
+    /// The process ends, and no script is to hold it up.
+    public let isClosed = Atomic<Bool>(false)
 
-    private static let evaluatedBytesMax = 16 << 20
+    private static let bytesMax = 16 << 20
+    private static let bytesPerScript = 200
 
     public init() {}
 
-    /// Of a text that clients send; a known one is not kept twice.
-    public func script(of text: ByteView) throws(CommandError) -> Script {
-        let hash = ScriptHash(of: text)
-        if let known = find(hash) { return known }
-        return try Script(text, hash)
-    }
+    /// While it stays the same, a thread may run what it has compiled without a look at the stored texts.
+    public var generation: UInt64 { changes.load(ordering: .relaxed) }
+
+    /// The caller holds `StoredCode.partition`.
+    public func noteChange() { changes.add(1, ordering: .relaxed) }
 
     public func find(_ hash: ScriptHash) -> Script? { texts.withLock { $0.scripts[hash] } }
 
-    public var count: Int { texts.withLock { $0.scripts.count } }
-
-    /// Of SCRIPT LOAD: it stays until SCRIPT FLUSH.
-    public func keep(_ script: Script) {
-        texts.withLock { texts in
-            if let index = texts.evaluated.firstIndex(of: script.hash) {
-                texts.evaluated.remove(at: index)
-                texts.evaluatedBytes -= script.text.count
-            }
-            texts.scripts[script.hash] = script
-        }
-    }
+    var evaluated: (count: Int, bytes: Int) { texts.withLock { ($0.scripts.count, $0.bytes) } }
 
     /// Of EVAL: so that EVALSHA finds it for some time.
     public func remember(_ script: Script) {
         texts.withLock { texts in
             guard texts.scripts.updateValue(script, forKey: script.hash) == nil else { return }
-            texts.evaluated.append(script.hash)
-            texts.evaluatedBytes += script.text.count
-            var forgotten = 0
-            while texts.evaluatedBytes > Self.evaluatedBytesMax, forgotten + 1 < texts.evaluated.count {
-                texts.evaluatedBytes -= texts.scripts.removeValue(forKey: texts.evaluated[forgotten])?.text.count ?? 0
-                forgotten += 1
+            while texts.bytes > Self.bytesMax, let oldest = texts.oldestFirst.popFirst() {
+                texts.bytes -= (texts.scripts.removeValue(forKey: oldest)?.text.count ?? 0) + Self.bytesPerScript
             }
-            texts.evaluated.removeFirst(forgotten)
+            texts.oldestFirst.append(script.hash)
+            texts.bytes += script.text.count + Self.bytesPerScript
         }
     }
 
-    public func removeAll() {
+    func removeAll() {
         texts.withLock { $0 = Texts() }
-        generation.add(1, ordering: .relaxed)
+        noteChange()
     }
 
-    /// SCRIPT KILL. Returns whether any script runs.
-    public func killAll() -> Bool {
-        if running.load(ordering: .relaxed) == 0 { return false }
-        kills.add(1, ordering: .relaxed)
-        return true
+    /// SCRIPT KILL and FUNCTION KILL.
+    func kill(_ kind: ScriptKind) throws(CommandError) {
+        try long.withLock { (long) throws(CommandError) in
+            guard let running = long?.kind else { throw .fixed("NOTBUSY No scripts in execution right now.") }
+            guard running == kind else { throw running.busy }
+            isKilled.store(true, ordering: .relaxed)
+        }
     }
 }

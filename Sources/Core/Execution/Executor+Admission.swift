@@ -64,7 +64,7 @@ extension Executor {
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
-        if command.pointee.flags.contains(.runsScript) {
+        if !command.pointee.flags.isDisjoint(with: [.runsScript, .managesScripts]) {
             return runScript(command, arguments, reply: reply, session: session)
         }
         let effect = runKeyed(command, arguments, reply: reply, session: session)
@@ -78,13 +78,12 @@ extension Executor {
         }
     }
 
-    /// Refuses a command for whose arguments there was no memory.
-    public mutating func refuseArguments(
+    /// Refuses a command for a reason that only the server knows.
+    public mutating func turnAway(
         _ error: CommandError, of found: Command.Reference?, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
         hasAdmitted = false
-        node.countRefusedWrite()
         return reject(error, found, reply, session)
     }
 
@@ -120,7 +119,7 @@ extension Executor {
         return .none
     }
 
-    /// A browser or a script made to speak HTTP to a database: nobody who means well sends these.
+    /// A browser or a script made to speak HTTP to a database: no Redis client sends these.
     private static func isForeign(_ name: ByteView) -> Bool {
         name.equalsIgnoringCase("post") || name.equalsIgnoringCase("host:")
     }
@@ -133,5 +132,5 @@ extension Executor {
 }
 
 extension StaticString {
-    fileprivate func isWord(_ word: StaticString) -> Bool { ByteView(self).equalsIgnoringCase(word) }
+    public func isWord(_ word: StaticString) -> Bool { ByteView(self).equalsIgnoringCase(word) }
 }

@@ -35,6 +35,7 @@ extension Executor {
             let outcome = partitions[partition].pointee.adopt(
                 keyStates: states, limit: limit, key: key, &context.pointee)
             if case .joined(let count) = outcome, count > 0 { enterKeyStates(partition, states) }
+            tellListeners()
             return outcome
         }
     }

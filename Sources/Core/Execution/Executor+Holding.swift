@@ -1,58 +1,103 @@
-/// Running what may need more partitions than it names.
+/// Running what may need more partitions than it names, and keeping out of those that another thread has reserved.
 import Base
 import Commands
 import Engine
 import RESP
 
+/// Why nothing of a run is to stay.
+enum Interruption {
+    /// Another thread holds these.
+    case missing(PartitionSet)
+    case takesLong
+    case failed(CommandError)
+}
+
+/// What is left to do in a partition once it is no longer reserved.
+enum Errand {
+    case unwatch(client: UInt64)
+}
+
 extension Executor {
     /// Holds partitions while `body` writes into a draft, and commits that. Where `body` has asked for others that are taken,
-    /// everything is taken back and it runs again with them. Returns false, and nothing has run, where it `isStale`.
+    /// everything is taken back and it runs again with them. Returns nil, or what the script thread needs to run it instead.
     mutating func runHolding(
         _ named: PartitionSet, _ reply: UnsafeMutablePointer<ReplyWriter>, _ session: UnsafeMutablePointer<Session>,
-        isStale: (inout Self) -> Bool = { _ in false }, _ body: (inout Self) -> Void
-    ) -> Bool {
-        let (mark, database) = (reply.pointee.mark, session.pointee.database)
+        _ body: (inout Self) -> Void
+    ) -> PartitionSet? {
+        let (mark, database, version) = (reply.pointee.mark, session.pointee.database, reply.pointee.protocolVersion)
         held = named
         for round in 1... {
+            if held.intersects(reserved) { return held }
             held.forEach { lending.acquire($0) }
-            missing = PartitionSet()
-            if isStale(&self) {
-                held.forEach { lending.release($0) }
-                return false
-            }
             context.pointee.drafts = true
             rehearse(session, reply, body)
-            if missing.isEmpty, failure == nil { break }
+            guard let interruption = interruption.take() else { break }
             undo(held, reply, to: mark)
             session.pointee.database = database
+            reply.pointee.protocolVersion = version
             held.forEach { lending.release($0) }
-            if let failure = failure.take() {
-                refuse(failure, reply)
-                return true
+            switch interruption {
+            case .missing(let missing): held = round < Self.roundsMax ? held.union(missing) : .all
+            case .takesLong: return held
+            case .failed(let error):
+                refuse(error, reply)
+                return nil
             }
-            held = round < Self.roundsMax ? held.union(missing) : .all
         }
-        commit(held)
-        held.forEach { lending.release($0) }
-        return true
+        commitHeld()
+        return nil
     }
 
     /// After so many times in vain it holds all partitions, and cannot miss one.
     private static var roundsMax: Int { 3 }
 
-    /// Whether these partitions are held now. One that is free is taken: trying never waits, so the order does not matter.
+    /// Whether the partition is held now. Trying never waits, so the order does not matter.
+    @inline(__always)
+    mutating func tryToHold(_ partition: Int) -> Bool {
+        if held.contains(partition) { return true }
+        guard !reserved.contains(partition), lending.tryAcquire(partition) else { return false }
+        held.insert(partition)
+        return true
+    }
+
+    /// The same of several; where one is taken, the run is interrupted.
     mutating func take(_ named: PartitionSet) -> Bool {
-        if named == .all, held != .all {
-            missing = .all
+        var holdsAll = true
+        named.forEach { holdsAll = holdsAll && tryToHold($0) }
+        if !holdsAll { interruption = .missing(named) }
+        return holdsAll
+    }
+
+    // MARK: partitions of a long script
+
+    /// From now on this executor locks none of these.
+    public mutating func keepOut(of partitions: PartitionSet) {
+        reserved = partitions
+        for (partition, errand) in exchange(&errands, with: []) { run(errand, in: partition) }
+    }
+
+    /// Whether the command has to wait until the partitions are no longer reserved.
+    public func needsReserved(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>
+    ) -> Bool {
+        guard session.pointee.isAuthenticated, command.pointee.accepts(argumentCount: arguments.count) else {
             return false
         }
-        var (held, missing) = (held, missing)
-        named.forEach { partition in
-            if held.contains(partition) { return }
-            if lending.tryAcquire(partition) { held.insert(partition) } else { missing.insert(partition) }
+        if let transaction = session.pointee.transaction {
+            guard command.pointee.flags.contains(.notQueued) else { return false }
+            if command.pointee.name.isWord("exec") {
+                return reserved.intersects(transaction.partitions.union(session.pointee.watchedPartitions))
+            }
         }
-        self.held = held
-        self.missing = missing
-        return missing.isEmpty
+        return reserved.intersects(command.pointee.flags.contains(.walks) ? .all : partitions(of: command, arguments))
+    }
+
+    mutating func run(_ errand: Errand, in partition: Int) {
+        if reserved.contains(partition) { return errands.append((partition, errand)) }
+        lending.acquire(partition)
+        switch errand {
+        case .unwatch(let client): partitions[partition].pointee.unwatch(client: client)
+        }
+        lending.release(partition)
     }
 }

@@ -33,6 +33,7 @@ extension Executor {
         let start = context.pointee.random.below(Slots.partitionCount)
         for step in 0..<Slots.partitionCount {
             let index = (start + step * 97) & (Slots.partitionCount - 1)
+            if reserved.contains(index) { continue }
             lending.acquire(index)
             let found = partitions[index].pointee.sampleForEviction(
                 policy, keysMax: node.evictionSamples, best: &best, &context.pointee)

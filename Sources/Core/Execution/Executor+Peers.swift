@@ -33,6 +33,7 @@ extension Executor {
             hasAllDependencies: header.hasAllDependencies, isElided: header.isElided, records: records,
             &context.pointee)
         if outcome == .applied, node.window.log != nil { enter(.foreign, .empty, bytes) }
+        tellListeners()
         // Before any peer hears that the deadline is known here: then it could forget the collection.
         lengthenOutlived(header.partition)
         return outcome

@@ -47,6 +47,7 @@ extension Executor {
         let isEmpty = partitions[partition].pointee.versions.stamps.isEmpty
         partitions[partition].pointee.restamp(above: floor, &context.pointee)
         if !isEmpty { enterWhole(partition) }
+        tellListeners()
         return !isEmpty
     }
 
@@ -110,6 +111,7 @@ extension Executor {
     ) -> StateJoinOutcome {
         lending.acquire(partition)
         defer { lending.release(partition) }
+        defer { tellListeners() }
         if isFirst {
             let outcome = partitions[partition].pointee.adoptState(state, limit: limit, &context.pointee)
             if case .joined = outcome { enterWhole(partition) }

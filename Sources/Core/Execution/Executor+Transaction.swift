@@ -1,6 +1,6 @@
 /// MULTI, WATCH and EXEC.
 ///
-/// EXEC acquires every partition that the queued commands name or the client watches, so nobody on this node
+/// EXEC acquires every partition that the queued commands name or the client watches, so no client of this node
 /// sees half of it; each partition written gets one frame, and the frames form a group.
 import Base
 import Commands
@@ -21,18 +21,24 @@ extension Executor {
         var named = transaction.partitions
         named.formUnion(session.pointee.watchedPartitions)
         var effects: [PlacedRequest] = []
-        let hasRun = runHolding(named, reply, session) { executor in
-            executor.hasFailedWatch(session)
-        } _: { executor in
+        let needed = runHolding(named, reply, session) { executor in
+            if executor.hasFailedWatch(session) { return reply.pointee.nullArray() }
             effects.removeAll()
+            defer { if executor.interruption != nil { effects.removeAll() } }
             reply.pointee.array(transaction.queue.count)
             transaction.forEach { command, arguments in
-                guard let request = executor.call(command, arguments, reply: reply, session: session) else { return }
+                guard executor.interruption == nil,
+                    let request = executor.call(command, arguments, reply: reply, session: session)
+                else { return }
                 effects.append(PlacedRequest(request: request, place: reply.pointee.mark))
             }
         }
+        if let needed {
+            session.pointee.transaction = transaction
+            session.pointee.refreshNeedsCare()
+            return .handOver(needed)
+        }
         unwatch(session)
-        if !hasRun { reply.pointee.nullArray() }
         return effects.isEmpty ? .none : .hostList(ordered(effects, reply))
     }
 
@@ -42,14 +48,15 @@ extension Executor {
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> HostRequest? {
-        if command.pointee.flags.contains(.runsScript) {
-            evaluate(command, arguments, reply: reply, session: session)
-            return nil
-        }
         var call = Invocation(
             arguments: arguments, command: command, reply: reply, session: session, context: context,
             partitions: partitions, node: node)
         call.isInTransaction = true
+        if command.pointee.flags.contains(.runsScript) {
+            evaluate(&call)
+            return nil
+        }
+        if command.pointee.flags.contains(.managesScripts) { lendLua(to: &call) }
         invoke(&call)
         switch call.effect {
         case .walk(let walk):
@@ -75,10 +82,7 @@ extension Executor {
         _ placed: [PlacedRequest], _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> [OrderedRequest] {
         placed.reversed().map { item in
-            let following = reply.pointee.take(from: item.place) { token in
-                guard let address = UnsafeMutableRawPointer(bitPattern: token) else { return }
-                CountedBlock(address: address).release()
-            }
+            let following = reply.pointee.take(from: item.place)
             return OrderedRequest(item.request, following: following)
         }.reversed()
     }
@@ -104,11 +108,7 @@ extension Executor {
     /// UNWATCH, and what DISCARD, EXEC, RESET and the end of a connection do.
     public mutating func unwatch(_ session: UnsafeMutablePointer<Session>) {
         guard session.pointee.isWatching else { return }
-        session.pointee.watchedPartitions.forEach { partition in
-            lending.acquire(partition)
-            partitions[partition].pointee.unwatch(client: session.pointee.id)
-            lending.release(partition)
-        }
+        session.pointee.watchedPartitions.forEach { run(.unwatch(client: session.pointee.id), in: $0) }
         session.pointee.watchedPartitions = PartitionSet()
     }
 

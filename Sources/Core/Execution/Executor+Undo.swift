@@ -11,10 +11,10 @@ extension Executor {
     ) {
         named.forEach { partitions[$0].pointee.undoDraft(&context.pointee) }
         context.pointee.endDraft()
-        reply.pointee.truncate(to: mark) { token in
-            guard let address = UnsafeMutableRawPointer(bitPattern: token) else { return }
-            CountedBlock(address: address).release()
-        }
+        reply.pointee.truncate(to: mark)
+        monitoredCalls?.removeAll()
+        // This thread may have compiled a library that is gone now.
+        if named.contains(StoredCode.partition) { node.scripts.noteChange() }
     }
 
     #if DEBUG
@@ -30,7 +30,7 @@ extension Executor {
             let before = witnesses(named)
             context.pointee.drafts = drafts
             body(&self)
-            if !missing.isEmpty || failure != nil { return }
+            if interruption != nil { return }
             undo(held, reply, to: mark)
             for (after, before) in zip(witnesses(named), before) where after != before {
                 preconditionFailure(

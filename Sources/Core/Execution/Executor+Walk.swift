@@ -1,4 +1,4 @@
-/// Commands that look at every partition, in slices: between two slices whoever else waits gets its turn.
+/// Commands that look at every partition, in slices: between two slices each other client gets its turn.
 import Base
 import Commands
 import Engine
@@ -12,6 +12,7 @@ extension Executor {
     /// Visits the walk's next partition once. Returns whether the walk is done.
     public mutating func stepWalk(_ walk: Walk, bucketsMax: Int) -> Bool {
         guard let index = walk.partition else { return true }
+        if reserved.contains(index) { return false }
         lending.acquire(index)
         var visit = PartitionVisit(partition: partitions[index], context: context, bucketsMax: bucketsMax)
         walk.visit(&visit)
@@ -35,9 +36,10 @@ extension Executor {
     /// that has become stable is forgotten, tables go on moving. Returns whether
     /// there is more to do at once.
     public mutating func maintain(_ index: Int, bucketsMax: Int) -> Bool {
+        if reserved.contains(index) { return false }
         lending.acquire(index)
         lengthenOutlived(index)
-        // DEBUG SET-ACTIVE-EXPIRE 0 leaves expired keys where they are; nobody sees them either way.
+        // DEBUG SET-ACTIVE-EXPIRE 0 leaves expired keys where they are; no reader sees them either way.
         let sweeps =
             node.sweepsExpired.load(ordering: .relaxed)
             && partitions[index].pointee.sweepExpired(bucketsMax: bucketsMax, &context.pointee)
@@ -46,6 +48,7 @@ extension Executor {
         let frees = partitions[index].pointee.freeAbandoned(bucketsMax: bucketsMax)
         node.report(partitions[index])
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
+        tellListeners()
         lending.release(index)
         return sweeps || moves || frees
     }

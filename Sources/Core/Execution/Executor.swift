@@ -19,18 +19,24 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     public let statistics: LoopStatistics
     private var frames: FrameWriter
     /// When the command being run began.
-    private var ticksAtStart: UInt64 = 0
+    var ticksAtStart: UInt64 = 0
     #if DEBUG
         /// For the simulator: whether every tenth frame of several writes is taken back and run again.
         public var takesBack = false
         var draftsSeen = 0
     #endif
-    /// Of `runHolding`: the partitions held, those that turned out to be missing, and why nothing of it is to stay.
+    /// Of the command under way.
     var held = PartitionSet()
-    var missing = PartitionSet()
-    var failure: CommandError?
-    /// Opened by the loop's first script.
-    var scripts: LoopScripts<Lending>?
+    var interruption: Interruption?
+    let scratch = StandIn()
+    /// Partitions that this executor must not lock: on a loop those of a long script, on the script thread all others.
+    public internal(set) var reserved = PartitionSet()
+    var errands: [(partition: Int, errand: Errand)] = []
+    /// Opened by the thread's first script.
+    var scripts: (run: ScriptRun<Lending>, lua: ScriptState)?
+    public var longScripts = LongScriptPolicy.runHere
+    /// What scripts have called, while a client monitors; nil otherwise.
+    public var monitoredCalls: [(database: Int, words: [[UInt8]])]?
     /// Whether the last dispatched command was let through, to run or to be queued.
     public internal(set) var hasAdmitted = false
 
@@ -78,17 +84,15 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
             invoke(&call)
             return call.effect
         }
-        let named = partitions(of: command, arguments)
-        named.forEach { lending.acquire($0) }
+        held = partitions(of: command, arguments)
+        held.forEach { lending.acquire($0) }
         context.pointee.drafts = !command.pointee.hasSingleKey && command.pointee.flags.contains(.write)
         if context.pointee.drafts {
-            held = named
             rehearse(session, reply) { $0.invoke(&call) }
         } else {
             invoke(&call)
         }
-        commit(named)
-        named.forEach { lending.release($0) }
+        commitHeld()
         return call.effect
     }
 
@@ -97,8 +101,9 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         command.pointee.partitions(of: arguments)
     }
 
-    /// Writes the frames of all partitions of a set that were written, and ends the draft.
-    mutating func commit(_ written: PartitionSet) {
+    /// Writes the frames of all held partitions that were written, ends the draft, and releases the partitions.
+    mutating func commitHeld() {
+        let written = held
         var count = 0
         written.forEach { if !partitions[$0].pointee.draftStamp.isZero { count += 1 } }
         if count > 0 {
@@ -110,6 +115,8 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
             frames.endGroup()
         }
         if context.pointee.drafts { context.pointee.endDraft() }
+        tellListeners()
+        written.forEach { lending.release($0) }
     }
 
     @inline(__always)
@@ -117,6 +124,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         frames.commit(partitions[index], context, isGrouped: false)
         if context.pointee.drafts { context.pointee.endDraft() }
         if node.memoryLimitBytes.load(ordering: .relaxed) > 0 { node.report(partitions[index]) }
+        tellListeners()
     }
 
     /// To be called before the first command of a batch.
@@ -131,6 +139,11 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         } catch {
             fail(&call, error)
         }
+        count(&call)
+    }
+
+    @inline(__always)
+    mutating func count(_ call: inout Invocation) {
         // One reading a command: where one ends the next begins.
         let now = lending.ticks()
         let elapsed = now &- ticksAtStart
@@ -140,7 +153,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     }
 
     @inline(never)
-    private func fail(_ call: inout Invocation, _ error: CommandError) {
+    func fail(_ call: inout Invocation, _ error: CommandError) {
         statistics.countFailure(call.command.pointee.index)
         refuse(error, call.replyPointer)
     }

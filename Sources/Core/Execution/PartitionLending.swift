@@ -1,7 +1,7 @@
 /// The seam between Core and threads.
 ///
 /// Core names the partitions it needs, in ascending order, and is lent them; it never learns whether a lock
-/// stands behind that. The server lends under locks, the simulator lends what nobody else can reach.
+/// stands behind that. The server lends under locks, the simulator lends what no other thread can reach.
 public protocol PartitionLending: Sendable {
     func acquire(_ partition: Int)
     /// Returns whether it is lent: at once, in any order.
@@ -12,7 +12,7 @@ public protocol PartitionLending: Sendable {
 }
 
 extension PartitionLending {
-    /// Where nobody else is there to hold one.
+    /// Where one thread runs everything.
     public func tryAcquire(_ partition: Int) -> Bool {
         acquire(partition)
         return true

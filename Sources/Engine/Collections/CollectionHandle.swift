@@ -69,6 +69,13 @@ public struct CollectionHandle {
             hash: key.partition.pointee.hash(of: name), name: name)
     }
 
+    /// Of the latest write of an element that a walk has shown.
+    public func stamp(of element: CollectionElement) -> Stamp {
+        guard let address = UnsafeMutableRawPointer(bitPattern: element.id) else { return .zero }
+        let entry = Entry(address: address)
+        return entry.isDrafted ? key.partition.pointee.draftStamp : entry.stamp
+    }
+
     /// Puts a member into a set. Returns whether it is new.
     public func add(_ name: ByteView) -> Bool {
         let member = element(name)

@@ -146,7 +146,7 @@ extension UnsafeMutablePointer<Partition> {
             CellPlace(database: flush.database, key: key, type: collection.pointee.type, part: .whole))
         record.clears = true
         record.append(to: &context.pointee.records)
-        if !pointee.watches.isEmpty { pointee.watches.markWritten(database: flush.database, key: key) }
+        pointee.announce(flush.database, key, &context.pointee)
         let dependencies = pointee.dependenciesBehind()
         if collection.pointee.latest > pointee.settleCut || dependencies != nil {
             takeHistories(from: flush.aside, into: flush.table, dependencies, context)

@@ -26,7 +26,7 @@ extension Partition {
     ) -> (sampled: Int, improved: Bool) {
         var sampled = 0
         var improved = false
-        for database in 0..<databaseCount {
+        for database in 0..<min(databaseCount, Limits.databasesMax) {
             let eligible = policy.considersVolatileOnly ? volatileCount(database: database) : count(database: database)
             if eligible == 0 { continue }
             var position: UInt64? = context.random.next()

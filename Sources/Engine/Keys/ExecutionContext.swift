@@ -14,6 +14,7 @@ public struct ExecutionContext: ~Copyable {
     /// Several commands or keys share a frame: what they write goes into the draft.
     public var drafts = false
     var draft = Draft()
+    public var announcements: [Announcement] = []
     public var random: SeededRandom
     public var access = AccessClock()
     /// Reads do not count as accesses: CLIENT NO-TOUCH, OBJECT, TYPE.

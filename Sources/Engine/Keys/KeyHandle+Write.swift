@@ -50,30 +50,6 @@ extension KeyHandle {
         return position == nil || !position.unsafelyUnwrapped.entry.isUnsettled
     }
 
-    /// Tells watching clients that the key was written: once for each frame that has a record of it, while the
-    /// partition is held.
-    @inline(__always)
-    public func announce() {
-        if !partition.pointee.watches.isEmpty {
-            partition.pointee.watches.markWritten(database: database, key: place.key)
-        }
-    }
-
-    /// The same after a write that may have left the key as it was for readers: absent. A DEL by two nodes is one, and a
-    /// FLUSHALL after a DEL that has not settled.
-    @inline(__always)
-    func announceChange() {
-        noteNeighbours()
-        if !partition.pointee.watches.isEmpty { tellWatchesOfChange() }
-    }
-
-    @inline(never)
-    private func tellWatchesOfChange() {
-        if collection != nil { return announce() }
-        let isThere = slot.map { !$0.entry.isExpired(at: context.pointee.nowMilliseconds) } ?? false
-        partition.pointee.watches.markWritten(database: database, key: name, isThere: isThere)
-    }
-
     /// Where the key's entry stands for the author of a write. A node that is alone forgets an expired key here; with
     /// peers it may still be there.
     @inline(__always)

@@ -76,7 +76,7 @@ public struct Partition: ~Copyable {
     var sample = DeadlineSample()
 
     public init(
-        index: Int, replica: Replica, databases: Int = Limits.databasesMax, hashSeed: UInt64,
+        index: Int, replica: Replica, databases: Int = Limits.storedDatabases, hashSeed: UInt64,
         pages: PageSource = .heap
     ) {
         self.index = index

@@ -190,7 +190,7 @@ extension Partition {
         let collection = found.entry.collection
         touch(collection)
         let frame = frame.knowing(delta.seenAhead)
-        if hasSeenAll(of: collection, frame) { return removeAll(from: collection) }
+        if hasSeenAll(of: collection, frame) { return removeAll(from: collection, &context) }
         var cells: [DatabaseKey] = []
         visitCells(of: collection) { place, _ in cells.append(DatabaseKey(place)) }
         for cell in cells { mergeClear(cell, frame, &context) }

@@ -109,7 +109,7 @@ public struct KeyStatesReader {
     /// Nil behind the last, and where the bytes are none.
     public mutating func next() -> KeyState? {
         guard reader.isValid, !reader.isAtEnd else { return nil }
-        switch reader.stateEntry(databases: Limits.databasesMax) {
+        switch reader.stateEntry(databases: Limits.storedDatabases) {
         case .plain(let entry): return entry.state(settledUpTo: settledUpTo)
         case .general(_, let state): return state
         case .name, nil: return nil

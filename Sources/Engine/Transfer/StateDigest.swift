@@ -35,7 +35,7 @@ public struct StateDigest: Equatable, Sendable {
     public var text: String { Fingerprint.hexadecimal(sum) }
 
     /// Adds a whole state; where it fails, the digest is worth nothing.
-    public mutating func add(state bytes: ByteView, databases: Int = Limits.databasesMax) throws(StateFailure) {
+    public mutating func add(state bytes: ByteView, databases: Int = Limits.storedDatabases) throws(StateFailure) {
         var reader = try StateReader(bytes, databases: databases)
         while let item = try reader.next() {
             if case .entry(let entry) = item { add(entry) }
@@ -43,7 +43,7 @@ public struct StateDigest: Equatable, Sendable {
     }
 
     /// Adds what one call of `StateExport.writeSlice` has written, for a caller that never has the whole.
-    public mutating func add(slice bytes: ByteView, databases: Int = Limits.databasesMax) throws(StateFailure) {
+    public mutating func add(slice bytes: ByteView, databases: Int = Limits.storedDatabases) throws(StateFailure) {
         var reader = ByteReader(bytes)
         guard reader.byte() == StateExport.Tag.slice else { throw .malformed }
         _ = reader.versions()

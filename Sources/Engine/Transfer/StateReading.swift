@@ -101,7 +101,7 @@ public struct StateReader {
     private var isInSlice = false
     private var isDone = false
 
-    public init(_ bytes: ByteView, databases: Int = Limits.databasesMax) throws(StateFailure) {
+    public init(_ bytes: ByteView, databases: Int = Limits.storedDatabases) throws(StateFailure) {
         reader = ByteReader(bytes)
         self.databases = databases
         let version = reader.byte()

@@ -10,7 +10,7 @@ import Storage
 enum KeyVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let name = Array(try tool.operand(0, "KEY").utf8)
-        let database = try tool.arguments.integer("db", in: 0...Limits.databasesMax - 1) ?? 0
+        let database = try tool.arguments.integer("db", in: 0...Limits.storedDatabases - 1) ?? 0
         if tool.value("data-dir") != nil, tool.value("node") != nil {
             throw UsageError("--node and --data-dir exclude each other")
         }

@@ -32,6 +32,22 @@ struct ImportedKey {
         self.deadline = deadline
     }
 
+    private init(libraries parts: ByteView) {
+        (database, name, type) = (StoredCode.database, StoredCode.libraries.key, .hash)
+        (value, partsPerElement, deadline) = (parts, 2, nil)
+    }
+
+    /// Shows the key in which a2 keeps libraries of functions, where there are any.
+    static func show(_ libraries: [LibraryText], _ body: (ImportedKey) throws(ToolFailure) -> Void) throws(ToolFailure)
+    {
+        var parts = NameList()
+        for library in libraries {
+            library.field.withBytes { parts.append($0) }
+            library.text.withView { parts.append($0) }
+        }
+        if parts.count > 0 { try body(ImportedKey(libraries: parts.view)) }
+    }
+
     /// With what the key shows everywhere.
     var visible: VisibleKey {
         var key = VisibleKey(database: database, name: name, value: .string([]), deadline: deadline)
@@ -214,6 +230,7 @@ struct RDBFile: ImportSource {
         }
         progress.end()
         for (name, count) in reader.passedOver { report.skipped[name, default: 0] += count }
+        if rules.wants(StoredCode.libraries.key) { try ImportedKey.show(reader.libraries, body) }
         report.facts = reader.facts
     }
 

@@ -49,7 +49,7 @@ struct ImportedSnapshot {
             owner: LogOwner(
                 node: UInt32(replica.node), generation: UInt32(replica.generation),
                 incarnation: Entropy.bytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }),
-            clusterName: cluster, databaseCount: UInt32(Limits.databasesMax), start: 0)
+            clusterName: cluster, databaseCount: UInt32(Limits.storedDatabases), start: 0)
         let target = try BinaryTarget(path, header)
         var digest = StateDigest(
             beforeMilliseconds: .min, key: cluster.withBytes { Fingerprint.key(named: $0) })

@@ -40,6 +40,13 @@ struct LiveRedis: ImportSource {
                 }
                 try read(database, isValkey: isValkey, &report, progress, body)
             }
+            // Before Redis 7 the reply is an error.
+            let dump = try connection.call("FUNCTION", "DUMP").bytes ?? []
+            if rules.wants(StoredCode.libraries.key),
+                let libraries = dump.withView({ try? LibraryText.all(inPayload: $0) })
+            {
+                try ImportedKey.show(libraries, body)
+            }
             progress.end()
         } catch let failure as ToolFailure {
             throw failure

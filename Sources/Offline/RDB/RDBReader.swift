@@ -31,7 +31,8 @@ final class RDBReader {
     var parts = NameList()
     /// Numbers and names the file says of itself: redis-ver, ctime…
     private(set) var facts: [(name: String, value: String)] = []
-    /// What else was passed over, by name: functions, module data.
+    private(set) var libraries: [LibraryText] = []
+    /// What else was passed over, by name: module data.
     private(set) var passedOver: [String: Int] = [:]
     private(set) var isChecksummed = false
     private var scratch = ByteBuffer(capacity: 256)
@@ -91,8 +92,13 @@ final class RDBReader {
             case 0xF7: try passModuleAuxiliary()
             case 0xF6: throw damaged("a function of a release candidate of Redis 7, which nothing else reads either")
             case 0xF5:
-                try skipString()
-                passedOver["function library", default: 0] += 1
+                var text = ByteBuffer()
+                try readString(into: &text)
+                if let library = try? LibraryText(text.view) {
+                    libraries.append(library)
+                } else {
+                    passedOver["function library", default: 0] += 1
+                }
             case 0xF4: for _ in 0..<3 { _ = try length() }
             default:
                 name.removeAll()

@@ -14,6 +14,7 @@ final class RDBWriter {
     private(set) var keys = 0
     /// Hashes of which some fields expire, which this version has no room for.
     private(set) var hashesWithoutDeadlines = 0
+    private(set) var librariesLeftOut = 0
     private let version: Int
 
     static let versions = 9...12
@@ -70,6 +71,7 @@ final class RDBWriter {
 
     /// `parts`: members, or fields and values in turns.
     func collection(_ key: VisibleKey, _ type: ValueType, _ parts: [[UInt8]]) throws(ToolFailure) {
+        if key.isOfSystem { return try libraries(key.name == StoredCode.libraries.key ? key.storedTexts : []) }
         begin(key.database, deadline: key.deadline)
         let keepsDeadlines = version >= Int(DumpPayload.versionOfFieldDeadlines) && !key.fieldDeadlines.isEmpty
         // The name stands between the type and the value.
@@ -86,6 +88,15 @@ final class RDBWriter {
         scratch.append(value.view.dropFirst(1))
         try flush()
         if !keepsDeadlines, !key.fieldDeadlines.isEmpty { hashesWithoutDeadlines += 1 }
+    }
+
+    private func libraries(_ texts: [[UInt8]]) throws(ToolFailure) {
+        guard version >= 10 else { return librariesLeftOut += texts.count }
+        for text in texts {
+            scratch.append(LibraryText.rdbCode)
+            text.withView { RDBString.append($0, to: &scratch) }
+        }
+        try flush()
     }
 
     func finish() throws(ToolFailure) {

@@ -46,7 +46,7 @@ final class DirectorySnapshot: SnapshotSource {
         let own = SnapshotDescription(
             header: SnapshotHeader(
                 createdUnixMilliseconds: SystemClock.wallMilliseconds, owner: identity.owner,
-                clusterName: identity.clusterName, databaseCount: UInt32(Limits.databasesMax), start: 0))
+                clusterName: identity.clusterName, databaseCount: UInt32(Limits.storedDatabases), start: 0))
         guard let latest = own.replica else { throw ToolFailure.corrupt("\(path): the identity names no node") }
         header = own.header
         origin =
@@ -73,7 +73,7 @@ final class DirectorySnapshot: SnapshotSource {
         _ start: StartingPoint, _ log: RecoveredLog, as latest: Replica, _ identity: Identity, _ tool: Tool
     ) throws {
         let node = Node(
-            replica: origin.replica, databaseCount: Limits.databasesMax, partitions: partitions,
+            replica: origin.replica, databaseCount: Limits.storedDatabases, partitions: partitions,
             window: Window(capacity: Self.windowBytes, memory: windowMemory), statistics: [])
         var replayer = LogReplayer<Undisturbed>(
             node: node, cluster: identity.clusterName, share: 0, of: 1, countsOthers: origin.countsOthers,

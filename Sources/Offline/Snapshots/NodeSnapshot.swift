@@ -35,7 +35,8 @@ final class NodeSnapshot: SnapshotSource {
             createdUnixMilliseconds: SystemClock.wallMilliseconds,
             owner: LogOwner(
                 node: UInt32(replica.node), generation: UInt32(replica.generation), incarnation: incarnation),
-            clusterName: try connection.setting("cluster") ?? "", databaseCount: UInt32(Limits.databasesMax), start: 0)
+            clusterName: try connection.setting("cluster") ?? "", databaseCount: UInt32(Limits.storedDatabases),
+            start: 0)
     }
 
     /// A partition's state as the node has it now.

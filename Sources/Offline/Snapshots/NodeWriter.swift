@@ -29,7 +29,7 @@ final class NodeWriter {
     func write(_ key: VisibleKey) throws(ToolFailure) {
         let commands = WriteCommands.of(
             key, selecting: key.database == database ? nil : key.database, keepsExisting: keepsExisting)
-        database = key.database
+        if !key.isOfSystem { database = key.database }
         try enqueue(commands)
     }
 
@@ -59,7 +59,7 @@ final class NodeWriter {
         }
         for (command, reply) in zip(waiting, replies) {
             let name = String(decoding: command[0], as: UTF8.self)
-            if name == "RESTORE", reply.errorText?.hasPrefix("BUSYKEY") == true {
+            if let error = reply.errorText, error.hasPrefix("BUSYKEY") || error.hasPrefix("ERR Library '") {
                 kept += 1
             } else if let error = reply.errorText {
                 failed += 1

@@ -159,6 +159,9 @@ enum ExportVerb {
         progress.end()
         try writer.finish()
         losses.fieldDeadlines = writer.hashesWithoutDeadlines
+        if writer.librariesLeftOut > 0 {
+            tool.note("\(writer.librariesLeftOut) function libraries left out: they need --rdb-version 10")
+        }
         for line in losses.lines { tool.note(line) }
         tool.note("stamps and what the node had seen of others are not in a dump")
         if path != "-" {

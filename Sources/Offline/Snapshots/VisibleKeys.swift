@@ -12,6 +12,15 @@ struct VisibleKey {
     let deadline: Int64?
     /// Of the fields of a hash that have one.
     var fieldDeadlines: [[UInt8]: Int64] = [:]
+
+    /// It stands in a database that no client selects.
+    var isOfSystem: Bool { database >= Limits.databasesMax }
+
+    /// Of a key of `StoredCode`.
+    var storedTexts: [[UInt8]] {
+        guard database == StoredCode.database, case .collection(.hash, let parts) = value else { return [] }
+        return stride(from: 1, to: parts.count, by: 2).map { parts[$0] }
+    }
 }
 
 /// What was lost on the way to something that knows less than a snapshot.
@@ -144,7 +153,7 @@ final class RESPTarget: SnapshotTarget {
             for command in WriteCommands.of(key, selecting: key.database == database ? nil : key.database) {
                 scratch.append(command: command)
             }
-            database = key.database
+            if !key.isOfSystem { database = key.database }
             try target.write(scratch.view)
             scratch.removeAll()
             scratch.shrink(to: 1 << 20)
@@ -161,6 +170,12 @@ enum WriteCommands {
 
     /// `keepsExisting`: the key stays as it is where there is one.
     static func of(_ key: VisibleKey, selecting database: Int?, keepsExisting: Bool = false) -> [[[UInt8]]] {
+        if key.isOfSystem {
+            let load =
+                key.name == StoredCode.scripts.key
+                ? ["SCRIPT", "LOAD"] : ["FUNCTION", "LOAD"] + (keepsExisting ? [] : ["REPLACE"])
+            return key.storedTexts.map { load.map { Array($0.utf8) } + [$0] }
+        }
         var commands: [[[UInt8]]] = []
         if let database { commands.append([Array("SELECT".utf8), Array("\(database)".utf8)]) }
         let name = key.name.array

@@ -21,7 +21,6 @@ public enum CompatibilityOptions {
         ("appendfilename", "appendonly.aof"),
         ("auto-aof-rewrite-min-size", "67108864"),
         ("auto-aof-rewrite-percentage", "100"),
-        ("busy-reply-threshold", "5000"),
         ("cluster-enabled", "no"),
         ("cluster-node-timeout", "15000"),
         ("daemonize", "no"),

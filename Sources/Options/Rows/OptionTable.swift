@@ -12,7 +12,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, windowBytes
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, logSegmentBytes, repairFromPeers
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
-    case scripts, scriptMemoryMax, scriptTimeLimit
+    case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
     case logLevel, logFormat, logFile
 
@@ -29,7 +29,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "log-segment-bytes", "repair-from-peers",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
-        "scripts", "script-memory-max", "script-time-limit",
+        "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
         "latency-tracking-info-percentiles",
         "log-level", "log-format", "log-file",
@@ -200,9 +200,13 @@ public enum OptionTable {
             .scriptMemoryMax, section: "server", .bytes(1 << 20...Int.max), "256mb", changeable: true,
             "Memory that the scripts of one thread may take."),
         OptionRow(
-            .scriptTimeLimit, section: "server", .integer(0...natural.upperBound), "5000", alias: "lua-time-limit",
+            .scriptTimeLimit, section: "server", .integer(0...natural.upperBound), "60000", changeable: true,
+            "Milliseconds after which the node ends a script and takes back its writes; 0 for never. Replication waits for a script that holds keys."
+        ),
+        OptionRow(
+            .busyReplyThreshold, section: "server", .integer(0...natural.upperBound), "5000", alias: "lua-time-limit",
             changeable: true,
-            "Milliseconds after which a script is ended, and what it has written taken back; 0 for never."),
+            "Milliseconds of a script after which PING, and commands that need its keys, get BUSY."),
         OptionRow(
             .slowlogLogSlowerThan, section: "monitoring", .integer(-1...Int.max), "10000", changeable: true,
             "Microseconds from which a command is in SLOWLOG; -1 for none, 0 for all."),

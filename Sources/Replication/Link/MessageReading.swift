@@ -149,7 +149,7 @@ extension LinkMessage {
             guard let partition = reader.partition() else { return nil }
             let start = reader
             while !reader.isAtEnd {
-                guard Int(reader.byte()) < Limits.databasesMax else { return nil }
+                guard Int(reader.byte()) < Limits.storedDatabases else { return nil }
                 _ = reader.lengthPrefixed()
             }
             guard reader.isValid else { return nil }

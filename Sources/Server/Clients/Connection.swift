@@ -103,7 +103,7 @@ struct Connection: ~Copyable {
         session.deinitialize(count: 1)
         session.deallocate()
         let reply = reply
-        reply.pointee.removeAll { Connection.release($0) }
+        reply.pointee.removeAll { ReplyWriter.release($0) }
         reply.deinitialize(count: 1)
         reply.deallocate()
         Socket.close(descriptor)
@@ -126,11 +126,6 @@ struct Connection: ~Copyable {
         return buffers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<Connection>.size
     }
 
-    /// Lets a value go that a reply has been sending.
-    static func release(_ token: UInt) {
-        guard let address = UnsafeMutableRawPointer(bitPattern: token) else { return }
-        CountedBlock(address: address).release()
-    }
 }
 
 /// Shorter, and the only way that compiles for ThreadSanitizer: there the compiler crashes on a change of what a

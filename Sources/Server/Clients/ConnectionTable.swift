@@ -1,5 +1,5 @@
 /// The connections of one loop by slot. A token carries slot and the low bits of the client id, so that an
-/// event for a connection that has just been closed finds nobody.
+/// event for a connection that has just been closed finds none.
 import Base
 import Commands
 
@@ -32,6 +32,11 @@ struct ConnectionTable: ~Copyable {
     @inline(__always)
     subscript(slot: Int) -> UnsafeMutablePointer<Connection>? {
         slot < slots.count ? slots[slot] : nil
+    }
+
+    /// Nil where the client has gone.
+    subscript(address: ClientAddress) -> UnsafeMutablePointer<Connection>? {
+        self[address.slot].flatMap { $0.session.pointee.id == address.client ? $0 : nil }
     }
 
     static func token(slot: Int, client: UInt64) -> UInt64 {

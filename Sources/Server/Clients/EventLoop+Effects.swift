@@ -8,11 +8,11 @@ import Replication
 import Synchronization
 
 extension EventLoop {
-    /// Somebody monitors, or clients are paused: every command takes the long way.
+    /// A client monitors, or some commands have to wait: every command takes the long way.
     @inline(__always)
     var isWatched: Bool {
         shared.monitorCount.load(ordering: .relaxed) > 0 || shared.pausedUntil.load(ordering: .relaxed) > 0
-            || holdsWrites
+            || holdsWrites || longScriptSinceMilliseconds != nil
     }
 
     /// Runs one command the long way. False when it is held back instead.
@@ -21,20 +21,29 @@ extension EventLoop {
         _ connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
         let session = connection.session
-        let refusal = connection.pointee.refusal
-        if refusal == nil, let command, isHeldBack(command, session) {
-            hold(slot, connection, .paused)
-            return false
+        var refusal = connection.pointee.refusal.take()
+        if refusal != nil { node.countRefusedWrite() }
+        if let row = command.map({ CommandTable.shared.resolve($0, arguments) }) {
+            var meetsScript = false
+            if refusal == nil, longScriptSinceMilliseconds != nil {
+                meetsScript = executor.needsReserved(row, arguments, session)
+                // PING is how an operator's checks learn of a script that does not end.
+                if meetsScript || row.pointee.name.isWord("ping") { refusal = busyRefusal }
+            }
+            if refusal == nil, meetsScript || isHeldBack(row, session) {
+                hold(slot, connection, .paused)
+                return false
+            }
+            connection.pointee.lastCommand = row
         }
-        if let command { connection.pointee.lastCommand = CommandTable.shared.resolve(command, arguments) }
+        executor.monitoredCalls = shared.monitorCount.load(ordering: .relaxed) > 0 ? [] : nil
         // EXEC takes the queue away; monitors see its commands when they run, as in Redis.
         let transaction = session.pointee.transaction
         let mark = connection.reply.pointee.mark
         let modeBefore = session.pointee.replyMode
         let effect: Effect
         if let refusal {
-            connection.pointee.refusal = nil
-            effect = executor.refuseArguments(refusal, of: command, reply: connection.reply, session: session)
+            effect = executor.turnAway(refusal, of: command, reply: connection.reply, session: session)
         } else {
             effect = executor.dispatch(command, arguments, reply: connection.reply, session: session)
         }
@@ -44,7 +53,7 @@ extension EventLoop {
         if let command {
             carryOut(effect, command, arguments, slot, connection)
         } else if case .close = effect {
-            connection.reply.pointee.removeAll { Connection.release($0) }
+            connection.reply.pointee.removeAll { ReplyWriter.release($0) }
             connection.pointee.closesAfterReply = true
         }
         if modeBefore != .on || session.pointee.replyMode != .on {
@@ -61,13 +70,13 @@ extension EventLoop {
         guard pause.isActive || waitsForDisk, !command.pointee.flags.contains(.allowBusy) else { return false }
         // EXEC writes if anything in its queue does.
         let writes =
-            command.pointee.flags.contains(.write)
+            command.pointee.flags.mayWrite
             || (session.pointee.transaction?.hasWrites ?? false) && command.pointee.name.description == "EXEC"
         if waitsForDisk, writes { return true }
         if !pause.isActive { return false }
         if pause.writesOnly { return writes }
-        // Whoever paused must be able to take it back.
-        return command.pointee.name.description != "CLIENT"
+        // The client that paused must be able to take it back.
+        return !(command.pointee.parent ?? command.pointee.name).isWord("client")
     }
 
     /// CLIENT REPLY OFF and SKIP: what the command wrote is taken back.
@@ -77,7 +86,7 @@ extension EventLoop {
         let session = connection.session
         let after = session.pointee.replyMode
         if before == .off && after == .on { return }
-        connection.reply.pointee.truncate(to: mark) { Connection.release($0) }
+        connection.reply.pointee.truncate(to: mark)
         if connection.pointee.isHeld { connection.pointee.unwantedReplies = mark }
         if before == .skipNext, after == .skipNext {
             session.pointee.replyMode = .on
@@ -94,6 +103,7 @@ extension EventLoop {
         case .close: connection.pointee.closesAfterReply = true
         case .walk(let walk): start(walk, command, arguments, slot, connection)
         case .host(let request): serve(request, slot, connection)
+        case .handOver(let partitions): handOver(Transaction(keeping: command, arguments), partitions, slot, connection)
         case .hostList(let requests):
             connection.pointee.owed = requests
             payOwed(slot, connection)
@@ -127,7 +137,7 @@ extension EventLoop {
         walking.removeAll { $0 == slot }
         payOwed(slot, connection)
         if let mark = connection.pointee.unwantedReplies {
-            connection.reply.pointee.truncate(to: mark) { Connection.release($0) }
+            connection.reply.pointee.truncate(to: mark)
         }
         if connection.pointee.isHeld { return }
         connection.pointee.unwantedReplies = nil
@@ -161,9 +171,7 @@ extension EventLoop {
                 walk, command, arguments, reply: connection.reply, session: connection.session)
             return
         }
-        let kept = Transaction()
-        kept.append(command, arguments)
-        hold(slot, connection, .walk(walk, kept))
+        hold(slot, connection, .walk(walk, Transaction(keeping: command, arguments)))
     }
 
     /// One slice of at most a millisecond. Returns whether the walk is done.
@@ -181,6 +189,7 @@ extension EventLoop {
             guard let connection = connections[slot], case .walk(let walk, let kept) = connection.pointee.hold
             else { continue }
             if waitsForDisk, kept.hasWrites { continue }
+            if let next = walk.partition, executor.reserved.contains(next) { continue }
             walksWait = false
             guard advance(walk) else { continue }
             kept.forEach { command, arguments in

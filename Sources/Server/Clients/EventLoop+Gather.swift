@@ -46,7 +46,7 @@ extension EventLoop {
     }
 
     private func kill(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        connection.reply.pointee.removeAll { Connection.release($0) }
+        connection.reply.pointee.removeAll { ReplyWriter.release($0) }
         connection.pointee.unwantedReplies = nil
         connection.pointee.closesAfterReply = true
         schedule(slot, connection)

@@ -1,5 +1,6 @@
 /// Reading into the query buffer. `EventLoop+LargeArguments` reads what has a block of its own.
 import Base
+import Commands
 import Core
 import Engine
 import OS
@@ -74,7 +75,7 @@ extension EventLoop {
         if case .peers = connection.pointee.hold { connection.pointee.closesAfterReply = true }
         if result < 0 {
             connection.pointee.closesAfterReply = true
-            connection.reply.pointee.removeAll { Connection.release($0) }
+            connection.reply.pointee.removeAll { ReplyWriter.release($0) }
         }
         makeReady(slot, connection)
     }

@@ -108,7 +108,7 @@ extension EventLoop {
             total += sent
             connection.pointee.lastActiveMilliseconds = steadyMilliseconds
             LoopCounters.bump(counters.writes, 1)
-            reply.pointee.consume(sent) { Connection.release($0) }
+            reply.pointee.consume(sent) { ReplyWriter.release($0) }
             // A fast reader of a large reply leaves room for the others; the socket will not report again.
             if total >= Self.turnBytesMax, reply.pointee.hasOutput {
                 unsent.append(slot)

@@ -43,6 +43,7 @@ extension EventLoop {
         counters.userCPUMicroseconds.store(times.userMicroseconds, ordering: .relaxed)
         counters.systemCPUMicroseconds.store(times.systemMicroseconds, ordering: .relaxed)
         executor.publishCounters()
+        executor.lookAfterScripts()
         if index == 0 { reportAlarms() }
     }
 

@@ -57,6 +57,8 @@ final class EventLoop {
     var withholds = false
     /// The log cannot take what this turn would write.
     var holdsWrites = false
+    /// Since when the script thread runs a script; nil while it runs none.
+    var longScriptSinceMilliseconds: Int64?
     /// Slots to close at the end of the turn.
     var doomed: [Int] = []
     var isStopping = false
@@ -82,6 +84,7 @@ final class EventLoop {
         executor = Executor(
             node: node, lending: shared.locks, statistics: node.statistics[index],
             random: SeededRandom(seed: Entropy.seed))
+        executor.longScripts = .handOver
         try poller.add(shared.mailboxes[index].wakeUp.descriptor, token: Self.mailboxToken, for: .read)
         try watchListeners()
     }

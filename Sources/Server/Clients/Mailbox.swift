@@ -54,6 +54,9 @@ enum Message: Sendable {
     case logDurable
     /// The snapshot a client waits for is there, or what went wrong.
     case saved(ClientAddress, failure: String?)
+    /// Keep out of these partitions while a long script runs; nil when it has ended.
+    case reserve(PartitionSet?)
+    case scriptEnded(ScriptJob)
     /// Serve what has arrived, send what is owed, then stop.
     case drain
 }

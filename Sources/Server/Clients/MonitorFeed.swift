@@ -1,6 +1,7 @@
-/// MONITOR: every command of every client, as a line, to whoever asked.
+/// MONITOR: every command of every client, as a line, to the clients that asked.
 import Base
 import Commands
+import Core
 import OS
 import RESP
 import Synchronization
@@ -23,12 +24,16 @@ extension EventLoop {
     private func feed(
         _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
     ) {
-        if command.pointee.flags.contains(.skipMonitor) || command.pointee.flags.contains(.admin) { return }
-        let line = monitorLine(arguments, connection)
-        for mailbox in shared.mailboxes { mailbox.post(.monitorLine(line)) }
+        let flags = command.pointee.flags
+        if flags.contains(.skipMonitor) && !flags.contains(.runsScript) || flags.contains(.admin) { return }
+        var lines = monitorLine(arguments.words, connection.session.pointee.database, connection.pointee.address)
+        if flags.contains(.runsScript) {
+            for call in executor.monitoredCalls.take() ?? [] { lines += monitorLine(call.words, call.database, "lua") }
+        }
+        for mailbox in shared.mailboxes { mailbox.post(.monitorLine(lines)) }
     }
 
-    private func monitorLine(_ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>) -> [UInt8] {
+    private func monitorLine(_ words: [[UInt8]], _ database: Int, _ source: String) -> [UInt8] {
         let micros = SystemClock.wallMicroseconds
         var line = ByteBuffer(capacity: 256)
         line.append("+")
@@ -39,13 +44,13 @@ extension EventLoop {
             line.append(48 + UInt8(fraction / digit % 10))
         }
         line.append(" [")
-        line.append(decimal: connection.session.pointee.database)
+        line.append(decimal: database)
         line.append(" ")
-        line.append(connection.pointee.address)
+        line.append(source)
         line.append("]")
-        for index in 0..<arguments.count {
+        for word in words {
             line.append(" ")
-            line.append(quoted: arguments[index])
+            word.withView { line.append(quoted: $0) }
         }
         line.append("\r\n")
         return line.array

@@ -56,7 +56,7 @@ extension ProcessInterface {
         releaseMemory = { ProcessFacts.trimHeap() }
         log = { level, text in
             let levels: [LogLevel] = [.debug, .info, .notice, .warning]
-            box.logger?.log(levels[level], "a script says: \(text)")
+            box.logger?.log(levels[level], text)
         }
     }
 }

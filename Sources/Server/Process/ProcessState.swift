@@ -18,6 +18,7 @@ struct ConnectionLimits: Sendable {
     var password: [UInt8] = []
     var isProtected = true
     var ticksPerSecond = 10
+    var busyMilliseconds = 5000
 }
 
 final class ProcessState: Sendable {
@@ -36,6 +37,7 @@ final class ProcessState: Sendable {
     let isDraining = Atomic<Bool>(false)
     let loopsRunning: Atomic<Int>
     let peers: PeerPost
+    let scripts: ScriptPost
     /// Nil where nothing is kept on disk.
     let log: LogPost?
     private let limitsBox: Guarded<ConnectionLimits>
@@ -47,7 +49,8 @@ final class ProcessState: Sendable {
     init(
         node: Node, locks: PartitionLocks, mailboxes: [Mailbox], peers: PeerPost, log: LogPost? = nil, stop: Stop,
         logger: Logger
-    ) {
+    ) throws(SystemError) {
+        scripts = try ScriptPost()
         self.node = node
         self.locks = locks
         self.mailboxes = mailboxes

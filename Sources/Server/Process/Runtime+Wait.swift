@@ -1,4 +1,5 @@
 /// The main thread while the loops serve: it waits for signals and requests, and ends the process in order.
+import Commands
 import OS
 import Synchronization
 
@@ -39,6 +40,7 @@ extension Runtime {
             if drain == nil {
                 drain = Drain(reason: request.reason, sinceMilliseconds: now)
                 operations.announceShutdown(request.reason)
+                shared.node.scripts.isClosed.store(true, ordering: .relaxed)
                 if request.kind == .graceful { beginDrain() }
             }
             if drain?.farewellMilliseconds == nil, let until = drain?.untilMilliseconds,

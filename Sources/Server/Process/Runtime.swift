@@ -118,7 +118,7 @@ final class Runtime {
         let source = PageSource(allocate: { populator.allocate($0) }, release: { pages.release($0, $1) })
         let replica = settings.store?.replica ?? Replica(node: settings.nodeNumber, generation: 0)
         let locks = PartitionLocks(
-            replica: replica, databases: Limits.databasesMax, hashSeed: Entropy.seed, pages: source)
+            replica: replica, databases: Limits.storedDatabases, hashSeed: Entropy.seed, pages: source)
         let windowMemory = pages.allocateZeroed(settings.windowBytes)
         let log = try settings.store.map { (store) throws(SystemError) in try makeLog(store.keeper, logger) }
         let window = Window(
@@ -127,8 +127,9 @@ final class Runtime {
         try populator.start(also: windowMemory, settings.windowBytes)
         let box = SharedBox()
         let node = Node(
-            replica: replica, databaseCount: Limits.databasesMax, partitions: locks.array, window: window,
-            statistics: (0..<settings.threads).map { _ in
+            replica: replica, databaseCount: Limits.storedDatabases, partitions: locks.array, window: window,
+            // The last is the script thread's.
+            statistics: (0...settings.threads).map { _ in
                 LoopStatistics(rowCount: CommandTable.shared.rowCount)
             }, settings: settings.options,
             identity: NodeIdentity(
@@ -136,7 +137,7 @@ final class Runtime {
             process: ProcessInterface(box, port: port, peerPort: peerPort, loopCount: settings.threads))
         var mailboxes: [Mailbox] = []
         for _ in 0..<settings.threads { mailboxes.append(try Mailbox()) }
-        let shared = ProcessState(
+        let shared = try ProcessState(
             node: node, locks: locks, mailboxes: mailboxes, peers: try PeerPost(), log: log, stop: stop, logger: logger)
         box.fill(shared)
         return shared
@@ -173,6 +174,10 @@ final class Runtime {
         shared.log?.knowsOwnPast.store(!hasPeers || recovered.isWhole, ordering: .releasing)
         try startLog()
         try startLoops()
+        threads.append(
+            try Thread.start(name: "a2-scripts", stackBytes: ScriptThread.stackBytes) { [shared] in
+                ScriptThread(shared).run()
+            })
         try startPeers()
     }
 
@@ -240,7 +245,7 @@ final class Runtime {
             let (shared, pump) = (shared, pump)
             let listeners = index == 0 ? listeners : []
             threads.append(
-                try Thread.start(name: "a2-loop-\(index)") {
+                try Thread.start(name: "a2-loop-\(index)", stackBytes: ScriptThread.stackBytes) {
                     do {
                         // Made in its own thread, which alone ever sees it.
                         try EventLoop(index: index, shared: shared, pump: pump, listeners: listeners).run()

@@ -89,6 +89,7 @@ extension ConnectionLimits {
         self.init()
         clientsMax = settings.integer(.maxclients)
         idleSecondsMax = settings.integer(.timeout)
+        busyMilliseconds = settings.integer(.busyReplyThreshold)
         keepAliveSeconds = settings.integer(.tcpKeepalive)
         bulkBytesMax = settings.integer(.protoMaxBulkLen)
         queryBufferBytesMax = settings.integer(.clientQueryBufferLimit)

@@ -1,0 +1,109 @@
+/// Lua on one thread: the first script opens it, and it keeps what it has compiled.
+import Base
+import CLua
+import RESP
+
+/// A script or a function in the Lua of one thread.
+public struct CompiledCode {
+    let function: Int32
+    public let rules: ScriptRules
+}
+
+public final class ScriptState {
+    private let state: OpaquePointer
+    private let host: ScriptHost
+    /// With the `ScriptStore.generation` in which the node last knew each.
+    private var scripts: [ScriptHash: (code: CompiledCode, generation: UInt64)] = [:]
+    public var libraries = LibrarySet()
+
+    /// A script made anew for each call must not fill the memory.
+    private static let scriptsMax = 1000
+    private var memoryBytesMax: Int
+
+    public init?(_ host: ScriptHost, memoryBytesMax: Int) {
+        guard let state = a2_script_open(host.functions, memoryBytesMax) else { return nil }
+        self.state = state
+        self.host = host
+        self.memoryBytesMax = memoryBytesMax
+    }
+
+    deinit { a2_script_close(state) }
+
+    public var memoryBytes: Int { a2_script_memory(state) }
+
+    public func limitMemory(toBytes bytes: Int) {
+        if bytes < memoryBytesMax { a2_script_collect(state) }
+        memoryBytesMax = bytes
+        a2_script_set_memory_max(state, bytes)
+    }
+
+    /// Between scripts, and only where it takes microseconds.
+    public func collectGarbage() { if memoryBytes < 1 << 20 { a2_script_collect(state) } }
+
+    public func known(_ hash: ScriptHash, generation: UInt64) -> CompiledCode? {
+        guard let found = scripts[hash], found.generation == generation else { return nil }
+        return found.code
+    }
+
+    public func compile(_ script: Script, generation: UInt64) throws(CommandError) -> CompiledCode {
+        if let code = scripts[script.hash]?.code {
+            scripts[script.hash] = (code, generation)
+            return code
+        }
+        if scripts.count >= Self.scriptsMax || memoryBytes > memoryBytesMax / 4 {
+            for script in scripts.values { forget(script.code) }
+            scripts.removeAll()
+            a2_script_collect(state)
+        }
+        var failure = a2_script_bytes(start: nil, count: 0)
+        let function = script.text.withView {
+            a2_script_compile(state, a2_script_bytes($0.dropFirst(script.codeStart)), &failure)
+        }
+        guard function >= 0 else {
+            throw .bytes(Array("ERR Error compiling script (new function): ".utf8) + ByteView(failure).array)
+        }
+        let code = CompiledCode(function: function, rules: script.rules)
+        scripts[script.hash] = (code, generation)
+        return code
+    }
+
+    /// Runs the text of a library. The caller forgets the functions when it is done with them.
+    func load(_ library: LibraryText) throws(CommandError) -> [LibraryFunction] {
+        var failure = a2_script_bytes(start: nil, count: 0)
+        host.beginLoading()
+        defer { host.registered = [] }
+        let isLoaded = library.text.withView {
+            a2_script_load_library(state, a2_script_bytes($0.dropFirst(library.codeStart)), &failure)
+        }
+        guard isLoaded else {
+            for function in host.registered { forget(function.code) }
+            throw .bytes(Array("ERR ".utf8) + ByteView(failure).array)
+        }
+        if host.registered.isEmpty { throw .fixed("ERR No functions registered") }
+        return host.registered
+    }
+
+    func forget(_ code: CompiledCode) { a2_script_forget(state, code.function) }
+
+    /// The reply is as the client reads it, and valid until the next run.
+    public func run(
+        _ code: CompiledCode, _ call: ScriptCall, _ arguments: Arguments, protocolVersion: UInt8, seed: UInt64
+    ) -> (outcome: a2_script_outcome, reply: ByteView) {
+        var reply = a2_script_bytes(start: nil, count: 0)
+        let outcome = withUnsafeTemporaryAllocation(of: a2_script_bytes.self, capacity: arguments.count) { texts in
+            for index in 3..<arguments.count {
+                texts.initializeElement(at: index, to: a2_script_bytes(arguments[index]))
+            }
+            return call.withName(arguments) { name in
+                var run = a2_script_run(
+                    function: code.function, is_library_function: call.kind == .function,
+                    protocol: Int32(protocolVersion), seed: seed, name: a2_script_bytes(name),
+                    keys: texts.baseAddress.map { $0 + call.keys.lowerBound }, key_count: call.keys.count,
+                    arguments: texts.baseAddress.map { $0 + call.keys.upperBound },
+                    argument_count: arguments.count - call.keys.upperBound)
+                return a2_script_execute(state, &run, &reply)
+            }
+        }
+        return (outcome, ByteView(reply))
+    }
+}

@@ -1,0 +1,21 @@
+/// A session and a reply for commands that run where the client's own are out of reach: those belong to its loop.
+import Commands
+import RESP
+
+public final class StandIn {
+    public let session = UnsafeMutablePointer<Session>.allocate(capacity: 1)
+    public let reply = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
+
+    public init(client: UInt64 = 0) {
+        session.initialize(to: Session(id: client, isAuthenticated: true))
+        reply.initialize(to: ReplyWriter())
+    }
+
+    deinit {
+        reply.pointee.removeAll(release: ReplyWriter.release)
+        session.deinitialize(count: 1)
+        session.deallocate()
+        reply.deinitialize(count: 1)
+        reply.deallocate()
+    }
+}

@@ -1,0 +1,153 @@
+/// The way back from Lua into the executor: the commands that a script calls, and whether it may go on.
+import Base
+import CLua
+import Commands
+import Engine
+import RESP
+import Synchronization
+
+/// What becomes of a script that takes long.
+public enum LongScriptPolicy {
+    /// A loop takes it back, and has the script thread run it.
+    case handOver
+    /// It runs until it ends, is killed or meets `script-time-limit`.
+    case runHere
+}
+
+/// Of the script under way.
+struct ScriptCaller<Lending: PartitionLending> {
+    let executor: UnsafeMutablePointer<Executor<Lending>>
+    let session: UnsafeMutablePointer<Session>
+    let isReadOnly: Bool
+    /// Memory was short when the script began, and it has written nothing yet.
+    var isShortOfMemory: Bool
+    let ticksAtStart: UInt64
+}
+
+final class ScriptRun<Lending: PartitionLending>: ScriptHost {
+    /// Nil while no script runs.
+    var caller: ScriptCaller<Lending>?
+    /// What the node counts of this thread's Lua.
+    var reportedBytes = 0
+    private let node: Node
+    /// Of commands that a script calls.
+    private let reply = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
+    private let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
+    private let lending: Lending
+    private var ticksAtLoad: UInt64 = 0
+
+    private static var loadMicrosecondsMax: Int { 500_000 }
+
+    init(_ node: Node, _ lending: Lending) {
+        self.node = node
+        self.lending = lending
+        reply.initialize(to: ReplyWriter())
+    }
+
+    deinit {
+        reply.deinitialize(count: 1)
+        reply.deallocate()
+        noBlocks.deallocate()
+    }
+
+    override func run(_ call: a2_script_call) -> ByteView? {
+        guard var caller else { preconditionFailure("a command from Lua while no script runs") }
+        let reply = reply
+        reply.pointee.buffer.removeAll()
+        reply.pointee.protocolVersion = UInt8(call.protocol)
+        // The two are laid out alike: see CLua.h.
+        let ranges = UnsafeRawPointer(call.arguments).assumingMemoryBound(to: ArgumentRange.self)
+        let arguments = Arguments(
+            ranges: ranges, count: call.count, buffer: call.bytes, side: call.bytes, blocks: noBlocks)
+        let executor = caller.executor
+        guard executor.pointee.callFromScript(arguments, &caller, reply) else { return nil }
+        self.caller = caller
+        if !reply.pointee.isContiguous {
+            let whole = reply.pointee.takeAll()
+            reply.pointee.buffer.append(whole)
+        }
+        return reply.pointee.buffer.view
+    }
+
+    func shrinkReply() {
+        reply.pointee.buffer.removeAll()
+        reply.pointee.buffer.shrink(to: 1 << 16)
+    }
+
+    override func beginLoading() { ticksAtLoad = lending.ticks() }
+
+    override func goesOn() -> Bool {
+        guard let caller else {
+            return lending.ticks() &- ticksAtLoad < node.ticks(microseconds: Self.loadMicrosecondsMax)
+        }
+        return caller.executor.pointee.scriptGoesOn(afterTicks: lending.ticks() &- caller.ticksAtStart)
+    }
+
+    override func log(_ level: Int32, _ text: ByteView) {
+        node.process.log(Int(level), "a script says: \(text.string)")
+    }
+}
+
+extension Executor {
+    /// Runs one command. False where the script has to end: for want of a partition or of time.
+    fileprivate mutating func callFromScript(
+        _ arguments: Arguments, _ caller: inout ScriptCaller<Lending>, _ reply: UnsafeMutablePointer<ReplyWriter>
+    ) -> Bool {
+        guard scriptGoesOn(afterTicks: ticksAtStart &- caller.ticksAtStart) else { return false }
+        guard let command = CommandTable.shared.find(arguments[0]).map({ CommandTable.shared.resolve($0, arguments) }),
+            !command.pointee.isContainer || arguments.count == 1
+        else {
+            refuse(.fixed("ERR Unknown Redis command called from script"), reply)
+            return true
+        }
+        do { try admit(command, arguments, &caller) } catch {
+            statistics.countRejected(command.pointee.index)
+            refuse(error, reply)
+            return true
+        }
+        guard take(command.pointee.flags.contains(.walks) ? .all : partitions(of: command, arguments)) else {
+            return false
+        }
+        monitoredCalls?.append((caller.session.pointee.database, arguments.words))
+        if call(command, arguments, reply: reply, session: caller.session) != nil {
+            reply.pointee.truncate(to: reply.pointee.start)
+            refuse(Self.notFromScript, reply)
+        }
+        return true
+    }
+
+    private static var notFromScript: CommandError { .fixed("ERR This Redis command is not allowed from script") }
+
+    private func admit(
+        _ command: Command.Reference, _ arguments: Arguments, _ caller: inout ScriptCaller<Lending>
+    ) throws(CommandError) {
+        guard command.pointee.accepts(argumentCount: arguments.count) else {
+            throw .fixed("ERR Wrong number of args calling Redis command from script")
+        }
+        let flags = command.pointee.flags
+        if !flags.isDisjoint(with: [.noScript, .protected]) { throw Self.notFromScript }
+        if caller.isReadOnly, flags.mayWrite {
+            throw .fixed("ERR Write commands are not allowed from read-only scripts.")
+        }
+        for index in 0..<arguments.count where !Limits.admitsValue(bytes: arguments[index].count) {
+            throw .stringTooLong
+        }
+        guard flags.contains(.write), !node.admitsPlainly(flags) else { return }
+        if let gate = node.shutGate { throw .built(gate.text) }
+        if caller.isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
+        caller.isShortOfMemory = false
+    }
+
+    fileprivate mutating func scriptGoesOn(afterTicks ticks: UInt64) -> Bool {
+        if ticks > node.scriptTicksMax.load(ordering: .relaxed) {
+            interruption = .failed(
+                .fixed("ERR The script took longer than script-time-limit allows, and was taken back"))
+        } else if longScripts == .handOver {
+            if ticks <= node.loopScriptTicksMax.load(ordering: .relaxed) { return true }
+            interruption = .takesLong
+        } else if node.scripts.isKilled.load(ordering: .relaxed) || node.scripts.isClosed.load(ordering: .relaxed) {
+            interruption = .failed(.fixed("ERR Script killed by user with SCRIPT KILL..."))
+        }
+        return interruption == nil
+    }
+}

@@ -1,0 +1,54 @@
+/// A loop's side of a long script: handing it over, keeping other clients from its keys, taking its reply.
+import Base
+import Commands
+import Core
+import RESP
+import Replication
+
+extension EventLoop {
+    func handOver(
+        _ command: Transaction, _ partitions: PartitionSet, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
+    ) {
+        let job = ScriptJob(
+            ClientAddress(loop: index, slot: slot, client: connection.session.pointee.id), command, partitions)
+        // What the loop looks at while the session is away.
+        let (own, standIn) = (connection.session, job.standIn.session)
+        standIn.pointee.name = own.pointee.name
+        standIn.pointee.database = own.pointee.database
+        standIn.pointee.replyMode = own.pointee.replyMode
+        standIn.pointee.isMonitor = own.pointee.isMonitor
+        swap(&own.pointee, &standIn.pointee)
+        job.standIn.reply.pointee.protocolVersion = connection.reply.pointee.protocolVersion
+        hold(slot, connection, .gathering)
+        shared.scripts.post(job)
+    }
+
+    func conclude(_ job: ScriptJob) {
+        guard let connection = connections[job.client] else { return }
+        let (session, reply) = (connection.session, connection.reply)
+        job.standIn.session.pointee.replyMode = session.pointee.replyMode
+        swap(&session.pointee, &job.standIn.session.pointee)
+        reply.pointee.buffer.append(job.standIn.reply.pointee.takeAll())
+        reply.pointee.protocolVersion = job.standIn.reply.pointee.protocolVersion
+        connection.pointee.replyPosition = node.window.end
+        if case .hostList(let requests) = job.effect { connection.pointee.owed = requests }
+        letGo(job.client.slot, connection)
+    }
+
+    /// Nil when the script has ended.
+    func reserve(_ partitions: PartitionSet?) {
+        executor.keepOut(of: partitions ?? PartitionSet())
+        longScriptSinceMilliseconds = partitions == nil ? nil : longScriptSinceMilliseconds ?? steadyMilliseconds
+        shared.scripts.confirmReservation()
+        walksWait = false
+        resumePaused()
+    }
+
+    /// BUSY, once a script has run for `busy-reply-threshold`.
+    var busyRefusal: CommandError? {
+        guard let since = longScriptSinceMilliseconds, steadyMilliseconds - since >= limits.busyMilliseconds else {
+            return nil
+        }
+        return node.scripts.long.withLock { $0?.kind }?.busy
+    }
+}

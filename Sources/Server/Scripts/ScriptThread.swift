@@ -1,0 +1,112 @@
+/// The thread for scripts that take long, so that no loop stands still for one.
+///
+/// A loop takes such a script back and hands its command over, EVAL or the EXEC around it. This thread has every loop promise
+/// to keep out of the script's partitions, and only then locks them: so no loop ever sleeps on a lock that a long script holds.
+import Base
+import Commands
+import Core
+import Engine
+import OS
+import RESP
+import Replication
+import Synchronization
+
+/// Belongs to the script thread from the hand-over until that thread mails it back.
+final class ScriptJob: @unchecked Sendable {
+    let client: ClientAddress
+    let command: Transaction
+    let partitions: PartitionSet
+    /// Has the client's own session meanwhile.
+    let standIn: StandIn
+    var effect = Effect.none
+
+    init(_ client: ClientAddress, _ command: Transaction, _ partitions: PartitionSet) {
+        self.client = client
+        self.command = command
+        self.partitions = partitions
+        standIn = StandIn(client: client.client)
+    }
+}
+
+/// The script thread as the loops see it.
+final class ScriptPost: Sendable {
+    fileprivate let wakeUp: WakeUp
+    fileprivate let jobs = Guarded<[ScriptJob]>([])
+    /// Loops that have not answered the last `Message.reserve`.
+    fileprivate let loopsAwaited = Atomic<Int>(0)
+
+    init() throws(SystemError) { wakeUp = try WakeUp() }
+
+    func post(_ job: ScriptJob) {
+        jobs.withLock { $0.append(job) }
+        wakeUp.signal()
+    }
+
+    func confirmReservation() {
+        loopsAwaited.subtract(1, ordering: .releasing)
+        wakeUp.signal()
+    }
+}
+
+final class ScriptThread {
+    private let shared: ProcessState
+    private let post: ScriptPost
+    private var executor: Executor<PartitionLocks>
+
+    /// Of every thread that runs Lua; pages that are never touched cost nothing.
+    static let stackBytes = 16 << 20
+
+    init(_ shared: ProcessState) {
+        self.shared = shared
+        post = shared.scripts
+        executor = Executor(
+            node: shared.node, lending: shared.locks, statistics: shared.node.statistics[shared.mailboxes.count],
+            random: SeededRandom(seed: Entropy.seed))
+    }
+
+    func run() {
+        while true {
+            guard let job = post.jobs.withLock({ $0.isEmpty ? nil : $0.removeFirst() }) else {
+                sleep()
+                continue
+            }
+            shared.node.scripts.isKilled.store(false, ordering: .relaxed)
+            run(job, in: job.partitions)
+            if case .handOver(let more) = job.effect { run(job, in: more.union(job.partitions)) }
+            if case .handOver = job.effect { run(job, in: .all) }
+            executor.lookAfterScripts()
+            executor.publishCounters()
+            reserve(nil)
+            shared.mailboxes[job.client.loop].post(.scriptEnded(job))
+        }
+    }
+
+    private func run(_ job: ScriptJob, in partitions: PartitionSet) {
+        reserve(partitions)
+        executor.keepOut(of: partitions.complement)
+        var now = SystemClock.wallMilliseconds
+        while shared.log?.mustHold(shared.node.window, nowMilliseconds: now) == true, shared.node.diskGate == nil {
+            sleep(milliseconds: 5)
+            now = SystemClock.wallMilliseconds
+        }
+        executor.context.pointee.nowMilliseconds = now
+        executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
+        shared.node.refresh(&executor.context.pointee.access)
+        executor.startTiming()
+        job.command.forEach { command, arguments in
+            job.effect = executor.dispatch(command, arguments, reply: job.standIn.reply, session: job.standIn.session)
+        }
+    }
+
+    /// Returns when all loops know. Once the process ends, they no longer answer, and no script runs any more.
+    private func reserve(_ partitions: PartitionSet?) {
+        post.loopsAwaited.store(shared.mailboxes.count, ordering: .relaxed)
+        for mailbox in shared.mailboxes { mailbox.post(.reserve(partitions)) }
+        while post.loopsAwaited.load(ordering: .acquiring) > 0 { sleep() }
+    }
+
+    private func sleep(milliseconds: Int = -1) {
+        post.wakeUp.wait(timeoutMilliseconds: milliseconds)
+        post.wakeUp.clear()
+    }
+}
