@@ -85,6 +85,8 @@ public struct CatalogTest: Sendable {
         CatalogTest("del", "DEL", "DEL KEY", isDefault: false),
         CatalogTest("expire", "EXPIRE", "EXPIRE KEY 3600", isDefault: false),
         CatalogTest("ttl", "TTL", "TTL KEY", isDefault: false),
+        CatalogTest("script_load", "SCRIPT LOAD", "SCRIPT LOAD redis.call('set','foo','bar')", isDefault: false),
+        CatalogTest("eval", "EVAL", "EVAL return(redis.call('set',KEYS[1],ARGV[1])) 1 KEY VALUE", isDefault: false),
         CatalogTest("lpush", "LPUSH", "LPUSH mylist VALUE"),
         CatalogTest("rpush", "RPUSH", "RPUSH mylist VALUE"),
         CatalogTest("lpop", "LPOP", "LPOP mylist"),

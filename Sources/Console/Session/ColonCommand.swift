@@ -29,6 +29,7 @@ struct ColonCommand: Sendable {
                 return ExitStatus.success
             }),
         ColonCommand("set", run: set),
+        ColonCommand("function", run: LibraryEditing.run),
         ColonCommand("connect", run: connect),
         ColonCommand(
             "node",

@@ -143,6 +143,16 @@ struct ConsolePlan {
         if modes.count > 1 {
             throw arguments.usage("--\(modes[0].rawValue) and --\(modes[1].rawValue) exclude each other")
         }
+        if let path = arguments.value("eval") {
+            if !modes.isEmpty || !lines.isEmpty { throw arguments.usage("--eval takes keys and arguments, no command") }
+            var words = try operands.map { try word($0, arguments) }
+            let keyCount = operands.firstIndex(of: ",") ?? words.count
+            if keyCount < words.count { words.remove(at: keyCount) }
+            do { way = .command([Array("EVAL".utf8), try Files.read(path), Array("\(keyCount)".utf8)] + words) } catch {
+                throw arguments.usage("--eval: \(error)")
+            }
+            return
+        }
         if let mode = modes.first {
             if !operands.isEmpty || !lines.isEmpty { throw arguments.usage("--\(mode.rawValue) takes no command") }
             way = .mode(mode)

@@ -46,6 +46,9 @@ extension Subcommand {
         CommandFlag(
             "interval", letter: "i", value: "TIME", section: "What runs",
             "Wait so long between two runs, or two lines of --stat and its like."),
+        CommandFlag(
+            "eval", value: "FILE", section: "What runs",
+            "Run the Lua script in FILE; the operands are its keys, a comma, and its arguments."),
         CommandFlag("stdin", letter: "x", section: "What runs", "Take the last argument from standard input."),
         CommandFlag(
             "tag", letter: "X", value: "TAG", section: "What runs",

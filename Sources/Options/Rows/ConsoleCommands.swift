@@ -29,6 +29,9 @@ public struct ConsoleCommand: Sendable {
             "Connects to another server; where that fails, the connection there is stays."),
         ConsoleCommand(
             "node", "NODE", "The same: a node by its name in the views or in [console.nodes], its id or its address."),
+        ConsoleCommand(
+            "function", "edit LIBRARY | load FILE ...",
+            "Opens a library of functions in $EDITOR, shows what changed and loads it; or loads libraries from files."),
         ConsoleCommand("named", "Lists the nodes that have a name."),
         ConsoleCommand("timing", "Switches the time of every reply on or off."),
         ConsoleCommand("history", "[N]", "Shows the last lines of the history."),

@@ -1,0 +1,71 @@
+/// `:function`: libraries of functions out of files, and through the user's editor.
+import Base
+import CEdit
+import Client
+import OS
+import Options
+import RESP
+
+enum LibraryEditing {
+    @Sendable
+    static func run(_ session: Session, _ words: [[UInt8]]) -> Int32 {
+        let texts = words.map { String(decoding: $0, as: UTF8.self) }
+        do {
+            if texts.count == 2, texts[0] == "edit" { return try edit(texts[1], session) }
+            guard texts.count > 1, texts[0] == "load" else {
+                return session.fail("Usage: \(ConsoleCommand.named("function").usage)", ExitStatus.usage)
+            }
+            return try texts.dropFirst().map { load(try Files.read($0), session) }.max() ?? ExitStatus.success
+        } catch let failure as CallFailure {
+            return session.failed(failure)
+        } catch {
+            return session.fail("\(error)", ExitStatus.negative)
+        }
+    }
+
+    private static func load(_ text: [UInt8], _ session: Session) -> Int32 {
+        session.run(words: ["FUNCTION", "LOAD", "REPLACE"].map { Array($0.utf8) } + [text])
+    }
+
+    private static func text(of name: String, _ session: Session) throws -> [UInt8]? {
+        try session.ask("FUNCTION", "LIST", "WITHCODE", "LIBRARYNAME", name).elements?.first?["library_code"]?.bytes
+    }
+
+    private static func edit(_ name: String, _ session: Session) throws -> Int32 {
+        let stored = try text(of: name, session)
+        let before = stored ?? Array("#!lua name=\(name)\n".utf8)
+        let path = (Environment.all["TMPDIR"] ?? "/tmp") + "/a2-library-\(String(Entropy.seed, radix: 16)).lua"
+        let quoted = "'" + path.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "'\\''") + "'"
+        // The shell's input is the text, so the editor reads the terminal that errors go to.
+        let command = "umask 077 && set -C && cat > \(quoted) && ${VISUAL:-${EDITOR:-vi}} \(quoted) <&2"
+        guard a2_run_shell(command, before, before.count) == 0 else {
+            return session.fail("the editor failed; the text stays in \(path)", ExitStatus.negative)
+        }
+        let after = try Files.read(path)
+        session.output.append(after == before ? "nothing changed\n" : difference(before, after))
+        session.finishOutput()
+        if after != before {
+            guard try text(of: name, session) == stored else {
+                return session.fail(
+                    "another client has changed \(name); the text stays in \(path)", ExitStatus.negative)
+            }
+            let status = load(after, session)
+            guard status == ExitStatus.success else { return session.fail("the text stays in \(path)", status) }
+        }
+        _ = RawFile.remove(path)
+        return ExitStatus.success
+    }
+
+    private static func difference(_ before: [UInt8], _ after: [UInt8]) -> String {
+        func lines(_ text: [UInt8]) -> [String] {
+            text.split(separator: 10, omittingEmptySubsequences: false).map { String(decoding: $0, as: UTF8.self) }
+        }
+        let changes = lines(after).difference(from: lines(before))
+        return (changes.removals + changes.insertions).map {
+            switch $0 {
+            case .remove(let offset, let line, _): "-\(offset + 1)\t\(line)\n"
+            case .insert(let offset, let line, _): "+\(offset + 1)\t\(line)\n"
+            }
+        }.joined()
+    }
+}
