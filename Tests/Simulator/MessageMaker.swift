@@ -111,6 +111,13 @@ public struct MessageMaker {
                 switch kind {
                 case .hello: .hello(hello)
                 case .challenge: .challenge(challenge)
+                case .interest:
+                    .interest(
+                        list {
+                            InterestChange(
+                                Topic(Topic.Kind.allCases[$0.random.below(4)], $0.bytes()), begins: $0.flag())
+                        })
+                case .publish: .publish(channel: Topic(flag() ? .channel : .shardChannel, bytes()), payload: view)
                 case .consent: .consent
                 case .greeting: .greeting(version: UInt8(random.below(4)), nonce: wide())
                 case .proof: .proof(proof)

@@ -55,6 +55,8 @@ import Testing
             "Sources/Commands/Dispatch/CommandTable.swift": "rows that are complete before anybody reads them",
             "Sources/Commands/Dispatch/Invocation.swift":
                 "the node outlives every call; counting references would cost each",
+            "Sources/Commands/Listening/PartitionListeners.swift": "guarded by the lock of its partition",
+            "Sources/Commands/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
             "Sources/Commands/Operation/LoopStatistics.swift":
                 "atomics; only the pointer to them is unknown to the compiler",
             "Sources/Engine/Partition/Partition.swift": "addresses of partitions, which are lent under locks",

@@ -154,53 +154,6 @@ private func clientNoTouch(_ call: inout Invocation) throws(CommandError) {
     call.reply.ok()
 }
 
-// MARK: Tracking, which a2 does not do
-
-@Sendable
-private func clientTracking(_ call: inout Invocation) throws(CommandError) {
-    var index = 3
-    while index < call.arguments.count {
-        let hasValue = index + 1 < call.arguments.count
-        if call.arguments.isWord(index, "redirect"), hasValue {
-            _ = try call.arguments.integer(index + 1)
-            index += 2
-        } else if call.arguments.isWord(index, "prefix"), hasValue {
-            index += 2
-        } else if call.arguments.isWord(index, "bcast") || call.arguments.isWord(index, "optin")
-            || call.arguments.isWord(index, "optout") || call.arguments.isWord(index, "noloop")
-        {
-            index += 1
-        } else {
-            throw .syntax
-        }
-    }
-    if try onOrOff(call, 2) { throw .fixed("ERR Client tracking is not supported by this server") }
-    call.reply.ok()
-}
-
-@Sendable
-private func clientCaching(_ call: inout Invocation) throws(CommandError) {
-    throw .fixed(
-        "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
-}
-
-@Sendable
-private func clientGetRedir(_ call: inout Invocation) throws(CommandError) {
-    call.reply.integer(-1)
-}
-
-@Sendable
-private func clientTrackingInfo(_ call: inout Invocation) throws(CommandError) {
-    call.reply.map(3)
-    call.reply.bulk("flags")
-    call.reply.set(1)
-    call.reply.bulk("off")
-    call.reply.bulk("redirect")
-    call.reply.integer(-1)
-    call.reply.bulk("prefixes")
-    call.reply.array(0)
-}
-
 // MARK: All connections
 
 @Sendable

@@ -35,6 +35,11 @@ let connectionCommands: [Command] = [
 @Sendable
 private func ping(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count <= 2 else { throw .wrongArity("ping") }
+    if call.session.isSubscribed, call.reply.protocolVersion == 2, !call.isInTransaction {
+        call.reply.array(2)
+        call.reply.bulk("pong")
+        return call.reply.bulk(call.arguments.count == 1 ? .empty : call.arguments[1])
+    }
     if call.arguments.count == 1 { call.reply.pong() } else { call.reply.bulk(call.arguments[1]) }
 }
 
@@ -163,8 +168,8 @@ private func reset(_ call: inout Invocation) throws(CommandError) {
     call.session.isNoTouch = false
     call.session.isAuthenticated = !call.hasPassword
     call.reply.protocolVersion = 2
-    call.effect = call.session.isMonitor ? .host(.endMonitor) : .unwatch
-    call.session.isMonitor = false
+    call.effect = call.session.isMonitor || call.session.isSubscribed ? .host(.stopListening) : .unwatch
+    call.node.tracking.set(nil, of: call.sessionPointer)
     call.session.refreshNeedsCare()
     call.reply.simple("RESET")
 }

@@ -8,6 +8,17 @@ import RESP
 let storeConflict: StaticString = "the destination is a new write of what this node saw: of two the later wins"
 
 extension Invocation {
+    /// The keyspace notification of the key at an argument index.
+    @inline(__always)
+    func notify(_ kind: KeyEvents, _ event: StaticString, at index: Int = 1) {
+        if !context.pointee.audience.events.isEmpty { notifyNow(kind, event, index) }
+    }
+
+    @inline(never)
+    private func notifyNow(_ kind: KeyEvents, _ event: StaticString, _ index: Int) {
+        context.pointee.notify(kind, event, session.database, arguments[index])
+    }
+
     /// The collection that a reading command names, counted as a hit or a miss; nil where there is none.
     func collection(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         try collection(of: key(index), type)

@@ -43,6 +43,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let noMandatoryKeys = CommandFlags(rawValue: 1 << 23)
     /// SCRIPT and FUNCTION: the handler has the thread's Lua, and the partition of the stored texts.
     public static let managesScripts = CommandFlags(rawValue: 1 << 24)
+    /// SUBSCRIBE, UNSUBSCRIBE and their kin: they answer with pushes.
+    public static let subscribes = CommandFlags(rawValue: 1 << 25)
 
     /// Whether a frame may come of it.
     public var mayWrite: Bool { !isDisjoint(with: [.write, .mayReplicate]) }

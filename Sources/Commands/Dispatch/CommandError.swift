@@ -42,6 +42,12 @@ public enum CommandError: Error {
         .built("ERR wrong number of arguments for '\(name)' command")
     }
 
+    public static func notForSubscriber(_ name: String) -> CommandError {
+        .built(
+            "ERR Can't execute '\(name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+        )
+    }
+
     public static let authenticationRequired = CommandError.fixed("NOAUTH Authentication required.")
     public static let noMemoryForArgument = CommandError.fixed(
         "OOM the system has no memory for an argument of this size")

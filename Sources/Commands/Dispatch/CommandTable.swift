@@ -20,7 +20,7 @@ public struct CommandTable: @unchecked Sendable {
         sortedSetPopCommands, sortedSetAlgebraCommands, geoCommands, geoSearchCommands, hyperLogLogCommands,
         elementScanCommands, keyCommands, sortCommands, expiryCommands,
         payloadCommands, scanCommands, walkCommands,
-        transactionCommands, scriptCommands, functionCommands,
+        transactionCommands, scriptCommands, functionCommands, blockingCommands, pubSubCommands,
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, memoryCommands, configurationCommands, infoCommands, debugCommands, accessCommands,
         a2Commands, digestCommands, peerCommands,

@@ -16,6 +16,8 @@ public enum Effect {
     case hostList([OrderedRequest])
     /// Nothing has happened: a script takes long, or needs what a long one holds. The script thread is to run the command.
     indirect case handOver(PartitionSet)
+    /// The client waits for keys.
+    case block(Waiter)
     /// Close the connection once the reply is out.
     case close
 }

@@ -1,5 +1,5 @@
 /// What a command asks of the process around the node, which alone knows connections, files and clocks. The
-/// handler has checked the arguments; whoever carries the request out writes the reply.
+/// handler has checked the arguments; the loop carries the request out and writes the reply.
 import Base
 
 public enum HostRequest {
@@ -11,8 +11,9 @@ public enum HostRequest {
     case clientUnpause
     case clientUnblock(id: UInt64, withError: Bool)
     case monitor
-    /// RESET of a monitor: it is fed no longer, and watches nothing. The reply is written.
-    case endMonitor
+    /// RESET of a monitor or a subscriber: it hears and watches nothing any more. The reply is written.
+    case stopListening
+    indirect case subscribe(SubscriptionRequest)
     /// DEBUG SLEEP: this client's connection rests.
     case sleep(milliseconds: Int)
     /// WAIT and WAITAOF.
@@ -55,7 +56,7 @@ public struct OrderedRequest {
 }
 
 public struct ShutdownMode: Sendable {
-    /// NOW: do not wait for anybody.
+    /// NOW: do not wait for clients or peers.
     public var isImmediate = false
     /// FORCE: ignore errors on the way.
     public var isForced = false

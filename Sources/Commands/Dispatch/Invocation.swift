@@ -21,6 +21,8 @@ public struct Invocation: ~Copyable {
     public var isInTransaction = false
     /// For a command that `managesScripts`; nil where scripts are turned off.
     public var scriptState: Unmanaged<ScriptState>?
+    /// Where the command runs again for a blocked client.
+    public var serving: UnsafeMutablePointer<Serving>?
     /// The hash of the first key where the executor has worked it out already.
     @usableFromInline let firstKeyHash: UInt64
     @usableFromInline let firstKeyPartition: Int

@@ -4,6 +4,8 @@ import Engine
 
 public struct Session: ~Copyable {
     public let id: UInt64
+    /// Where letters reach the client.
+    public var place: ClientAddress
     /// Where the client connects from: "127.0.0.1:50123".
     public var address: [UInt8] = []
     public var database = 0
@@ -23,6 +25,8 @@ public struct Session: ~Copyable {
     public var watchedPartitions = PartitionSet()
     public var replyMode = ReplyMode.on
     public var isMonitor = false
+    public var isSubscribed = false
+    public var tracking: Tracking?
     public var isNoEvict = false
     public var isNoTouch = false
     /// Commands must take the long way: a transaction, a reply mode, a missing AUTH, a monitor somewhere.
@@ -36,6 +40,7 @@ public struct Session: ~Copyable {
 
     public init(id: UInt64, isAuthenticated: Bool) {
         self.id = id
+        place = ClientAddress(loop: 0, slot: 0, client: id)
         self.isAuthenticated = isAuthenticated
         isStranger = !isAuthenticated
         needsCare = !isAuthenticated
@@ -45,6 +50,7 @@ public struct Session: ~Copyable {
     public mutating func refreshNeedsCare() {
         needsCare =
             !isAuthenticated || transaction != nil || replyMode != .on || isMonitor || isNoTouch || isNoEvict
+            || isSubscribed || tracking != nil
     }
 
     mutating func beginTransaction() {

@@ -273,7 +273,8 @@ private func search(_ call: inout Invocation, _ kind: GeoRequest.Kind) throws(Co
         for match in matches {
             match.name.withView { stored.append($0, request.storesDistance ? match.distance : match.score) }
         }
-        return call.reply.integer(try call.store(stored, in: destination))
+        return call.reply.integer(
+            try call.store(stored, in: destination, event: destination == 1 ? nil : "georadiusstore"))
     }
     let extras = (request.withDistance ? 1 : 0) + (request.withHash ? 1 : 0) + (request.withPoint ? 1 : 0)
     call.reply.array(matches.count)

@@ -120,6 +120,8 @@ extension Invocation {
 
 private func expire(_ call: inout Invocation, _ time: FieldTime) throws(CommandError) {
     let hash = try call.collectionToTakeFrom(1, .hash, elements: 2)
+    var event: StaticString?
+    defer { if let event { hash?.notify(event) } }
     let deadline = try time.deadline(call, at: 2)
     let conditions = ExpiryConditions(word: call.arguments, 3)
     let fields = try call.fields(
@@ -135,7 +137,9 @@ private func expire(_ call: inout Invocation, _ time: FieldTime) throws(CommandE
             call.reply.integer(0)
             continue
         }
-        call.reply.integer(hash.end(field, at: deadline, call.nowMilliseconds) ? 2 : 1)
+        let isGone = hash.end(field, at: deadline, call.nowMilliseconds)
+        event = isGone ? "hdel" : "hexpire"
+        call.reply.integer(isGone ? 2 : 1)
     }
 }
 
@@ -175,17 +179,23 @@ private func replyDeadlines(_ call: inout Invocation, _ time: FieldTime) throws(
 @Sendable
 private func persist(_ call: inout Invocation) throws(CommandError) {
     let hash = try call.collectionToTakeFrom(1, .hash, elements: 2)
+    var event: StaticString?
+    defer { if let event { hash?.notify(event) } }
     let fields = try call.fields(from: 2)
     call.reply.array(fields.count)
     for index in fields {
         let field = hash?.fieldToChange(call.arguments[index])
-        call.reply.integer(field.map { $0.persist() ? 1 : -1 } ?? -2)
+        let answer = field.map { $0.persist() ? 1 : -1 } ?? -2
+        if answer == 1 { event = "hpersist" }
+        call.reply.integer(answer)
     }
 }
 
 @Sendable
 private func take(_ call: inout Invocation) throws(CommandError) {
     let hash = try call.collectionToTakeFrom(1, .hash, elements: 2)
+    var event: StaticString?
+    defer { if let event { hash?.notify(event) } }
     let fields = try call.fields(from: 2)
     call.reply.array(fields.count)
     for index in fields {
@@ -195,6 +205,7 @@ private func take(_ call: inout Invocation) throws(CommandError) {
         }
         try call.replyValue(field, field.peek())
         _ = hash.remove(field.name)
+        event = "hdel"
     }
 }
 
@@ -225,6 +236,8 @@ private enum FieldExpiry {
 @Sendable
 private func getAndExpire(_ call: inout Invocation) throws(CommandError) {
     let hash = try call.collectionToTakeFrom(1, .hash, elements: 2)
+    var event: StaticString?
+    defer { if let event { hash?.notify(event) } }
     var expiry = FieldExpiry.none
     var index = 2
     if let time = try FieldExpiry(call, index) {
@@ -244,8 +257,8 @@ private func getAndExpire(_ call: inout Invocation) throws(CommandError) {
         try call.replyValue(field, field.peek())
         switch expiry {
         case .none, .keep: break
-        case .persist: _ = field.persist()
-        case .at(let deadline): _ = hash.end(field, at: deadline, call.nowMilliseconds)
+        case .persist: if field.persist() { event = "hpersist" }
+        case .at(let deadline): event = hash.end(field, at: deadline, call.nowMilliseconds) ? "hdel" : "hexpire"
         }
     }
 }
@@ -318,5 +331,7 @@ private func setAndExpire(_ call: inout Invocation) throws(CommandError) {
         case .at: _ = hash.remove(field.name)
         }
     }
+    call.notify(.hash, "hset")
+    if case .at(let deadline) = setting.expiry { hash.notify(deadline > call.nowMilliseconds ? "hexpire" : "hdel") }
     call.reply.integer(1)
 }

@@ -80,6 +80,7 @@ private func set(_ call: inout Invocation) throws(CommandError) -> Int {
         if !field.exists { created += 1 }
         field.set(call.arguments.value(index + 1))
     }
+    hash.notify("hset")
     return created
 }
 
@@ -88,6 +89,7 @@ private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
     let field = try call.collectionToFill(1, .hash, elements: 1).elementToChange(call.arguments[2])
     if field.exists { return call.reply.integer(0) }
     field.set(call.arguments.value(3))
+    call.notify(.hash, "hset")
     call.reply.integer(1)
 }
 
@@ -116,6 +118,7 @@ private func delete(_ call: inout Invocation) throws(CommandError) {
     guard let hash = try call.collectionToTakeFrom(1, .hash, elements: fields) else { return call.reply.integer(0) }
     var deleted = 0
     for index in 2..<call.arguments.count where hash.remove(call.arguments[index]) { deleted += 1 }
+    if deleted > 0 { hash.notify("hdel") }
     call.reply.integer(deleted)
 }
 
@@ -136,6 +139,7 @@ private func increment(_ call: inout Invocation) throws(CommandError) {
     let field = try call.collectionToFill(1, .hash, elements: 1).elementToChange(call.arguments[2])
     do {
         call.reply.integer(try field.increment(by: amount))
+        call.notify(.hash, "hincrby")
     } catch {
         switch error {
         case .overflow: throw .overflow
@@ -151,6 +155,7 @@ private func incrementFloat(_ call: inout Invocation) throws(CommandError) {
     let field = try call.collectionToFill(1, .hash, elements: 1).elementToChange(call.arguments[2])
     do {
         call.reply.bulk(try field.incrementFloat(by: amount))
+        call.notify(.hash, "hincrbyfloat")
     } catch {
         switch error {
         case .overflow: throw .fixed("ERR increment would produce NaN or Infinity")

@@ -99,7 +99,10 @@ private func add(_ call: inout Invocation) throws(CommandError) {
         if held > former { raised.append(register: index, held) }
     }
     let isChange = present == nil || raised.count > 0
-    if isChange { key.raise(raised.view) }
+    if isChange {
+        key.raise(raised.view)
+        key.notify(.string, "pfadd")
+    }
     call.reply.integer(isChange ? 1 : 0)
 }
 
@@ -135,6 +138,7 @@ private func merge(_ call: inout Invocation) throws(CommandError) {
         raised.append(register: index, held)
     }
     if raised.count > 0 || !destination.exists { destination.raise(raised.view) }
+    destination.notify(.string, "pfadd")
     call.reply.ok()
 }
 

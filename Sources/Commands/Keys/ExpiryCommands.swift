@@ -139,16 +139,19 @@ private func expire(_ call: inout Invocation, _ unit: TimeUnit, isRelative: Bool
         return call.reply.integer(0)
     }
     if deadline <= call.nowMilliseconds {
-        key.delete()
+        key.deleteAndNotify()
     } else {
         key.setDeadline(milliseconds: deadline)
+        key.notify(.generic, "expire")
     }
     call.reply.integer(1)
 }
 
 @Sendable
 private func persist(_ call: inout Invocation) throws(CommandError) {
-    call.reply.integer(call.key(1).persist() ? 1 : 0)
+    guard call.key(1).persist() else { return call.reply.integer(0) }
+    call.notify(.generic, "persist")
+    call.reply.integer(1)
 }
 
 // MARK: Asking

@@ -96,7 +96,7 @@ let keyCommands: [Command] = [
 @Sendable
 private func delete(_ call: inout Invocation) throws(CommandError) {
     var deleted = 0
-    for index in 1..<call.arguments.count where call.key(index).delete() { deleted += 1 }
+    for index in 1..<call.arguments.count where call.key(index).deleteAndNotify() { deleted += 1 }
     call.reply.integer(deleted)
 }
 
@@ -170,6 +170,9 @@ private func moveValue(of source: KeyHandle, to destination: KeyHandle) {
     source.copy(to: destination)
     if let accessWord { destination.setAccess(accessWord) }
     source.delete()
+    let isRename = source.database == destination.database
+    source.notify(.generic, isRename ? "rename_from" : "move_from")
+    destination.notify(.generic, isRename ? "rename_to" : "move_to")
 }
 
 @Sendable
@@ -194,6 +197,7 @@ private func copy(_ call: inout Invocation) throws(CommandError) {
     let destination = call.key(2).inDatabase(database)
     guard replaces || !destination.exists else { return call.reply.integer(0) }
     source.copy(to: destination)
+    destination.notify(.generic, "copy_to")
     call.reply.integer(1)
 }
 

@@ -164,9 +164,10 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
         deadline = min(sum.partialValue, .max - 1)
     }
     if let deadline, deadline <= call.nowMilliseconds {
-        key.delete()
+        key.deleteAndNotify()
     } else {
         try key.write(value, deadline: deadline)
+        key.notify(.generic, "restore")
         if let seconds = options.idleSeconds { key.setIdle(seconds: seconds) }
         if let frequency = options.frequency { key.setFrequency(frequency) }
     }

@@ -231,11 +231,12 @@ private func store(
         }
     }
     let key = call.key(destination)
-    key.delete()
+    if key.delete(), values.count == 0 { key.notify(.generic, "del") }
     if values.count > 0 {
         call.context.pointee.drafts = true
         let list = try call.collectionToFill(of: key, .list)
         values.forEach { list.push(.bytes($0), .right) }
+        list.notify("sortstore")
     }
     call.reply.integer(values.count)
 }

@@ -227,6 +227,7 @@ private final class FlushWalk: Walk {
         for database in databases {
             visit.partition.pointee.flush(database: database, &visit.context.pointee)
         }
+        visit.context.pointee.announcements.append(.flushed(partition: visit.partition.pointee.index))
         advance()
     }
 

@@ -82,7 +82,8 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
     Command(
         name: name, arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key [count]",
         summary: summary, since: "1.0.0", group: "list",
-        complexity: "O(N) where N is the number of elements returned", conflict: "both regions may get the same element"
+        complexity: "O(N) where N is the number of elements returned",
+        conflict: "both regions may get the same element; BLPOP and BRPOP take turns"
     ) { (call) throws(CommandError) in try pop(&call, end) }
 }
 
@@ -91,6 +92,7 @@ private func push(_ call: inout Invocation, _ end: ListEnd, needsList: Bool) thr
     if needsList, try call.collectionToTakeFrom(1, .list, elements: elements) == nil { return call.reply.integer(0) }
     let list = try call.collectionToFill(1, .list, elements: elements)
     for index in 2..<call.arguments.count { list.push(call.arguments.value(index), end) }
+    list.notifyPush(end)
     call.reply.integer(list.count)
 }
 
@@ -104,6 +106,7 @@ private func pop(_ call: inout Invocation, _ end: ListEnd) throws(CommandError) 
     let place = end == .left ? 0 : list.count - 1
     call.replyValue(list.element(at: place).value)
     list.remove(place..<place + 1)
+    list.notifyPop(end)
 }
 
 extension Invocation {
@@ -116,6 +119,7 @@ extension Invocation {
             return true
         }
         list.remove(places)
+        if count > 0 { list.notifyPop(end) }
     }
 }
 
@@ -154,6 +158,7 @@ private func set(_ call: inout Invocation) throws(CommandError) {
     guard let list = try call.collectionToTakeFrom(1, .list, elements: 1) else { throw .noSuchKey }
     guard let place = place(try call.arguments.integer(2), in: list) else { throw .fixed("ERR index out of range") }
     list.replace(at: place, with: call.arguments.value(3))
+    list.notify("lset")
     call.reply.ok()
 }
 
@@ -164,6 +169,7 @@ private func insert(_ call: inout Invocation) throws(CommandError) {
     guard let list = try call.collectionToTakeFrom(1, .list, elements: 1) else { return call.reply.integer(0) }
     guard let pivot = list.places(of: call.arguments[3], limit: 1).first else { return call.reply.integer(-1) }
     list.insert(call.arguments.value(4), at: isBefore ? pivot : pivot + 1)
+    list.notify("linsert")
     call.reply.integer(list.count)
 }
 
@@ -175,6 +181,7 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
     let places = list.places(of: call.arguments[3], limit: limit, reversed: count < 0)
     // From the end on, so that the places before stay true.
     for place in places.sorted(by: >) { list.remove(place..<place + 1) }
+    if !places.isEmpty { list.notify("lrem") }
     call.reply.integer(places.count)
 }
 
@@ -189,5 +196,6 @@ private func trim(_ call: inout Invocation) throws(CommandError) {
         list.remove(kept.upperBound..<list.count)
         list.remove(0..<kept.lowerBound)
     }
+    list.notify("ltrim")
     call.reply.ok()
 }

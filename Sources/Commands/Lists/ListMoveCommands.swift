@@ -29,11 +29,12 @@ let listMoveCommands: [Command] = [
             "Returns multiple elements from a list after removing them. Deletes the list if the last element was popped.",
         since: "7.0.0", group: "list",
         complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
-        conflict: "both regions may get the same element", handler: popFirst),
+        conflict: "both regions may get the same element; BLMPOP takes turns", handler: popFirst),
 ]
 
-private let moveKeys = [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "RW INSERT")]
-private let moveConflict: StaticString = "an element moved by both regions stands in the destination twice"
+let moveKeys = [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "RW INSERT")]
+private let moveConflict: StaticString =
+    "an element moved by both regions stands in the destination twice; BLMOVE takes turns"
 
 extension ListEnd {
     init?(_ arguments: Arguments, _ index: Int) {
@@ -49,21 +50,26 @@ extension ListEnd {
 
 private func move(_ call: inout Invocation, _ from: ListEnd, _ to: ListEnd) throws(CommandError) {
     guard let source = try call.collectionToTakeFrom(1, .list, elements: 2) else { return call.reply.null() }
-    // The type of the destination is looked at before anything changes.
-    if case .wrongType = call.key(2).peekCollection(.list) { throw .wrongType }
-    let place = from == .left ? 0 : source.count - 1
-    let element = source.element(at: place)
-    call.replyValue(element.value)
-    var value = ByteBuffer(capacity: 64)
-    element.withBytes { value.append($0) }
-    if call.arguments[1] == call.arguments[2] {
-        if source.count == 1 { return call.key(1).announce() }
+    try call.move(from == .left ? 0 : source.count - 1, of: source, from, to)
+}
+
+extension Invocation {
+    /// Replies the element at a place of the first key's list, and moves it to the second key's.
+    func move(_ place: Int, of source: CollectionHandle, _ from: ListEnd, _ to: ListEnd) throws(CommandError) {
+        // The type of the destination is looked at before anything changes.
+        if case .wrongType = key(2).peekCollection(.list) { throw .wrongType }
+        let element = source.element(at: place)
+        replyValue(element.value)
+        var value = ByteBuffer(capacity: 64)
+        element.withBytes { value.append($0) }
+        // A peer that has applied only half of it shows the element in both lists, not in none.
+        let destination = try collectionToFill(2, .list, elements: 2)
+        destination.push(.bytes(value.view), to)
+        destination.notifyPush(to)
+        let place = to == .left && arguments[1] == arguments[2] ? place + 1 : place
         source.remove(place..<place + 1)
-        return source.push(.bytes(value.view), to)
+        source.notifyPop(from)
     }
-    // A peer that has applied only half of it shows the element in both lists, not in none.
-    try call.collectionToFill(2, .list, elements: 2).push(.bytes(value.view), to)
-    source.remove(place..<place + 1)
 }
 
 @Sendable

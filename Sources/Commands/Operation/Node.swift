@@ -21,6 +21,13 @@ public final class Node: Sendable {
     public let latency = LatencyMonitor()
     public let rates = RateMeter()
     public let scripts = ScriptStore()
+    public let audience = Audience()
+    public let interest = PeerInterest()
+    public let post: PostOffice
+    public let channels: ChannelTable
+    public let tracking: TrackingTable
+    /// By partition.
+    public let listeners: [PartitionListeners]
 
     /// Commands that take longer are offered to the slow log and the latency monitor: the lower of the two.
     public let slowTicks = Atomic<UInt64>(.max)
@@ -75,6 +82,10 @@ public final class Node: Sendable {
         self.statistics = statistics
         self.identity = identity
         self.process = process
+        post = PostOffice(loopCount: identity.loopCount)
+        channels = ChannelTable(post, interest)
+        tracking = TrackingTable(audience)
+        listeners = (0..<Slots.partitionCount).map { PartitionListeners(partitions[$0]) }
         settingsBox = Guarded(settings)
         adopt(settings)
     }
@@ -135,7 +146,9 @@ public final class Node: Sendable {
     private func refreshCare() {
         let isShut = gate.withLock { $0 != nil } || disk.withLock { $0 != nil }
         let isLimited = memoryLimitBytes.load(ordering: .relaxed) > 0
-        care.store(isLoading ? Care.ofAll : isShut || isLimited ? Care.ofWrites : Care.none, ordering: .relaxed)
+        care.store(
+            isLoading || !audience.events.isDisjoint(with: [.new, .miss])
+                ? Care.ofAll : isShut || isLimited ? Care.ofWrites : Care.none, ordering: .relaxed)
     }
 
     /// Whether a command may run without being looked at.
@@ -298,6 +311,12 @@ public final class Node: Sendable {
             scriptLimit == 0 ? .max : ticks(microseconds: scriptLimit * 1000), ordering: .relaxed)
         scriptBytesMax.store(
             settings.flag(.scripts) ? settings.integer(.scriptMemoryMax) : 0, ordering: .relaxed)
+        let events = KeyEvents(letters: settings.text(.notifyKeyspaceEvents)) ?? []
+        audience.events =
+            events.isDisjoint(with: [.onKeyChannel, .onEventChannel])
+            ? [] : events.union(settings.flag(.notifyFromPeers) ? .fromPeers : [])
+        interest.turnMilliseconds.store(Int64(settings.integer(.popTurnMilliseconds)), ordering: .relaxed)
+        tracking.keysMax.store(settings.integer(.trackingTableMaxKeys), ordering: .relaxed)
         slowLogTicks.store(logged, ordering: .relaxed)
         latencyTicks.store(monitored, ordering: .relaxed)
         slowTicks.store(min(logged, monitored), ordering: .relaxed)

@@ -152,10 +152,11 @@ private func store(_ call: inout Invocation, _ operation: SetOperation) throws(C
         return true
     }
     let destination = call.key(1)
-    destination.delete()
+    if destination.delete(), result.count == 0 { destination.notify(.generic, "del") }
     if result.count > 0 {
         let set = try call.collectionToFill(of: destination, .set)
         result.forEach { _ = set.add($0) }
+        set.notify(call.command.pointee.name)
     }
     call.reply.integer(result.count)
 }

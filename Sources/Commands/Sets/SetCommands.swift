@@ -49,6 +49,7 @@ private func add(_ call: inout Invocation) throws(CommandError) {
     let set = try call.collectionToFill(1, .set, elements: call.arguments.count - 2)
     var added = 0
     for index in 2..<call.arguments.count where set.add(call.arguments[index]) { added += 1 }
+    if added > 0 { set.notify("sadd") }
     call.reply.integer(added)
 }
 
@@ -58,6 +59,7 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
     guard let set = try call.collectionToTakeFrom(1, .set, elements: elements) else { return call.reply.integer(0) }
     var removed = 0
     for index in 2..<call.arguments.count where set.remove(call.arguments[index]) { removed += 1 }
+    if removed > 0 { set.notify("srem") }
     call.reply.integer(removed)
 }
 
@@ -69,8 +71,10 @@ private func move(_ call: inout Invocation) throws(CommandError) {
     if call.arguments[1] == call.arguments[2] { return call.reply.integer(member.exists ? 1 : 0) }
     guard member.exists else { return call.reply.integer(0) }
     // A peer that has applied only half of it shows the member in both sets, not in none.
-    _ = try call.collectionToFill(2, .set, elements: 1).add(call.arguments[3])
+    let isNew = try call.collectionToFill(2, .set, elements: 1).add(call.arguments[3])
     _ = source.remove(call.arguments[3])
+    source.notify("srem")
+    if isNew { call.notify(.set, "sadd", at: 2) }
     call.reply.integer(1)
 }
 

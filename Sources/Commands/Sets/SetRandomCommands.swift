@@ -35,6 +35,7 @@ private func pop(_ call: inout Invocation) throws(CommandError) {
         call.reply.bulk(name)
         _ = set.remove(name)
     }
+    set.notify("spop")
 }
 
 private func popOne(_ call: inout Invocation) throws(CommandError) {
@@ -45,6 +46,7 @@ private func popOne(_ call: inout Invocation) throws(CommandError) {
     var name = NameList()
     name.append(element.name)
     name.forEach { _ = set.remove($0) }
+    set.notify("spop")
 }
 
 @Sendable

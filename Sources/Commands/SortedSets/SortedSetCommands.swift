@@ -148,6 +148,7 @@ extension Invocation {
             if present == nil { added += 1 } else if present != score { changed += 1 }
             members.setScore(score, of: name, isNews: present != score)
         }
+        if added + changed > 0 { members.notify("zadd") }
         return options.countsChanges ? added + changed : added
     }
 }
@@ -164,6 +165,7 @@ private func addToScore(
     if sum.isNaN { throw .fixed("ERR resulting score is not a number (NaN)") }
     guard options.admits(sum, over: present) else { return call.reply.null() }
     members.addToScore(amount, of: name)
+    if sum != present { members.notify("zincr") }
     call.reply.double(sum)
 }
 
@@ -181,6 +183,7 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
     }
     var removed = 0
     for index in 2..<call.arguments.count where members.remove(call.arguments[index]) { removed += 1 }
+    if removed > 0 { members.notify("zrem") }
     call.reply.integer(removed)
 }
 

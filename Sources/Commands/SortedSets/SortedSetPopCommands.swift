@@ -29,7 +29,7 @@ let sortedSetPopCommands: [Command] = [
         tips: "nondeterministic_output", handler: randomMember),
 ]
 
-private let popConflict: StaticString = "both regions may get the same member"
+private let popConflict: StaticString = "both regions may get the same member; BZPOPMIN and its kin take turns"
 
 private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) -> Command {
     Command(
@@ -57,6 +57,7 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
             return true
         }
         members.remove(places)
+        members.notifyPop(end)
     }
 }
 
@@ -86,7 +87,8 @@ private func popFirst(_ call: inout Invocation) throws(CommandError) {
             call.reply.double(member.score)
             return true
         }
-        return members.remove(places)
+        members.remove(places)
+        return members.notifyPop(isLowest ? .left : .right)
     }
     call.reply.nullArray()
 }

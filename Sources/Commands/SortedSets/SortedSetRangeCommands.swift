@@ -97,6 +97,7 @@ private func removal(
         }
         let places = members.places(of: range)
         members.remove(places)
+        if !places.isEmpty { members.notify(name) }
         call.reply.integer(places.count)
     }
 }
@@ -219,13 +220,15 @@ struct ScoredNames: ~Copyable {
 
 extension Invocation {
     /// Puts them in the place of whatever the key at an argument holds. Returns how many there are.
-    func store(_ members: borrowing ScoredNames, in index: Int) throws(CommandError) -> Int {
+    func store(_ members: borrowing ScoredNames, in index: Int, event: StaticString? = nil) throws(CommandError) -> Int
+    {
         let destination = key(index)
-        destination.delete()
+        if destination.delete(), members.count == 0 { destination.notify(.generic, "del") }
         guard members.count > 0 else { return 0 }
         context.pointee.drafts = true
         let stored = try collectionToFill(of: destination, .sortedSet)
         members.forEach { stored.setScore($1, of: $0) }
+        stored.notify(event ?? command.pointee.name)
         return members.count
     }
 }

@@ -172,6 +172,7 @@ private struct BitfieldEditor: ~Copyable {
     /// Writes what has been changed, and makes the value as long as its writes reach, even failed ones.
     mutating func finish(lengthMin: Int) {
         let isTooShort = max(text.count, changedEnd) < lengthMin
+        if isTooShort || changedFirst < changedEnd { key.notify(.string, "setbit") }
         if isScattered {
             if isTooShort { parts.append((offset: lengthMin - 1, bytes: [0])) }
             if !parts.isEmpty { key.overwrite(parts) }

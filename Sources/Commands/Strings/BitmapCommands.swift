@@ -64,7 +64,9 @@ private func setBit(_ call: inout Invocation) throws(CommandError) {
         throw .fixed("ERR bit is not an integer or out of range")
     }
     let key = call.key(1)
-    let old = Bits.isSet(offset, in: try key.text(of: key.peek()))
+    let text = try key.text(of: key.peek())
+    let old = Bits.isSet(offset, in: text)
+    if old != (bit == 1) || offset / 8 >= text.count { key.notify(.string, "setbit") }
     // Written even where it changes nothing: against another region's change of the bit, the later one counts.
     key.setBit(at: offset, to: bit == 1)
     call.reply.integer(old ? 1 : 0)
@@ -190,7 +192,7 @@ private func bitOperation(_ call: inout Invocation) throws(CommandError) {
     let destination = call.key(2)
     call.reply.integer(count)
     guard count > 0 else {
-        _ = destination.delete()
+        destination.deleteAndNotify()
         return
     }
     let result = CountedBlock.allocate(capacity: count)
@@ -208,4 +210,5 @@ private func bitOperation(_ call: inout Invocation) throws(CommandError) {
         }
     }
     destination.setRaw(result)
+    destination.notify(.string, "set")
 }

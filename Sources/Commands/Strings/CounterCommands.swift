@@ -59,6 +59,7 @@ private func decrementBy(_ call: inout Invocation) throws(CommandError) {
 private func add(_ amount: Int64, _ call: inout Invocation) throws(CommandError) {
     do {
         call.reply.integer(try call.key(1).increment(by: amount))
+        call.notify(.string, "incrby")
     } catch {
         throw CommandError(error)
     }
@@ -71,6 +72,7 @@ private func incrementByFloat(_ call: inout Invocation) throws(CommandError) {
     guard let amount = LongDouble(text: call.arguments[2]) else { throw .notFloat }
     do {
         call.reply.bulk(try key.incrementFloat(by: amount))
+        key.notify(.string, "incrbyfloat")
     } catch {
         switch error {
         case .wrongType: throw .wrongType

@@ -64,5 +64,6 @@ private func requirePairs(_ call: borrowing Invocation) throws(CommandError) {
 private func setAll(_ call: borrowing Invocation) {
     for index in stride(from: 1, to: call.arguments.count, by: 2) {
         call.key(index).set(call.arguments.value(index + 1))
+        call.notify(.string, "set", at: index)
     }
 }

@@ -91,6 +91,7 @@ extension StringValue {
 private func set(_ call: inout Invocation) throws(CommandError) {
     if call.arguments.count == 3 {
         call.key(1).set(call.arguments.value(2))
+        call.notify(.string, "set")
         call.reply.ok()
         return
     }
@@ -122,6 +123,8 @@ private func setWithOptions(_ call: inout Invocation) throws(CommandError) {
     } else {
         key.set(call.arguments.value(2), deadline: change)
     }
+    key.notify(.string, "set")
+    if case .at = change { key.notify(.generic, "expire") }
     if !options.repliesPrevious { call.reply.ok() }
 }
 
@@ -167,6 +170,7 @@ private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
         return
     }
     key.set(call.arguments.value(2))
+    key.notify(.string, "set")
     call.reply.integer(1)
 }
 
@@ -174,6 +178,8 @@ private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
 private func setExpiringSeconds(_ call: inout Invocation) throws(CommandError) {
     let deadline = try ExpiryOption.deadline(call, at: 2, .seconds)
     call.key(1).set(call.arguments.value(3), deadline: .at(milliseconds: deadline))
+    call.notify(.string, "set")
+    call.notify(.generic, "expire")
     call.reply.ok()
 }
 
@@ -181,6 +187,8 @@ private func setExpiringSeconds(_ call: inout Invocation) throws(CommandError) {
 private func setExpiringMilliseconds(_ call: inout Invocation) throws(CommandError) {
     let deadline = try ExpiryOption.deadline(call, at: 2, .milliseconds)
     call.key(1).set(call.arguments.value(3), deadline: .at(milliseconds: deadline))
+    call.notify(.string, "set")
+    call.notify(.generic, "expire")
     call.reply.ok()
 }
 
@@ -189,6 +197,7 @@ private func getSet(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     try call.replyValue(key, key.read())
     key.set(call.arguments.value(2))
+    key.notify(.string, "set")
 }
 
 // MARK: Reading and ending
@@ -197,7 +206,7 @@ private func getSet(_ call: inout Invocation) throws(CommandError) {
 private func getDelete(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     try call.replyValue(key, key.read())
-    _ = key.delete()
+    key.deleteAndNotify()
 }
 
 @Sendable
@@ -221,14 +230,15 @@ private func getExpiring(_ call: inout Invocation) throws(CommandError) {
         try call.replyValue(key, value)
     case .persist:
         try call.replyValue(key, value)
-        _ = key.persist()
+        if key.persist() { key.notify(.generic, "persist") }
     case .seconds, .milliseconds, .unixSeconds, .unixMilliseconds:
         let deadline = try option.deadline(call)
         try call.replyValue(key, value)
         if deadline <= call.nowMilliseconds {
-            _ = key.delete()
+            key.deleteAndNotify()
         } else {
             key.setDeadline(milliseconds: deadline)
+            key.notify(.generic, "expire")
         }
     }
 }

@@ -67,6 +67,7 @@ private func append(_ call: inout Invocation) throws(CommandError) {
     let suffix = call.arguments[2]
     try requireLength(try key.length(of: key.peek()), plus: suffix.count)
     call.reply.integer(key.append(suffix))
+    key.notify(.string, "append")
 }
 
 @Sendable
@@ -92,6 +93,7 @@ private func setRange(_ call: inout Invocation) throws(CommandError) {
     if bytes.isEmpty { return call.reply.integer(present) }
     try requireLength(offset, plus: bytes.count)
     call.reply.integer(key.overwrite(at: offset, bytes))
+    key.notify(.string, "setrange")
 }
 
 private func requireLength(_ length: Int, plus added: Int) throws(CommandError) {

@@ -30,6 +30,9 @@ extension Executor {
         if command.pointee.flags.contains(.protected), !node.allowsDebugging(session.pointee) {
             return reject(.debuggingRefused, command, reply, session)
         }
+        if session.pointee.isSubscribed, reply.pointee.protocolVersion == 2, !Self.suitsSubscriber(command) {
+            return reject(.notForSubscriber(command.pointee.fullName), command, reply, session)
+        }
         let flags = flags(command, session)
         if !node.admitsPlainly(flags) {
             let gate = flags.contains(.write) ? node.shutGate : nil
@@ -56,7 +59,29 @@ extension Executor {
         hasAdmitted = true
         context.pointee.leavesAccessAlone = session.pointee.isNoTouch && !command.pointee.name.isWord("touch")
         defer { context.pointee.leavesAccessAlone = false }
-        return run(command, arguments, reply: reply, session: session)
+        guard session.pointee.tracking != nil else { return run(command, arguments, reply: reply, session: session) }
+        return runTracked(command, arguments, reply: reply, session: session)
+    }
+
+    private mutating func runTracked(
+        _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
+        session: UnsafeMutablePointer<Session>
+    ) -> Effect {
+        writer = session.pointee.id
+        let effect = run(command, arguments, reply: reply, session: session)
+        writer = nil
+        if case .handOver = effect { return effect }
+        if session.pointee.transaction == nil, command.pointee.parent?.isWord("client") != true {
+            session.pointee.tracking?.hasException = false
+        }
+        return effect
+    }
+
+    /// In RESP2 a subscriber could not tell the reply of any other from a message.
+    private static func suitsSubscriber(_ command: Command.Reference) -> Bool {
+        let name = command.pointee.name
+        return command.pointee.flags.contains(.subscribes)
+            || command.pointee.parent == nil && (name.isWord("ping") || name.isWord("quit") || name.isWord("reset"))
     }
 
     /// Runs an admitted command, and what its handler leaves to be done as far as Core can do it.

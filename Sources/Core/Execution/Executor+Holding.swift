@@ -15,6 +15,7 @@ enum Interruption {
 /// What is left to do in a partition once it is no longer reserved.
 enum Errand {
     case unwatch(client: UInt64)
+    case removeWaiter(WaitedKey)
 }
 
 extension Executor {
@@ -97,6 +98,7 @@ extension Executor {
         lending.acquire(partition)
         switch errand {
         case .unwatch(let client): partitions[partition].pointee.unwatch(client: client)
+        case .removeWaiter(let key): node.listeners[partition].removeWaiter(from: key)
         }
         lending.release(partition)
     }

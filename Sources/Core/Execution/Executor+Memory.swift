@@ -13,6 +13,9 @@ extension Executor {
         guard node.isOverMemoryLimit else { return false }
         let policy = node.evictionPolicy
         guard policy != .noEviction else { return true }
+        // An eviction is no client's own write.
+        let client = writer.take()
+        defer { writer = client }
         let start = lending.ticks()
         defer {
             node.noteEvent(

@@ -57,7 +57,7 @@ extension Executor {
             return nil
         }
         if command.pointee.flags.contains(.managesScripts) { lendLua(to: &call) }
-        invoke(&call)
+        invokeObserved(&call)
         switch call.effect {
         case .walk(let walk):
             while let at = walk.partition {

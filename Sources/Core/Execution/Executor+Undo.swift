@@ -13,6 +13,8 @@ extension Executor {
         context.pointee.endDraft()
         reply.pointee.truncate(to: mark)
         monitoredCalls?.removeAll()
+        context.pointee.announcements.removeAll { !$0.outlastsUndo }
+        tellListeners()
         // This thread may have compiled a library that is gone now.
         if named.contains(StoredCode.partition) { node.scripts.noteChange() }
     }

@@ -49,6 +49,7 @@ extension Executor {
         node.report(partitions[index])
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
         tellListeners()
+        node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)
         lending.release(index)
         return sweeps || moves || frees
     }

@@ -29,6 +29,12 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     var held = PartitionSet()
     var interruption: Interruption?
     let scratch = StandIn()
+    /// Blocked clients that the draft under way has served.
+    var served: [(waiter: Waiter, reply: [UInt8])] = []
+    /// The client whose command runs, where it tracks keys.
+    var writer: UInt64?
+    /// Tracking clients have yet to hear of a flush.
+    var hasFlushed = false
     /// Partitions that this executor must not lock: on a loop those of a long script, on the script thread all others.
     public internal(set) var reserved = PartitionSet()
     var errands: [(partition: Int, errand: Errand)] = []
@@ -46,7 +52,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         self.statistics = statistics
         partitions = node.partitions
         context = .allocate(capacity: 1)
-        context.initialize(to: ExecutionContext(random: random))
+        context.initialize(to: ExecutionContext(random: random, audience: node.audience))
         context.pointee.keepsLargeRecords = node.window.log != nil
         frames = FrameWriter(window: node.window)
     }
@@ -66,6 +72,10 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
             arguments: arguments, command: command, reply: reply, session: session, context: context,
             partitions: partitions, node: node, firstKeyHash: hash, firstKeyPartition: partition)
         lending.acquire(partition)
+        if partitions[partition].pointee.hasWaiters, isAwaited(call, in: partition) {
+            lending.release(partition)
+            return runKeyed(command, arguments, reply: reply, session: session)
+        }
         invoke(&call)
         commitOne(partition)
         lending.release(partition)
@@ -73,6 +83,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     }
 
     /// Any other command: no key, several keys, or one not yet looked at.
+    @inline(never)
     mutating func runKeyed(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
@@ -82,16 +93,21 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
             partitions: partitions, node: node)
         guard command.pointee.hasKeys else {
             invoke(&call)
+            tellListeners()
             return call.effect
         }
         held = partitions(of: command, arguments)
         held.forEach { lending.acquire($0) }
         context.pointee.drafts = !command.pointee.hasSingleKey && command.pointee.flags.contains(.write)
-        if context.pointee.drafts {
-            rehearse(session, reply) { $0.invoke(&call) }
-        } else {
-            invoke(&call)
+        if command.pointee.hasSingleKey {
+            held.forEach { context.pointee.drafts = partitions[$0].pointee.hasWaiters && isAwaited(call, in: $0) }
         }
+        if context.pointee.drafts {
+            rehearse(session, reply) { $0.invokeObserved(&call) }
+        } else {
+            invokeObserved(&call)
+        }
+        if case .block(let waiter) = call.effect { enqueue(waiter) }
         commitHeld()
         return call.effect
     }
@@ -103,6 +119,8 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
 
     /// Writes the frames of all held partitions that were written, ends the draft, and releases the partitions.
     mutating func commitHeld() {
+        let serves = context.pointee.drafts
+        if serves { serveWaiters() }
         let written = held
         var count = 0
         written.forEach { if !partitions[$0].pointee.draftStamp.isZero { count += 1 } }
@@ -115,7 +133,8 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
             frames.endGroup()
         }
         if context.pointee.drafts { context.pointee.endDraft() }
-        tellListeners()
+        if !served.isEmpty { postServed() }
+        tellListeners(hasServed: serves)
         written.forEach { lending.release($0) }
     }
 

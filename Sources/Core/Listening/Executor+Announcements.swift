@@ -1,17 +1,111 @@
-/// Handing out what the engine has announced. The partitions are still held.
+/// Handing out what the engine has announced: to caches, subscribers and blocked clients. The partitions are still held.
 import Base
 import Commands
 import Engine
+import Replication
+import Synchronization
 
 extension Executor {
+    /// `hasServed`: the blocked clients have had what the frame brought.
     @inline(__always)
-    mutating func tellListeners() {
-        if !context.pointee.announcements.isEmpty { handOutAnnouncements() }
+    mutating func tellListeners(hasServed: Bool = false) {
+        if !context.pointee.announcements.isEmpty { handOutAnnouncements(hasServed) }
     }
 
     @inline(never)
-    private mutating func handOutAnnouncements() {
-        for case .written(StoredCode.database, _) in context.pointee.announcements { node.scripts.noteChange() }
-        context.pointee.announcements.removeAll()
+    private mutating func handOutAnnouncements(_ hasServed: Bool) {
+        // Caches first: a subscriber that reads on a message must not find the old value in its own.
+        for announcement in context.pointee.announcements {
+            switch announcement {
+            case .written(Limits.databasesMax..., _): node.scripts.noteChange()
+            case .written(let database, let key): tell(WaitedKey(database: database, name: key), hasServed)
+            case .flushed(let partition):
+                let listeners = node.listeners[partition]
+                listeners.forgetTrackers(node)
+                for key in listeners.queues.keys { listeners.askToLook(at: key, node.post) }
+                hasFlushed = true
+                if partition == Slots.partitionCount - 1 { tellOfFlush() }
+            case .event, .message: break
+            }
+        }
+        for announcement in context.pointee.announcements {
+            switch announcement {
+            case .event(let name, _, let database, let key): notify(name, database, key)
+            case .message(let channel, let payload, let isSharded):
+                let publication = Publication(
+                    Topic(isSharded ? .shardChannel : .channel, channel), payload, position: node.window.end)
+                node.channels.deliver(publication)
+                node.interest.send(publication)
+            case .written, .flushed: break
+            }
+        }
+        context.pointee.announcements.removeAll(keepingCapacity: context.pointee.announcements.count < 1024)
+    }
+
+    private func tell(_ key: WaitedKey, _ hasServed: Bool) {
+        let partition = key.partition
+        if partitions[partition].pointee.hasTrackers {
+            node.listeners[partition].invalidate(key.name, writtenBy: writer, node)
+        }
+        if partitions[partition].pointee.hasWaiters, !hasServed {
+            node.listeners[partition].askToLook(at: key, node.post)
+        }
+        if node.audience.hearsAllWrites.load(ordering: .relaxed) {
+            node.tracking.broadcast(key.name, writtenBy: writer, node.post)
+        }
+    }
+
+    /// Behind the last partition of a flush, and at each tick for one that takes long or has lost its client.
+    public mutating func tellOfFlush() {
+        guard exchange(&hasFlushed, with: false), node.tracking.clientCount > 0 else { return }
+        for loop in node.post.loops { node.post.post(.invalidateAll, to: loop) }
+    }
+
+    /// To this node's subscribers only: each peer tells its own when it applies the frame.
+    private func notify(_ name: StaticString, _ database: Int, _ key: [UInt8]) {
+        // Some events are called as their command, whose row has capitals.
+        let event = ByteView(name).raw.map(asciiLowercased)
+        func publish(_ space: String, _ subject: [UInt8], _ payload: [UInt8]) {
+            let channel = Topic(.channel, Array("__\(space)@\(database)__:".utf8) + subject)
+            node.channels.deliver(Publication(channel, payload, position: node.window.end))
+        }
+        if node.audience.events.contains(.onKeyChannel) { publish("keyspace", key, event) }
+        if node.audience.events.contains(.onEventChannel) { publish("keyevent", event, key) }
+    }
+
+    // MARK: what listeners want to know of any command
+
+    /// `invoke`, off the short path.
+    @inline(__always)
+    mutating func invokeObserved(_ call: inout Invocation) {
+        if call.session.tracking == nil, context.pointee.audience.events.isDisjoint(with: [.new, .miss]) {
+            invoke(&call)
+        } else {
+            observe(&call)
+        }
+    }
+
+    @inline(never)
+    private mutating func observe(_ call: inout Invocation) {
+        let (reads, events) = (call.command.pointee.flags.contains(.readOnly), context.pointee.audience.events)
+        var keys: [KeyHandle] = []
+        call.command.pointee.forEachKey(call.arguments) { index, _ in keys.append(call.key(index)) }
+        let absent = events.contains(reads ? .miss : .new) ? keys.filter { !$0.exists } : []
+        let first = context.pointee.announcements.count
+        invoke(&call)
+        let news = absent.filter { reads || $0.exists }.map {
+            Announcement.event(
+                reads ? "keymiss" : "new", reads ? .miss : .new, database: $0.database, key: $0.name.array)
+        }
+        context.pointee.announcements.insert(contentsOf: news, at: first)
+        if reads { rememberKeys(of: call) }
+    }
+
+    func rememberKeys(of call: borrowing Invocation) {
+        guard call.session.tracking?.remembersReads == true else { return }
+        call.command.pointee.forEachKey(call.arguments) { index, _ in
+            let key = call.arguments[index]
+            node.listeners[Slots.partition(of: key)].remember(key, readBy: call.session.tracker, node)
+        }
     }
 }

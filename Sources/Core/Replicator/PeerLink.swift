@@ -39,6 +39,8 @@ final class PeerLink {
 
     var sending = Sending()
     var receiving = Receiving()
+    /// Published messages that wait: on the upstream for frames to be sent, on the downstream for frames to be applied.
+    var messages = MessageQueue()
     var bytesReceived: UInt64 = 0
     var bytesSent: UInt64 = 0
 

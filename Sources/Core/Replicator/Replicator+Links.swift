@@ -119,6 +119,7 @@ extension Replicator {
     /// Nothing more is to be expected of a link.
     private func forget(_ link: PeerLink) {
         repair.removeAll(link: link.number)
+        forgetListeners(link)
         endLogService(link)
         guard let identity = link.peer else { return }
         change(identity.replica) { peer in
@@ -270,6 +271,8 @@ extension Replicator {
             if let peer = link.peer { held.removeAll(origin: peer.replica) }
             link.receiving.receivedPosition = position
         case .heartbeat(let heartbeat): receive(heartbeat, link, now)
+        case .interest(let changes): receive(interest: changes, link, now)
+        case .publish(let channel, let payload): receive(message: payload, on: channel, link)
         case .versions(let report): receive(report, link, now)
         case .state(let request, let partition, let isLast, let body):
             receiveState(link, request: request, partition: partition, isLast: isLast, body, now)

@@ -7,6 +7,7 @@ import Replication
 extension Replicator {
     /// The handshake is over: what comes next is the peer's stream.
     func startReceiving(_ link: PeerLink, resume: UInt64?) {
+        if let peer = link.peer { node.interest.forget(peer.replica.node) }
         link.receiving.isResumed = resume != nil
         link.receiving.receivedPosition = resume ?? 0
         link.receiving.appliedPosition = resume ?? 0
@@ -132,6 +133,7 @@ extension Replicator {
     /// After anything that may have closed the last hole of a link.
     func noteProgress(_ link: PeerLink, _ now: Moment) {
         guard !hasHoles(link) else { return }
+        deliverMessages(link)
         link.receiving.appliedPosition = link.receiving.receivedPosition
         link.receiving.framesApplied = link.receiving.framesReceived
         if let peer = link.peer { change(peer.replica) { $0.resumePosition = link.receiving.appliedPosition } }
@@ -149,6 +151,7 @@ extension Replicator {
         recount()
         keepFormerPromise(heartbeat)
         observe(heartbeat, of: peer, now)
+        noteDelay(heartbeat, of: peer.replica, now)
         // The latest says all that the one before it did, unless it promises nothing.
         if hasHoles(link), !faults.contains(.heartbeatInSpiteOfHoles) {
             if heartbeat.fenceTick > 0 || link.receiving.heartbeat == nil { link.receiving.heartbeat = heartbeat }

@@ -21,6 +21,7 @@ extension Replicator {
             link.send(.jumped(position: link.sending.cursor))
         }
         link.tell(members)
+        tell(node.interest.everything(), link)
         sendVersions(link)
     }
 
@@ -36,7 +37,7 @@ extension Replicator {
             }
             let hasFrames = link.stream.isEmpty ? sendNextFrames(link, now) : sendPiece(of: .stream, link)
             let hasState = link.bulk.isEmpty ? serveState(link) : sendPiece(of: .bulk, link)
-            if !hasFrames, !hasState { return false }
+            if !sendMessages(link), !hasFrames, !hasState { return false }
         }
         return true
     }
@@ -95,6 +96,7 @@ extension Replicator {
     private func sendFrames(_ link: PeerLink, _ now: Moment) -> Bool {
         let heartbeatPosition = link.sending.heartbeat?.position ?? .max
         let limit = min(heartbeatPosition > link.sending.cursor ? heartbeatPosition : .max, tellableEnd)
+        passOnNews()
         guard link.sending.cursor < limit || link.sending.owesPosition else { return false }
         let mark = link.output.pointee.beginFrames()
         let framesStart = link.output.pointee.count

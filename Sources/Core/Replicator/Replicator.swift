@@ -130,6 +130,7 @@ public final class Replicator<Lending: PartitionLending> {
         checkLoading(now)
         leaveWhenTold()
         acknowledgeWhatIsDurable()
+        passOnNews()
         var hasMore = false
         for link in links where link.isEstablished {
             if !link.isUpstream { acknowledge(link) }
@@ -138,6 +139,13 @@ public final class Replicator<Lending: PartitionLending> {
         keepMembers()
         keepResumePoints(now)
         if now.monotonicMilliseconds >= nextReportMilliseconds { publishReport(now) }
+        // Filling one link may have brought messages for another.
+        hasMore =
+            hasMore
+            || links.contains {
+                $0.isUpstream && !isListening && $0.stream.isEmpty
+                    && $0.messages.messages.first?.position ?? .max <= $0.sending.cursor
+            }
         return hasMore ? now.monotonicMilliseconds : nextDeadline(now)
     }
 

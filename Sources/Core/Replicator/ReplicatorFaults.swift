@@ -32,6 +32,8 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let leavesFencesOfGone = ReplicatorFaults(rawValue: 4096)
     /// Under `fsync always` versions and states go out before the disk has what they tell of.
     public static let tellsUnsynced = ReplicatorFaults(rawValue: 8192)
+    /// A published message does not wait for what was written before it.
+    public static let messagesPassFrames = ReplicatorFaults(rawValue: 16384)
 
     /// No rule: names that are free again are taken before those never used, so that it happens at all.
     public static let prefersFreedNames = ReplicatorFaults(rawValue: 2048)

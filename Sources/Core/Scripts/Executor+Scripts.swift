@@ -117,7 +117,8 @@ extension Executor {
                 ticksAtStart: start)
             return lua.run(code, script, call.arguments, protocolVersion: call.reply.protocolVersion, seed: seed)
         }
-        host.caller = nil
+        // Caches file the reply of a script under its KEYS.
+        if host.caller.take()?.hasRead == true, call.session.tracking != nil { rememberKeys(of: call) }
         if longScripts == .runHere { node.scripts.long.withLock { $0 = nil } }
         call.session.database = database
         if outcome == .ended { return }

@@ -19,6 +19,8 @@ struct ScriptCaller<Lending: PartitionLending> {
     let executor: UnsafeMutablePointer<Executor<Lending>>
     let session: UnsafeMutablePointer<Session>
     let isReadOnly: Bool
+    /// It has called a command that reads.
+    var hasRead = false
     /// Memory was short when the script began, and it has written nothing yet.
     var isShortOfMemory: Bool
     let ticksAtStart: UInt64
@@ -125,6 +127,7 @@ extension Executor {
             throw .fixed("ERR Wrong number of args calling Redis command from script")
         }
         let flags = command.pointee.flags
+        if flags.contains(.readOnly) { caller.hasRead = true }
         if !flags.isDisjoint(with: [.noScript, .protected]) { throw Self.notFromScript }
         if caller.isReadOnly, flags.mayWrite {
             throw .fixed("ERR Write commands are not allowed from read-only scripts.")

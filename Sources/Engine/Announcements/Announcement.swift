@@ -4,24 +4,76 @@
 /// partition, so listeners hear of two writes of a key in their order.
 import Base
 import CRDT
+import Synchronization
 
 public enum Announcement {
-    /// A frame or a peer's state has written the key.
+    /// A frame or a peer's state has written the key, or the key has expired.
     case written(database: Int, key: [UInt8])
+    /// FLUSHDB has come to a partition.
+    case flushed(partition: Int)
+    /// A keyspace notification.
+    case event(StaticString, KeyEvents, database: Int, key: [UInt8])
+    /// PUBLISH, SPUBLISH.
+    case message(channel: [UInt8], payload: [UInt8], isSharded: Bool)
+
+    /// Whether it stays true when the draft is taken back: a key that has expired meanwhile does not return.
+    public var outlastsUndo: Bool {
+        switch self {
+        case .written: true
+        case .event(_, let kind, _, _): kind == .expired
+        case .flushed, .message: false
+        }
+    }
+}
+
+/// Listeners to all keys of a node. Any thread changes it; writers read it with their partition held.
+public final class Audience: Sendable {
+    private let eventBits = Atomic<UInt16>(0)
+    /// A client tracks with BCAST.
+    public let hearsAllWrites = Atomic<Bool>(false)
+
+    public init() {}
+
+    @inline(__always)
+    public var events: KeyEvents {
+        get { KeyEvents(rawValue: eventBits.load(ordering: .relaxed)) }
+        set { eventBits.store(newValue.rawValue, ordering: .relaxed) }
+    }
 }
 
 extension Partition {
-    /// The one test that a write pays on a node without listeners.
+    /// All that a write pays on a node without listeners.
     @inline(__always)
     mutating func isListenedTo(_ database: Int, _ context: inout ExecutionContext) -> Bool {
-        !watches.isEmpty || database >= Limits.databasesMax
+        !watches.isEmpty || collectsWrites(database, &context)
+    }
+
+    @inline(__always)
+    mutating func collectsWrites(_ database: Int, _ context: inout ExecutionContext) -> Bool {
+        hasWaiters || hasTrackers || database >= Limits.databasesMax
+            || context.audience.hearsAllWrites.load(ordering: .relaxed)
+    }
+
+    /// Shows the keys of the collections that the frame under way has changed so far.
+    public mutating func forEachChangedCollection(_ body: (_ database: Int, _ key: ByteView) -> Void) {
+        for collection in collections.touched { body(collection.pointee.database, collection.pointee.owner.key) }
+    }
+
+    /// Readers have seen the key, or these fields of it, for the last time. WATCH finds that out by itself.
+    mutating func announceExpiry(
+        _ database: Int, _ key: ByteView, ofFields: Bool = false, _ context: inout ExecutionContext
+    ) {
+        if collectsWrites(database, &context) {
+            context.announcements.append(.written(database: database, key: key.array))
+        }
+        context.notify(ofFields ? .hash : .expired, ofFields ? "hexpired" : "expired", database, key)
     }
 
     /// `isThere`: a reader sees the key after the write.
     @inline(never)
     mutating func announce(_ database: Int, _ key: ByteView, isThere: Bool = true, _ context: inout ExecutionContext) {
         if !watches.isEmpty { watches.markWritten(database: database, key: key, isThere: isThere) }
-        guard database >= Limits.databasesMax else { return }
+        guard collectsWrites(database, &context) else { return }
         // The cells of one collection follow each other.
         if case .written(database, let last) = context.announcements.last, last.withView({ $0 == key }) { return }
         context.announcements.append(.written(database: database, key: key.array))

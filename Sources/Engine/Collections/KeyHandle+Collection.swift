@@ -21,6 +21,7 @@ extension KeyHandle {
         if let any = findAnyCollection()?.entry, !any.collection.pointee.isTouched,
             any.collection.isExpired(at: context.pointee.nowMilliseconds)
         {
+            if !any.isGone { partition.pointee.announceExpiry(database, name, &context.pointee) }
             table.pointee.setGone(any, true)
         }
         return nil

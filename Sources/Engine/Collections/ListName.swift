@@ -10,7 +10,7 @@ import Base
 import CRDT
 
 public enum ListName {
-    private static let before: UInt8 = 1
+    static let before: UInt8 = 1
     private static let end: UInt8 = 2
     private static let behind: UInt8 = 3
     private static let stampBytes = 8

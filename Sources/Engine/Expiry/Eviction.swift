@@ -77,6 +77,8 @@ extension Partition {
                 }
             }
         }
-        if deleted { context.evictedKeys &+= 1 }
+        guard deleted else { return }
+        context.evictedKeys &+= 1
+        candidate.key.withView { context.notify(.evicted, "evicted", candidate.database, $0) }
     }
 }

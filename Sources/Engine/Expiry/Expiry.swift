@@ -23,6 +23,8 @@ struct ExpirySweep {
 
     static let restMillisecondsMin: Int64 = 100
     static let restMillisecondsMax: Int64 = 10_000
+    /// While caches or subscribers wait to hear of expired keys.
+    static let heardRestMillisecondsMax: Int64 = 1000
 }
 
 extension Partition {
@@ -100,7 +102,10 @@ extension Partition {
     public mutating func sweepExpired(bucketsMax: Int, _ context: inout ExecutionContext) -> Bool {
         let now = context.nowMilliseconds
         if !sweep.isUnderWay {
-            guard earliestDeadlineMilliseconds <= now, sweep.nextMilliseconds <= now else { return false }
+            guard earliestDeadlineMilliseconds <= now else { return false }
+            let haste =
+                isExpiryHeard(&context) ? max(sweep.restMilliseconds - ExpirySweep.heardRestMillisecondsMax, 0) : 0
+            guard sweep.nextMilliseconds <= now + haste else { return false }
             sweep.isUnderWay = true
             sweep.database = 0
             sweep.position = 0
@@ -128,12 +133,18 @@ extension Partition {
         return true
     }
 
+    private mutating func isExpiryHeard(_ context: inout ExecutionContext) -> Bool {
+        collectsWrites(0, &context) || context.audience.events.contains(.expired)
+    }
+
     private mutating func sweepBucket(_ now: Int64, _ context: inout ExecutionContext) {
         var expired = InlineArray<16, UInt>(repeating: 0)
         var count = 0
         var earliest = Int64.max
         var visited = 0
         var newlyGone = 0
+        var ended: [Entry] = []
+        let isHeard = isExpiryHeard(&context)
         let hasExpiringHashes = collections.expiringHashes > 0
         var hashes: [UnsafeMutablePointer<Collection>] = []
         let next = tables[sweep.database].visit(sweep.position) { position in
@@ -146,6 +157,7 @@ extension Partition {
             visited += 1
             let entry = position.entry
             let deadline = entry.deadlineMilliseconds
+            if isHeard, deadline <= now, !entry.isGone, entry.isExpired(at: now) { ended.append(entry) }
             if deadline <= now, count < 16, mayReclaim(entry, now) {
                 expired[count] = UInt(bitPattern: entry.address)
                 count += 1
@@ -160,6 +172,7 @@ extension Partition {
         }
         changeableTable(sweep.database).pointee.goneCount += newlyGone
         changeableTable(sweep.database).pointee.goneVolatileCount += newlyGone
+        for entry in ended { announceExpiry(sweep.database, entry.key, &context) }
         for index in 0..<count {
             guard let address = UnsafeMutableRawPointer(bitPattern: expired[index]) else { continue }
             let hash = hash(of: Entry(address: address).key)
@@ -170,6 +183,9 @@ extension Partition {
         }
         for collection in hashes {
             let fields = reclaimFields(of: collection, at: now)
+            if fields.count > 0 {
+                announceExpiry(sweep.database, collection.pointee.owner.key, ofFields: true, &context)
+            }
             earliest = min(earliest, fields.earliestMilliseconds)
             visited += fields.count
             count += fields.count

@@ -15,6 +15,7 @@ public struct ExecutionContext: ~Copyable {
     public var drafts = false
     var draft = Draft()
     public var announcements: [Announcement] = []
+    public let audience: Audience
     public var random: SeededRandom
     public var access = AccessClock()
     /// Reads do not count as accesses: CLIENT NO-TOUCH, OBJECT, TYPE.
@@ -35,7 +36,8 @@ public struct ExecutionContext: ~Copyable {
     /// The name of a key that is being deleted.
     var name = ByteBuffer(capacity: 64)
 
-    public init(random: SeededRandom) {
+    public init(random: SeededRandom, audience: Audience = Audience()) {
+        self.audience = audience
         self.random = random
     }
 

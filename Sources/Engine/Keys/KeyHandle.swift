@@ -89,6 +89,9 @@ extension KeyHandle {
         let isBehindCollection = position.entry.isGone && isCollection
         let isVisible = isVisible(position)
         let entry = position.entry
+        if !isVisible, !entry.isGone, entry.hasDeadline, collection == nil {
+            partition.pointee.announceExpiry(database, name, &context.pointee)
+        }
         if !entry.isDrafted { table.pointee.setGone(entry, isBehindCollection || !isVisible) }
         if isVisible { return isBehindCollection ? nil : position }
         if entry.hasDeadline {

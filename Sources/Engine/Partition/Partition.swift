@@ -68,6 +68,9 @@ public struct Partition: ~Copyable {
 
     /// Keys that a client watches, and whether they were written since.
     var watches: WatchList
+    /// Clients are blocked on keys here; clients have cached keys from here. The layer above keeps them.
+    public var hasWaiters = false
+    public var hasTrackers = false
 
     /// No key here expires before this; the sweep need not look.
     public internal(set) var earliestDeadlineMilliseconds = Int64.max

@@ -113,13 +113,24 @@ extension Partition {
     ) -> MergeOutcome {
         precondition(draftStamp.isZero, "a frame arrived while one is being drafted")
         receiver.versions.advance(to: latestOwnStamp)
-        guard apply(records, frame, &context) else { return .malformed }
+        let notifies = context.audience.events.contains(.fromPeers)
+        guard notifies ? applyAndNotify(records, copy frame, &context) : apply(records, frame, &context) else {
+            return .malformed
+        }
         returns.noteWrite(frame.stamp)
         settleTouched(frame.stamp)
         receiver.advance(to: frame.stamp)
         dependencyChain.noteNews()
         clock.observe(frame.stamp)
         return .applied
+    }
+
+    @inline(never)
+    private mutating func applyAndNotify(_ records: ByteView, _ frame: FrameContext, _ context: inout ExecutionContext)
+        -> Bool
+    {
+        guard let decoded = decode(records, of: frame) else { return false }
+        return notifying(of: decoded, &context) { $0.apply(records, frame, &$1) }
     }
 
     /// The general way. False, and nothing changed, where the records are malformed.

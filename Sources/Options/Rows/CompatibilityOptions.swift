@@ -67,7 +67,6 @@ public enum CompatibilityOptions {
         ("stream-node-max-entries", "100"),
         ("supervised", "no"),
         ("tls-port", "0"),
-        ("tracking-table-max-keys", "1000000"),
         ("unixsocket", ""),
         ("zset-max-listpack-entries", "128"),
         ("zset-max-listpack-value", "64"),

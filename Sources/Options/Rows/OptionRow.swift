@@ -2,6 +2,8 @@
 ///
 /// The texts of refusals are Redis', because CONFIG SET sends them to clients.
 
+import Base
+
 public enum OptionKind: Sendable, Equatable {
     case text
     case path
@@ -105,6 +107,11 @@ public struct OptionRow: Sendable {
     /// The value a text spells, as a flag, a variable and CONFIG SET have it.
     public func parse(_ text: String) throws(ValueError) -> OptionValue {
         switch kind {
+        case .text where option == .notifyKeyspaceEvents:
+            guard let events = KeyEvents(letters: text) else {
+                throw ValueError("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+            }
+            return .text(events.description)
         case .text, .path: return .text(text)
         case .flag: return .flag(try parseFlag(text))
         case .integer(let range):

@@ -13,6 +13,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, logSegmentBytes, repairFromPeers
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
+    case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
     case logLevel, logFormat, logFile
 
@@ -30,6 +31,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "log-segment-bytes", "repair-from-peers",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
+        "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
         "latency-tracking-info-percentiles",
         "log-level", "log-format", "log-file",
@@ -207,6 +209,19 @@ public enum OptionTable {
             .busyReplyThreshold, section: "server", .integer(0...natural.upperBound), "5000", alias: "lua-time-limit",
             changeable: true,
             "Milliseconds of a script after which PING, and commands that need its keys, get BUSY."),
+        OptionRow(
+            .popTurnMilliseconds, section: "server", .integer(0...3_600_000), "1000", changeable: true,
+            "Where several nodes hand out one queue, how long an element belongs to each; 0 for no turns. The same on all nodes."
+        ),
+        OptionRow(
+            .notifyKeyspaceEvents, section: "server", .text, "", changeable: true,
+            "Which changes of keys this node tells its subscribers, in Redis' letters: KEA for all."),
+        OptionRow(
+            .notifyFromPeers, section: "server", .flag, "yes", changeable: true,
+            "Send keyspace notifications also for what other nodes have written."),
+        OptionRow(
+            .trackingTableMaxKeys, section: "server", .integer(0...Int.max), "1000000", changeable: true,
+            "Keys remembered for CLIENT TRACKING; beyond that the node invalidates some. 0 for no limit."),
         OptionRow(
             .slowlogLogSlowerThan, section: "monitoring", .integer(-1...Int.max), "10000", changeable: true,
             "Microseconds from which a command is in SLOWLOG; -1 for none, 0 for all."),

@@ -25,6 +25,10 @@ public enum LinkMessage: Equatable {
     /// The window has moved past the downstream: what lies before this position comes by repair.
     case jumped(position: UInt64)
     case heartbeat(Heartbeat)
+    /// What the sender's clients have begun or ceased to listen to; on a new link, all of it.
+    case interest([InterestChange])
+    /// PUBLISH: it follows every frame that was written before it.
+    case publish(channel: Topic, payload: ByteView)
 
     // From the downstream.
     case acknowledgement(Acknowledgement)
@@ -50,7 +54,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case hello = 1
     case challenge, consent, welcome, refuse, greeting, proof
     case frames = 16
-    case jumped, heartbeat, acknowledgement, piece
+    case jumped, heartbeat, acknowledgement, piece, interest, publish
     case members = 32
     case versionsRequest, versions, stateRequest, state, digestRequest, digestReply, keyStatesRequest
     case keyStates, probe, probeReply

@@ -69,6 +69,13 @@ extension LinkMessage {
                     frameCount: reader.varint()))
         case .members:
             return reader.list(atMost: MemberTable.rowsPerMessageMax) { $0.memberEntry() }.map { .members($0) }
+        case .interest:
+            return reader.list(atMost: InterestChange.perMessageMax) { $0.interestChange() }.map { .interest($0) }
+        case .publish:
+            guard let channel = reader.topic(), channel.kind == .channel || channel.kind == .shardChannel else {
+                return nil
+            }
+            return .publish(channel: channel, payload: reader.rest())
         case .versionsRequest: return .versionsRequest
         case .versions:
             guard let applied = reader.appliedFences(),

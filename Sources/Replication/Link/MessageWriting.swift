@@ -106,6 +106,10 @@ extension ByteBuffer {
             append(lane.rawValue)
             append(bytes)
         case .heartbeat(let heartbeat): append(heartbeat)
+        case .interest(let changes): append(interest: changes)
+        case .publish(let channel, let payload):
+            append(channel)
+            append(payload)
         case .acknowledgement(let acknowledgement):
             append(varint: acknowledgement.appliedPosition)
             append(varint: acknowledgement.durablePosition)
@@ -307,6 +311,8 @@ extension LinkMessage {
         case .keyStatesRequest: .keyStatesRequest
         case .keyStates: .keyStates
         case .probe: .probe
+        case .interest: .interest
+        case .publish: .publish
         case .probeReply: .probeReply
         }
     }

@@ -54,6 +54,10 @@ struct Batch: ~Copyable {
                 loop.reportUnread(connection)
                 connection.pointee.closesAfterReply = true
             }
+            // Thousands of clients wait or listen for hours.
+            if connection.pointee.isHeld || connection.session.pointee.isSubscribed {
+                connection.pointee.query.shrink(to: 16)
+            }
             if connection.pointee.isHeld || connection.pointee.closesAfterReply { return }
             switch stop {
             case .full: continue

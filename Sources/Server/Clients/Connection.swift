@@ -14,9 +14,9 @@ struct Connection: ~Copyable {
     let session: UnsafeMutablePointer<Session>
     let reply: UnsafeMutablePointer<ReplyWriter>
 
-    var query = ByteBuffer(capacity: Connection.queryBytesKept)
+    var query = ByteBuffer(capacity: 16)
     var parser = RequestParser()
-    var arguments = ArgumentList()
+    var arguments = ArgumentList(capacity: 16)
     /// Blocks that hold large arguments of the command being received.
     var blocks = BlockList()
     /// The last of them is still being read.
@@ -31,11 +31,16 @@ struct Connection: ~Copyable {
     /// Since when more output was pending than the soft limit allows; 0 while it is not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
     var hold = Hold.none
-    /// CLIENT REPLY said that nobody wants the answer that a command waits for: what stands from here on is taken back.
+    /// CLIENT REPLY said that the client does not want the answer that a command waits for: what stands from here on is taken back.
     var unwantedReplies: ReplyWriter.Mark?
     /// Answers that EXEC still owes, and the bytes behind the one being waited for.
     var owed: [OrderedRequest] = []
     var owedBytes: [UInt8] = []
+    var subscriptions = Subscriptions()
+    /// Messages that came while a reply was not whole, or waited for the disk.
+    var deferredPushes: [UInt8] = []
+    /// In the loop's list of those with messages to send.
+    var hasPushes = false
 
     /// The socket may have more than was read.
     var mayHaveInput = false
@@ -44,7 +49,7 @@ struct Connection: ~Copyable {
     var isScheduled = false
     /// Where the window ended when the latest reply was made: it goes out once the log is durable up to there.
     var replyPosition: UInt64 = 0
-    /// Its replies wait for that. Nothing more is read and run until they are out: who never stops asking would move the
+    /// Its replies wait for that. Nothing more is read and run until they are out: a client that never stops asking would move the
     /// position on and on, and never hear anything.
     var isWithheld = false
     /// Its next requests run once replies have gone out.
@@ -71,12 +76,14 @@ struct Connection: ~Copyable {
         case timer(untilMilliseconds: Int64)
         /// Peers have not acknowledged enough.
         case peers(PeerWait)
+        /// BLPOP and its kin.
+        case blocked(Waiter)
 
         var deadlineMilliseconds: Int64? {
             switch self {
             case .timer(let until): until
             case .peers(let wait): wait.untilMilliseconds
-            case .none, .paused, .walk, .gathering: nil
+            case .none, .paused, .walk, .gathering, .blocked: nil
             }
         }
     }
@@ -96,7 +103,7 @@ struct Connection: ~Copyable {
         self.session = .allocate(capacity: 1)
         self.session.initialize(to: session)
         reply = .allocate(capacity: 1)
-        reply.initialize(to: ReplyWriter(capacity: 4096))
+        reply.initialize(to: ReplyWriter(capacity: 256))
     }
 
     deinit {
@@ -114,10 +121,27 @@ struct Connection: ~Copyable {
         return true
     }
 
+    /// As INFO counts it: not while its own command merely takes more than a turn.
+    var countsAsBlocked: Bool {
+        switch hold {
+        case .none, .walk, .gathering: false
+        case .paused, .timer, .peers, .blocked: true
+        }
+    }
+
     /// Waits for other loops' answers, which no client can tell from an ordinary command.
     var isAsking: Bool {
         if case .gathering = hold { return true }
         return false
+    }
+
+    @inline(__always)
+    var defersPushes: Bool {
+        if isWithheld || unwantedReplies != nil { return true }
+        switch hold {
+        case .none, .paused, .blocked, .peers: return false
+        case .walk, .gathering, .timer: return true
+        }
     }
 
     /// What the connection takes for itself, its buffers and its queued commands.

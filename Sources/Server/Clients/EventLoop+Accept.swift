@@ -45,7 +45,7 @@ extension EventLoop {
             }
             LoopCounters.bump(counters.connectionsReceived, 1)
             if let refusal = refusal(descriptor) {
-                // Who has gone already has no address, and seems to come from another machine.
+                // A client that has gone already has no address, and seems to come from another machine.
                 if !Socket.peerAddress(descriptor).isEmpty {
                     LoopCounters.bump(counters.connectionsRejected, 1)
                     _ = Socket.send(descriptor, ByteView(refusal.reply))
@@ -102,6 +102,9 @@ extension EventLoop {
                 descriptor: descriptor, session: session, address: address,
                 localAddress: Socket.localAddress(descriptor),
                 nowMilliseconds: steadyMilliseconds))
+        let place = ClientAddress(loop: index, slot: slot, client: client)
+        connections[slot]?.session.pointee.place = place
+        node.tracking.addresses.withLock { $0[client] = place }
         counters.clients.store(connections.count, ordering: .relaxed)
         do {
             try poller.add(descriptor, token: ConnectionTable.token(slot: slot, client: client))

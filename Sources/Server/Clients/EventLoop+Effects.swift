@@ -23,6 +23,7 @@ extension EventLoop {
         let session = connection.session
         var refusal = connection.pointee.refusal.take()
         if refusal != nil { node.countRefusedWrite() }
+        var subscribes = false
         if let row = command.map({ CommandTable.shared.resolve($0, arguments) }) {
             var meetsScript = false
             if refusal == nil, longScriptSinceMilliseconds != nil {
@@ -35,7 +36,12 @@ extension EventLoop {
                 return false
             }
             connection.pointee.lastCommand = row
+            subscribes = row.pointee.flags.contains(.subscribes)
         }
+        // A listener hears of its own command behind the reply, and before the next.
+        let listens = subscribes || session.pointee.isSubscribed || session.pointee.tracking != nil
+        if listens { readLetters() }
+        defer { if listens { readLetters() } }
         executor.monitoredCalls = shared.monitorCount.load(ordering: .relaxed) > 0 ? [] : nil
         // EXEC takes the queue away; monitors see its commands when they run, as in Redis.
         let transaction = session.pointee.transaction
@@ -57,7 +63,7 @@ extension EventLoop {
             connection.pointee.closesAfterReply = true
         }
         if modeBefore != .on || session.pointee.replyMode != .on {
-            suppressReply(since: mark, modeBefore, connection)
+            suppressReply(since: subscribes ? connection.reply.pointee.mark : mark, modeBefore, connection)
         }
         return true
     }
@@ -66,6 +72,7 @@ extension EventLoop {
     private var waitsForDisk: Bool { holdsWrites && node.diskGate == nil }
 
     private func isHeldBack(_ command: Command.Reference, _ session: UnsafeMutablePointer<Session>) -> Bool {
+        if command.pointee.flags.contains([.pubsub, .mayReplicate]), node.post.isCrowded { return true }
         let pause = shared.pause(steadyMilliseconds)
         guard pause.isActive || waitsForDisk, !command.pointee.flags.contains(.allowBusy) else { return false }
         // EXEC writes if anything in its queue does.
@@ -103,6 +110,7 @@ extension EventLoop {
         case .close: connection.pointee.closesAfterReply = true
         case .walk(let walk): start(walk, command, arguments, slot, connection)
         case .host(let request): serve(request, slot, connection)
+        case .block(let waiter): block(waiter, slot, connection)
         case .handOver(let partitions): handOver(Transaction(keeping: command, arguments), partitions, slot, connection)
         case .hostList(let requests):
             connection.pointee.owed = requests
@@ -114,7 +122,9 @@ extension EventLoop {
 
     func hold(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ hold: Connection.Hold) {
         connection.pointee.hold = hold
-        counters.blockedClients.add(1, ordering: .relaxed)
+        if connection.pointee.countsAsBlocked { counters.blockedClients.add(1, ordering: .relaxed) }
+        // There may be ten thousand of them, so they stand in no list.
+        if case .blocked = hold { return }
         if case .peers = hold { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
         if let deadline = hold.deadlineMilliseconds {
             nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)
@@ -132,7 +142,6 @@ extension EventLoop {
         guard connection.pointee.isHeld else { return }
         forgetWaiting(connection)
         connection.pointee.hold = .none
-        counters.blockedClients.subtract(1, ordering: .relaxed)
         held.removeAll { $0 == slot }
         walking.removeAll { $0 == slot }
         payOwed(slot, connection)
@@ -141,6 +150,7 @@ extension EventLoop {
         }
         if connection.pointee.isHeld { return }
         connection.pointee.unwantedReplies = nil
+        sendDeferredPushes(slot, connection)
         if connection.pointee.mayHaveInput { unread.append(slot) }
         makeReady(slot, connection)
         schedule(slot, connection)

@@ -4,13 +4,14 @@ import Commands
 import Core
 import Engine
 import RESP
+import Replication
 
 extension EventLoop {
     func gather(
         _ question: Gathering.Question, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
     ) {
         let gathering = Gathering(
-            question, asker: ClientAddress(loop: index, slot: slot, client: connection.session.pointee.id),
+            question, asker: connection.session.pointee.place,
             loopCount: shared.mailboxes.count)
         hold(slot, connection, .gathering)
         for mailbox in shared.mailboxes { mailbox.post(.gather(gathering)) }
@@ -48,6 +49,7 @@ extension EventLoop {
     private func kill(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         connection.reply.pointee.removeAll { ReplyWriter.release($0) }
         connection.pointee.unwantedReplies = nil
+        abandonWait(slot, connection)
         connection.pointee.closesAfterReply = true
         schedule(slot, connection)
     }
@@ -56,12 +58,14 @@ extension EventLoop {
     private func unblock(
         _ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ withError: Bool
     ) -> Bool {
-        guard case .peers(let wait) = connection.pointee.hold else { return false }
-        if withError {
-            connection.reply.pointee.error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
-        } else {
-            tell(wait, connection)
+        switch connection.pointee.hold {
+        case .peers(let wait): if !withError { tell(wait, connection) }
+        case .blocked(let waiter):
+            guard withdraw(waiter) else { return false }
+            if !withError { connection.reply.pointee.nullArray() }
+        default: return false
         }
+        if withError { connection.reply.pointee.error("UNBLOCKED client unblocked via CLIENT UNBLOCK") }
         letGo(slot, connection)
         return true
     }
@@ -102,7 +106,7 @@ extension EventLoop {
         let session = connection.session
         if let ids = filter.ids, !ids.contains(session.pointee.id) { return false }
         if filter.skipsCaller, session.pointee.id == asker { return false }
-        if let type = filter.type, type != .normal { return false }
+        if let type = filter.type, type != (session.pointee.isSubscribed ? .pubsub : .normal) { return false }
         if let address = filter.address, address != Array(connection.pointee.address.utf8) { return false }
         if let local = filter.localAddress, local != Array(connection.pointee.localAddress.utf8) { return false }
         if let user = filter.user, user != Array("default".utf8) { return false }
@@ -121,8 +125,12 @@ extension EventLoop {
         let idle = (now - connection.pointee.lastActiveMilliseconds) / 1000
         var flags = ""
         if session.pointee.isMonitor { flags += "O" }
+        if session.pointee.isSubscribed { flags += "P" }
         if session.pointee.transaction != nil { flags += "x" }
         if connection.pointee.isHeld, !connection.pointee.isAsking { flags += "b" }
+        if let tracking = session.pointee.tracking {
+            flags += "t" + (tracking.isRedirectBroken ? "R" : "") + (tracking.mode == .broadcast ? "B" : "")
+        }
         if connection.pointee.closesAfterReply { flags += "c" }
         if session.pointee.isNoEvict { flags += "e" }
         if session.pointee.isNoTouch { flags += "T" }
@@ -132,15 +140,26 @@ extension EventLoop {
         let queryFree = connection.pointee.query.capacity - query
         let output = connection.reply.pointee.outputBytes
         let command = connection.pointee.lastCommand?.pointee.fullName ?? "NULL"
+        let topics = connection.pointee.subscriptions
         return "id=\(session.pointee.id) addr=\(connection.pointee.address) laddr=\(connection.pointee.localAddress)"
             + " fd=\(connection.pointee.descriptor) name=\(String(decoding: session.pointee.name, as: UTF8.self))"
-            + " age=\(age) idle=\(idle) flags=\(flags) db=\(session.pointee.database) sub=0 psub=0 ssub=0"
+            + " age=\(age) idle=\(idle) flags=\(flags) db=\(session.pointee.database) sub=\(topics[.channel].count)"
+            + " psub=\(topics[.pattern].count) ssub=\(topics[.shardChannel].count)"
             + " multi=\(queued) qbuf=\(query) qbuf-free=\(queryFree) argv-mem=0"
             + " multi-mem=\(session.pointee.transaction?.queuedBytes ?? 0)"
-            + " rbs=\(connection.reply.pointee.buffer.capacity) rbp=0 obl=\(output) oll=0 omem=0"
-            + " tot-mem=\(connection.pointee.memoryBytes) events=\(output > 0 ? "rw" : "r") cmd=\(command) user=default redir=-1"
+            + " rbs=\(connection.reply.pointee.buffer.capacity) rbp=0 obl=\(output) oll=0 omem=\(output > 16384 ? output : 0)"
+            + " tot-mem=\(connection.pointee.memoryBytes) events=\(output > 0 ? "rw" : "r") cmd=\(command) user=default redir=\(session.pointee.redirection)"
             + " resp=\(connection.reply.pointee.protocolVersion)"
             + " lib-name=\(String(decoding: session.pointee.libraryName, as: UTF8.self))"
-            + " lib-ver=\(String(decoding: session.pointee.libraryVersion, as: UTF8.self))"
+            + " lib-ver=\(String(decoding: session.pointee.libraryVersion, as: UTF8.self))" + waitedKeys(connection)
+    }
+
+    /// A field of a2's own, for a blocked client: its first keys, without what would break the line.
+    private func waitedKeys(_ connection: UnsafeMutablePointer<Connection>) -> String {
+        guard case .blocked(let waiter) = connection.pointee.hold else { return "" }
+        let names = waiter.keys.prefix(8).map { key in
+            String(decoding: key.name.prefix(64).map { 33...126 ~= $0 && $0 != 61 ? $0 : 63 }, as: UTF8.self)
+        }
+        return " waits-for=" + names.joined(separator: ",")
     }
 }

@@ -36,10 +36,8 @@ extension EventLoop {
                 shared.monitorCount.add(1, ordering: .relaxed)
             }
             reply.pointee.ok()
-        case .endMonitor:
-            executor.unwatch(connection.session)
-            monitors.removeAll { $0 == slot }
-            shared.monitorCount.subtract(1, ordering: .relaxed)
+        case .stopListening: stopListening(slot, connection)
+        case .subscribe(let request): subscribe(request, slot, connection)
         case .sleep(let milliseconds):
             let until = steadyMilliseconds + Int64(milliseconds)
             hold(slot, connection, .timer(untilMilliseconds: until))
@@ -51,7 +49,7 @@ extension EventLoop {
         case .shutdown(let mode): shutdown(mode, connection)
         case .rewriteConfiguration:
             hold(slot, connection, .gathering)
-            shared.requestRewrite(ClientAddress(loop: index, slot: slot, client: connection.session.pointee.id))
+            shared.requestRewrite(connection.session.pointee.place)
         }
     }
 
@@ -72,7 +70,7 @@ extension EventLoop {
         var asker: ClientAddress?
         if case .andWait = kind {
             hold(slot, connection, .gathering)
-            asker = ClientAddress(loop: index, slot: slot, client: connection.session.pointee.id)
+            asker = connection.session.pointee.place
         }
         shared.log?.snapshots.ask(for: asker)
     }
@@ -128,6 +126,7 @@ extension EventLoop {
             connection.pointee.isWithheld = false
             receive(slot, connection)
             execute(slot, connection)
+            abandonWait(slot, connection)
             connection.pointee.closesAfterReply = true
             schedule(slot, connection)
         }

@@ -71,7 +71,8 @@ extension EventLoop {
     /// The peer has closed its side, or the connection broke. What it sent before is still executed.
     private func end(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ result: Int) {
         connection.pointee.hasEnded = true
-        // What it waits for may never happen, and nobody is left to be told.
+        // What it waits for may never happen, and the client would not read the answer.
+        abandonWait(slot, connection)
         if case .peers = connection.pointee.hold { connection.pointee.closesAfterReply = true }
         if result < 0 {
             connection.pointee.closesAfterReply = true

@@ -69,7 +69,19 @@ extension EventLoop {
 
     /// MONITOR sends without being asked, like a subscription.
     private func outputLimit(_ connection: UnsafeMutablePointer<Connection>) -> OutputLimits.Limit {
-        connection.session.pointee.isMonitor ? limits.output.pubsub : limits.output.normal
+        connection.session.pointee.isMonitor || connection.session.pointee.isSubscribed
+            ? limits.output.pubsub : limits.output.normal
+    }
+
+    /// Messages come whether the client reads or not, so the hard limit holds before the next send.
+    @inline(__always)
+    func checkPushes(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        let limit = outputLimit(connection).hardBytes
+        guard limit > 0, connection.reply.pointee.outputBytes + connection.pointee.deferredPushes.count > limit else {
+            return
+        }
+        connection.pointee.closesAfterReply = true
+        giveUp(slot, connection)
     }
 
     /// The socket is full. Over the client's limits the connection ends; else epoll reports when it goes on.
@@ -84,14 +96,16 @@ extension EventLoop {
             connection.pointee.overSoftLimitSinceMilliseconds = 0
         } else if connection.pointee.overSoftLimitSinceMilliseconds == 0 {
             connection.pointee.overSoftLimitSinceMilliseconds = steadyMilliseconds
+            hasClientOverSoftLimit = true
         }
     }
 
     /// By the tick, because a client that neither reads nor sends causes no event.
     func closeUnread() {
-        guard limits.output.normal.softBytes > 0 || !monitors.isEmpty else { return }
+        guard exchange(&hasClientOverSoftLimit, with: false) else { return }
         for (slot, place) in connections.slots.enumerated() {
             guard let connection = place, connection.pointee.overSoftLimitSinceMilliseconds != 0 else { continue }
+            hasClientOverSoftLimit = true
             let elapsed = steadyMilliseconds - connection.pointee.overSoftLimitSinceMilliseconds
             if elapsed > Int64(outputLimit(connection).softSeconds) * 1000 { giveUp(slot, connection) }
         }

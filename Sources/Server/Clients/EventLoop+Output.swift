@@ -44,7 +44,7 @@ extension EventLoop {
 
     /// Goes to the disk for what they wait for, or has the log thread go where that would keep this loop away for long.
     func seeToWithheld() {
-        // From here on whoever has more on the disk tells this loop.
+        // From here on the thread that syncs the log tells this loop.
         counters.repliesWithheld.store(withheld.count, ordering: .sequentiallyConsistent)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let end = node.window.end
@@ -55,7 +55,7 @@ extension EventLoop {
             shared.log?.ringIfAsleep(node.window)
         }
         sendWithheld()
-        // Another was at the disk, and brought there what was waited for, but not what this turn wrote for nobody.
+        // Another was at the disk, and brought there what was waited for, but not what this turn wrote without a reply.
         if withheld.isEmpty, let log = shared.log, log.buffer.durablePosition < end { log.ringIfAsleep(node.window) }
     }
 
@@ -75,6 +75,7 @@ extension EventLoop {
             let doomedBefore = doomed.count
             flush(slot, connection)
             if doomed.count > doomedBefore { continue }
+            sendDeferredPushes(slot, connection)
             if connection.pointee.mayHaveInput { unread.append(slot) }
             if connection.pointee.runsOnceSent {
                 connection.pointee.runsOnceSent = false
@@ -133,7 +134,7 @@ extension EventLoop {
     /// Closing edits the list being walked, so it waits until the walk is over.
     func doom(_ slot: Int) {
         guard let connection = connections[slot] else { return }
-        // Marked as scheduled so that nobody schedules it again; `close` takes it out of every list.
+        // Marked as scheduled so that the loop does not schedule it again; `close` takes it out of every list.
         connection.pointee.isScheduled = true
         doomed.append(slot)
     }

@@ -44,6 +44,8 @@ extension EventLoop {
         counters.systemCPUMicroseconds.store(times.systemMicroseconds, ordering: .relaxed)
         executor.publishCounters()
         executor.lookAfterScripts()
+        executor.tellOfFlush()
+        giveBackUnreached()
         if index == 0 { reportAlarms() }
     }
 
@@ -51,7 +53,7 @@ extension EventLoop {
         let oldest = now - Int64(limits.idleSecondsMax) * 1000
         for (slot, place) in connections.slots.enumerated() {
             guard let connection = place, !connection.pointee.isHeld, !connection.pointee.isWithheld,
-                !connection.session.pointee.isMonitor,
+                !connection.session.pointee.isMonitor, !connection.session.pointee.isSubscribed,
                 connection.pointee.lastActiveMilliseconds < oldest
             else { continue }
             doomed.append(slot)

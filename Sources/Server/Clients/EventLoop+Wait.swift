@@ -1,4 +1,4 @@
-/// WAIT and WAITAOF: clients that wait until peers have what was written before; and all who wait for a time.
+/// WAIT and WAITAOF: clients that wait until peers have what was written before; and clients that wait for a time.
 import Base
 import Commands
 import Core
@@ -22,7 +22,7 @@ extension EventLoop {
         let wait = PeerWait(request: request, position: node.window.end, untilMilliseconds: until)
         if isSatisfied(wait) { return tell(wait, connection) }
         hold(slot, connection, .peers(wait))
-        // What was acknowledged before this loop was known to have somebody who waits was told to nobody.
+        // The peer thread has not told this loop of what peers acknowledged before the client counted as waiting.
         guard isSatisfied(wait) else { return }
         tell(wait, connection)
         letGo(slot, connection)
@@ -40,7 +40,7 @@ extension EventLoop {
             wait.request.kind, peers: count, isOnDisk: node.isOnDisk(wait.position))
     }
 
-    /// When somebody's time is over, when peers have acknowledged something, and at every tick.
+    /// When a client's time is over, when peers have acknowledged something, and at every tick.
     func lookAfterHeld() {
         guard !held.isEmpty || nextDeadlineMilliseconds < .max else { return }
         nextDeadlineMilliseconds = .max
@@ -62,6 +62,7 @@ extension EventLoop {
 
     /// The connection is about to go on, or to end.
     func forgetWaiting(_ connection: UnsafeMutablePointer<Connection>) {
+        if connection.pointee.countsAsBlocked { counters.blockedClients.subtract(1, ordering: .relaxed) }
         guard case .peers = connection.pointee.hold else { return }
         counters.clientsWaiting.subtract(1, ordering: .relaxed)
     }

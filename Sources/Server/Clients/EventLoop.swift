@@ -1,7 +1,7 @@
 /// One thread, one epoll, and the connections it owns.
 ///
 /// A turn is read all, execute all, write all: every ready socket is read, what arrived is executed, and only
-/// then the replies go out, so that a turn's work shares warm caches and nobody waits for a send that another
+/// then the replies go out, so that a turn's work shares warm caches and no client waits for a send that another
 /// client caused. Between turns the loop gives slices to walks under way and to the upkeep of its partitions.
 /// Nothing here may block, but for the sync of the log that its clients wait for: see `LogPump`.
 import Base
@@ -21,7 +21,7 @@ final class EventLoop {
     let node: Node
     let poller: Poller
     var executor: Executor<PartitionLocks>
-    /// Of a clock that nobody sets, read once a turn: whatever waits goes by it. Stamps, and what becomes of keys, go by
+    /// Of the monotonic clock, read once a turn: whatever waits goes by it. Stamps, and what becomes of keys, go by
     /// the time of day, which the executor has.
     private(set) var steadyMilliseconds: Int64 = 0
     var connections = ConnectionTable()
@@ -51,6 +51,11 @@ final class EventLoop {
     /// When the first of the held may go on; later than it where that one has gone already.
     var nextDeadlineMilliseconds = Int64.max
     var monitors: [Int] = []
+    var blocked = BlockedClients()
+    var subscribers = Subscribers()
+    /// Slots with messages that have not been offered to their socket.
+    var pushed: [Int] = []
+    var hasClientOverSoftLimit = false
     /// Slots with replies that wait for the disk: `fsync always`.
     var withheld: [Int] = []
     /// Nothing is answered before what it may tell of is on the disk. Looked at once a turn.
@@ -106,20 +111,35 @@ final class EventLoop {
             if !unread.isEmpty { receiveRest() }
             if !unsent.isEmpty { scheduleUnsent() }
             if steadyMilliseconds >= nextDeadlineMilliseconds { lookAfterHeld() }
+            if steadyMilliseconds >= blocked.nextDeadlineMilliseconds { timeOutBlocked() }
+            readLetters()
             executeReady()
             if !walking.isEmpty { stepWalks() }
+            if node.post.hasLetters(for: index) {
+                readLetters()
+                executeReady()
+            }
+            ringForListeners()
+            if !pushed.isEmpty { schedulePushed() }
             flushScheduled()
             shared.peers.bell.ringIfAsleep(node.window)
             if withheld.isEmpty { shared.log?.ringIfAsleep(node.window) } else { seeToWithheld() }
             if !doomed.isEmpty { closeDoomed() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
             if upkeep.isBehind { continueUpkeep() }
-            if isStopping, connections.count == 0 { return }
+            ringForListeners()
+            if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty { return }
         }
     }
 
+    @inline(__always)
+    private func ringForListeners() {
+        shared.ringForLetters(except: index)
+        if node.interest.hasNews { shared.peers.wakeUp.signal() }
+    }
+
     /// While replies wait for the disk, nothing that arrives can be answered before those are. What the sockets get until
-    /// then is for one turn, and one sync, instead of a turn for each: unless that takes long, or somebody has to be
+    /// then is for one turn, and one sync, instead of a turn for each: unless that takes long, or a client has to be
     /// told that the disk is full.
     private func awaitEvents() -> Int {
         let pause = waitMilliseconds
@@ -140,9 +160,9 @@ final class EventLoop {
     private var waitMilliseconds: Int {
         let hasWork =
             !ready.isEmpty || !rested.isEmpty || !unread.isEmpty || !unsent.isEmpty || !walking.isEmpty && !walksWait
-            || upkeep.isBehind
+            || upkeep.isBehind || !pushed.isEmpty || node.post.hasLetters(for: index)
         if hasWork { return 0 }
-        let next = min(upkeep.nextTickMilliseconds, nextDeadlineMilliseconds)
+        let next = min(upkeep.nextTickMilliseconds, nextDeadlineMilliseconds, blocked.nextDeadlineMilliseconds)
         return max(Int(next - steadyMilliseconds), 0)
     }
 
@@ -161,7 +181,10 @@ final class EventLoop {
             return
         }
         guard let slot = connections.slot(of: event.token), let connection = connections[slot] else { return }
-        if event.isClosed { connection.pointee.peerHasClosed = true }
+        if event.isClosed {
+            connection.pointee.peerHasClosed = true
+            abandonWait(slot, connection)
+        }
         if event.isReadable { receive(slot, connection) }
         if event.isWritable, connection.reply.pointee.hasOutput { schedule(slot, connection) }
     }
@@ -219,17 +242,15 @@ final class EventLoop {
     /// Ends a connection: its watches, its place in the lists, its socket.
     func close(_ slot: Int) {
         guard let connection = connections[slot] else { return }
-        executor.unwatch(connection.session)
+        stopListening(slot, connection)
+        if case .blocked(let waiter) = connection.pointee.hold { withdraw(waiter) }
+        let client = connection.session.pointee.id
+        node.tracking.addresses.withLock { $0[client] = nil }
         node.clientBytes.subtract(connection.pointee.countedBytes, ordering: .relaxed)
-        if connection.session.pointee.isMonitor {
-            monitors.removeAll { $0 == slot }
-            shared.monitorCount.subtract(1, ordering: .relaxed)
-        }
         if connection.pointee.isHeld {
             forgetWaiting(connection)
             walking.removeAll { $0 == slot }
             held.removeAll { $0 == slot }
-            counters.blockedClients.subtract(1, ordering: .relaxed)
         }
         rested.removeAll { $0 == slot }
         unread.removeAll { $0 == slot }

@@ -26,13 +26,6 @@ final class Mailbox: Sendable {
     }
 }
 
-/// Names a connection of a loop for as long as it lives; a reused slot has another client id.
-struct ClientAddress: Sendable {
-    let loop: Int
-    let slot: Int
-    let client: UInt64
-}
-
 enum Message: Sendable {
     /// A connection that another loop has accepted.
     case adopt(descriptor: Int32, client: UInt64)

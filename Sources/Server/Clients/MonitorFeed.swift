@@ -57,11 +57,7 @@ extension EventLoop {
     }
 
     func deliver(_ line: [UInt8]) {
-        for slot in monitors {
-            guard let connection = connections[slot], !connection.pointee.closesAfterReply else { continue }
-            connection.reply.pointee.buffer.append(line)
-            schedule(slot, connection)
-        }
+        for slot in monitors { push(to: slot) { $0.buffer.append(line) } }
     }
 }
 

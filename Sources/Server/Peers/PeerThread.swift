@@ -91,12 +91,14 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         while true {
             let seen = shared.node.window.end
             pace.note(seen, now.monotonicMilliseconds)
+            shared.ringForLetters()
             let wanted = machine.turn(now)
             needsTurn = false
             shared.log?.note(knowsOwnPast: machine.knowsOwnPast)
             obey()
             flushAll()
             ringForLog()
+            shared.ringForLetters()
             closeWhatIsDone()
             expire()
             wakeThoseWhoWait()

@@ -63,6 +63,12 @@ final class ProcessState: Sendable {
         limitsBox = Guarded(ConnectionLimits(node.settings))
     }
 
+    /// At the end of a thread's turn: wakes the loops for which there are letters.
+    @inline(__always)
+    func ringForLetters(except own: Int? = nil) {
+        node.post.ring { if $0 != own { mailboxes[$0].wakeUp.signal() } }
+    }
+
     /// So much waits to be written that nothing more is taken from peers.
     var isLogBehind: Bool { log.map { $0.isBehind(node.window) } ?? false }
 

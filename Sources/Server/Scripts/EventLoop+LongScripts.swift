@@ -10,13 +10,16 @@ extension EventLoop {
         _ command: Transaction, _ partitions: PartitionSet, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
     ) {
         let job = ScriptJob(
-            ClientAddress(loop: index, slot: slot, client: connection.session.pointee.id), command, partitions)
+            connection.session.pointee.place, command, partitions)
         // What the loop looks at while the session is away.
         let (own, standIn) = (connection.session, job.standIn.session)
         standIn.pointee.name = own.pointee.name
         standIn.pointee.database = own.pointee.database
         standIn.pointee.replyMode = own.pointee.replyMode
         standIn.pointee.isMonitor = own.pointee.isMonitor
+        standIn.pointee.isSubscribed = own.pointee.isSubscribed
+        standIn.pointee.tracking = own.pointee.tracking
+        standIn.pointee.place = own.pointee.place
         swap(&own.pointee, &standIn.pointee)
         job.standIn.reply.pointee.protocolVersion = connection.reply.pointee.protocolVersion
         hold(slot, connection, .gathering)

@@ -1,0 +1,171 @@
+/// Pops that wait. The same handler runs when the command comes and, for the blocked client, whenever one of its keys changes.
+import Base
+import CRDT
+import Engine
+import RESP
+
+let blockingCommands: [Command] = [
+    popOne("BLPOP", .list, .left, "Removes and returns the first element in a list. Blocks until one is available."),
+    popOne("BRPOP", .list, .right, "Removes and returns the last element in a list. Blocks until one is available."),
+    popOne(
+        "BZPOPMIN", .sortedSet, .left,
+        "Removes and returns the member with the lowest score. Blocks until one is available."),
+    popOne(
+        "BZPOPMAX", .sortedSet, .right,
+        "Removes and returns the member with the highest score. Blocks until one is available."),
+    popSeveral(
+        "BLMPOP", .list, "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
+        "Pops elements from the first of several lists. Blocks until one is available."),
+    popSeveral(
+        "BZMPOP", .sortedSet, "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]",
+        "Pops members from the first of several sorted sets. Blocks until one is available."),
+    Command(
+        name: "BLMOVE", arity: 6, flags: [.write, .denyOutOfMemory, .noScript, .blocking], keys: moveKeys,
+        arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
+        summary:
+            "Pops an element from a list, pushes it to another list and returns it. Blocks until one is available.",
+        since: "6.2.0", group: "list", conflict: byTurns
+    ) { (call) throws(CommandError) in
+        guard let from = ListEnd(call.arguments, 3), let to = ListEnd(call.arguments, 4) else { throw .syntax }
+        try move(&call, from, to)
+    },
+    Command(
+        name: "BRPOPLPUSH", arity: 4, flags: [.write, .denyOutOfMemory, .noScript, .blocking], keys: moveKeys,
+        arguments: "source destination timeout",
+        summary:
+            "Pops the last element of a list, pushes it to another list and returns it. Blocks until one is available.",
+        since: "2.2.0", group: "list", conflict: byTurns
+    ) { (call) throws(CommandError) in try move(&call, .right, .left) },
+]
+
+private let byTurns: StaticString =
+    "regions take turns (pop-turn-ms), so one gets each element; while their link is cut both may"
+
+private func popOne(_ name: StaticString, _ type: ValueType, _ end: ListEnd, _ summary: StaticString) -> Command {
+    Command(
+        name: name, arity: -3, flags: [.write, .noScript, .blocking, type == .list ? [] : .fast],
+        keys: [KeySpec(1, -2, "RW ACCESS DELETE")], arguments: "key [key ...] timeout", summary: summary,
+        since: type == .list ? "2.0.0" : "5.0.0", group: type == .list ? "list" : "sorted-set",
+        complexity: "O(N) where N is the number of provided keys.", conflict: byTurns
+    ) { (call) throws(CommandError) in
+        let keys = 1..<call.arguments.count - 1
+        let timeout = try call.timeoutMilliseconds(inSecondsAt: keys.upperBound)
+        guard let (source, places) = try call.claimElements(1, of: keys, type, end) else {
+            return call.block(on: keys, type, timeoutMilliseconds: timeout)
+        }
+        call.reply.array(type == .list ? 2 : 3)
+        call.reply.bulk(source.key.name)
+        call.pop(places, end, from: source, inPairs: false)
+    }
+}
+
+private func popSeveral(_ name: StaticString, _ type: ValueType, _ arguments: StaticString, _ summary: StaticString)
+    -> Command
+{
+    Command(
+        name: name, arity: -5, flags: [.write, .blocking, .movableKeys],
+        keys: [KeySpec(countedAt: 2, "RW ACCESS DELETE")],
+        arguments: arguments, summary: summary, since: "7.0.0", group: type == .list ? "list" : "sorted-set",
+        complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
+        conflict: byTurns
+    ) { (call) throws(CommandError) in
+        let options = try PopOptions(call.arguments.dropFirst(1))
+        let keys = options.keys.lowerBound + 1..<options.keys.upperBound + 1
+        let isLeft = call.arguments.isWord(keys.upperBound, type == .list ? "left" : "min")
+        guard isLeft || call.arguments.isWord(keys.upperBound, type == .list ? "right" : "max") else { throw .syntax }
+        let (wanted, end) = (try options.count(call.arguments.dropFirst(1)), isLeft ? ListEnd.left : .right)
+        let timeout = try call.timeoutMilliseconds(inSecondsAt: 1)
+        guard let (source, places) = try call.claimElements(wanted, of: keys, type, end) else {
+            return call.block(on: keys, type, timeoutMilliseconds: timeout)
+        }
+        call.reply.array(2)
+        call.reply.bulk(source.key.name)
+        call.reply.array(places.count)
+        call.pop(places, end, from: source, inPairs: true)
+    }
+}
+
+private func move(_ call: inout Invocation, _ from: ListEnd, _ to: ListEnd) throws(CommandError) {
+    let timeout = try call.timeoutMilliseconds(inSecondsAt: call.arguments.count - 1)
+    guard let (source, places) = try call.claimElements(1, of: 1..<2, .list, from) else {
+        return call.block(on: 1..<2, .list, timeoutMilliseconds: timeout, destination: 2)
+    }
+    try call.move(places[0], of: source, from, to)
+}
+
+extension Invocation {
+    fileprivate func timeoutMilliseconds(inSecondsAt index: Int) throws(CommandError) -> Int64 {
+        if serving != nil { return 0 }
+        guard let seconds = Double(text: arguments[index]) else {
+            throw .fixed("ERR timeout is not a float or out of range")
+        }
+        guard seconds * 1000 > -1 else { throw .fixed("ERR timeout is negative") }
+        guard seconds * 1000 < Double(Int64.max - nowMilliseconds) else { throw .fixed("ERR timeout is out of range") }
+        return Int64((seconds * 1000).rounded(.up))
+    }
+
+    /// The first of the keys that has elements whose turn it is here, and their places from one end on.
+    fileprivate func claimElements(
+        _ wanted: Int, of keys: Range<Int>, _ type: ValueType, _ end: ListEnd
+    ) throws(CommandError) -> (CollectionHandle, [Int])? {
+        for index in keys where mayLook(at: index) {
+            let key = key(index)
+            let access = key.peekCollection(type)
+            if case .wrongType = access, serving == nil { throw .wrongType }
+            let turns = turns(of: key)
+            guard case .found(let source) = access else { continue }
+            var (places, passed) = ([Int](), 0)
+            let (count, now) = (source.count, nowMilliseconds)
+            source.visit(0..<count, reversed: end == .right) { element in
+                if turns?.isOurs(lot: keyHash(element.name, seed: 0), written: source.stamp(of: element), at: now)
+                    ?? true
+                {
+                    places.append(end == .left ? passed : count - 1 - passed)
+                }
+                passed += 1
+                return places.count < wanted && passed - places.count < Turns.reach
+            }
+            if places.isEmpty {
+                lookAgain(at: key)
+                continue
+            }
+            guard claim(), case .found(let changed) = key.changeCollection(type) else { return nil }
+            return (changed, places)
+        }
+        return nil
+    }
+
+    fileprivate func pop(_ places: [Int], _ end: ListEnd, from source: CollectionHandle, inPairs: Bool) {
+        for place in places {
+            let element = source.element(at: place)
+            if source.type == .list {
+                replyValue(element.value)
+                continue
+            }
+            if inPairs { reply.array(2) }
+            reply.bulk(element.name)
+            reply.double(element.score)
+        }
+        serving?.pointee.waiter.restitution = source.restitution(of: places, end)
+        for place in end == .left ? places.reversed() : places { source.remove(place..<place + 1) }
+        source.notifyPop(end)
+    }
+}
+
+extension CollectionHandle {
+    func notifyPop(_ end: ListEnd) {
+        notify(type == .list ? (end == .left ? "lpop" : "rpop") : (end == .left ? "zpopmin" : "zpopmax"))
+    }
+
+    func notifyPush(_ end: ListEnd) { notify(end == .left ? "lpush" : "rpush") }
+
+    fileprivate func restitution(of places: [Int], _ end: ListEnd) -> [[UInt8]] {
+        var words = [Array((type != .list ? "ZADD" : end == .left ? "LPUSH" : "RPUSH").utf8), key.name.array]
+        if type != .list { words.append(Array("NX".utf8)) }
+        for element in places.reversed().map(element(at:)) {
+            element.withBytes { words.append($0.array) }
+            if type != .list { words.append(element.name.array) }
+        }
+        return words
+    }
+}

@@ -1,0 +1,126 @@
+/// Serving blocked clients.
+///
+/// The thread that pushes runs the waiting pops before it commits, in the same draft: no other client gets in between, and the
+/// frame does not mention an element that was taken at once. What comes another way (a peer's frame, a turn) has the loop of the
+/// first waiter look at the key.
+import Base
+import CRDT
+import Commands
+import Engine
+import RESP
+
+extension Executor {
+    /// The partitions of its keys are held, since before the command found nothing.
+    func enqueue(_ waiter: Waiter) {
+        for key in waiter.keys { node.listeners[key.partition].add(waiter, to: key) }
+    }
+
+    /// By the waiter's loop, once it is claimed.
+    public mutating func dequeue(_ waiter: Waiter) {
+        for key in waiter.keys { run(.removeWaiter(key), in: key.partition) }
+    }
+
+    /// `Letter.look`. The caller has checked that clients may write.
+    public mutating func look(at key: WaitedKey, with others: PartitionSet) {
+        held = others.union(PartitionSet(key.partition))
+        if held.intersects(reserved) { return }
+        held.forEach { lending.acquire($0) }
+        context.pointee.drafts = true
+        serve([key])
+        commitHeld()
+    }
+
+    /// Puts back what was popped for a client that has gone. False where that has to wait.
+    public mutating func giveBack(_ waiter: Waiter) -> Bool {
+        let command = Transaction(words: waiter.restitution)
+        if command.partitions.intersects(reserved) { return false }
+        let standIn = StandIn()
+        standIn.session.pointee.database = waiter.database
+        startTiming()
+        command.forEach { _ = runKeyed($0, $1, reply: standIn.reply, session: standIn.session) }
+        return true
+    }
+
+    /// Whether the command writes one key, and clients wait for that. Its partition is held.
+    @inline(never)
+    func isAwaited(_ call: borrowing Invocation, in partition: Int) -> Bool {
+        guard call.command.pointee.flags.contains(.write) else { return false }
+        let name = call.arguments[call.command.pointee.firstKey].array
+        return node.listeners[partition].queues[WaitedKey(database: call.session.database, name: name)] != nil
+    }
+
+    /// Before the commit of a draft.
+    @inline(__always)
+    mutating func serveWaiters() {
+        var ready: [WaitedKey] = []
+        held.forEach { index in
+            guard partitions[index].pointee.hasWaiters, !partitions[index].pointee.draftStamp.isZero else { return }
+            partitions[index].pointee.forEachChangedCollection { ready.append(WaitedKey(database: $0, name: $1.array)) }
+        }
+        if !ready.isEmpty { serve(ready[...]) }
+    }
+
+    private mutating func serve(_ keys: ArraySlice<WaitedKey>) {
+        var ready = keys
+        while let key = ready.popFirst() {
+            let listeners = node.listeners[key.partition]
+            guard let queue = listeners.queues[key] else { continue }
+            queue.hasLetter = false
+            listeners.stalled.remove(key)
+            guard queue.first != nil else { continue }
+            for waiter in queue.waiters where !waiter.isClaimed {
+                guard let type = type(of: key) else { break }
+                if waiter.type != type { continue }
+                if let destination = waiter.destination, !tryToHold(destination.partition) {
+                    listeners.askToLook(at: key, node.post)
+                    break
+                }
+                if run(for: waiter), let destination = waiter.destination { ready.append(destination) }
+                // It is no element's turn, for the next client no more than for this one.
+                if !waiter.isClaimed { break }
+            }
+        }
+    }
+
+    private func type(of key: WaitedKey) -> ValueType? {
+        let partition = partitions[key.partition]
+        return key.name.withView {
+            KeyHandle(
+                partition: partition, context: context, database: key.database, hash: partition.pointee.hash(of: $0),
+                name: $0
+            )
+            .peekCollection()?.type
+        }
+    }
+
+    /// Returns whether the client has its reply.
+    private mutating func run(for waiter: Waiter) -> Bool {
+        let (reply, session) = (scratch.reply, scratch.session)
+        session.pointee.database = waiter.database
+        reply.pointee.protocolVersion = waiter.protocolVersion
+        var serving = Serving(waiter, held: held)
+        withUnsafeMutablePointer(to: &serving) { serving in
+            waiter.command.forEach { command, arguments in
+                var call = Invocation(
+                    arguments: arguments, command: command, reply: reply, session: session, context: context,
+                    partitions: partitions, node: node)
+                call.serving = serving
+                do throws(CommandError) { try command.pointee.handler(&call) } catch {
+                    if call.claim() { fail(&call, error) }
+                }
+            }
+        }
+        let bytes = reply.pointee.takeAll()
+        guard serving.hasClaimed else { return false }
+        served.append((waiter, bytes))
+        // The frame is no longer one client's own.
+        writer = nil
+        return true
+    }
+
+    /// After the commit, so that a reply never leaves ahead of its frame.
+    mutating func postServed() {
+        for (waiter, reply) in served { node.post.post(.served(waiter, reply: reply), to: waiter.client.loop) }
+        served.removeAll(keepingCapacity: true)
+    }
+}

@@ -1,0 +1,115 @@
+/// Keyspace notifications. A command names its own events; those of a peer's frame are named by what its records change.
+import Base
+import CRDT
+
+extension ExecutionContext {
+    @inline(__always)
+    public mutating func notify(_ kind: KeyEvents, _ event: StaticString, _ database: Int, _ key: ByteView) {
+        guard audience.events.contains(kind), database < Limits.databasesMax else { return }
+        announcements.append(.event(event, kind, database: database, key: key.array))
+    }
+}
+
+extension ValueType {
+    public var events: KeyEvents {
+        switch self {
+        case .string: .string
+        case .set: .set
+        case .hash: .hash
+        case .list: .list
+        case .sortedSet: .sortedSet
+        }
+    }
+}
+
+extension KeyHandle {
+    @inline(__always)
+    public func notify(_ kind: KeyEvents, _ event: StaticString) {
+        if !context.pointee.audience.events.isEmpty { notifyNow(kind, event) }
+    }
+
+    @inline(never)
+    private func notifyNow(_ kind: KeyEvents, _ event: StaticString) {
+        context.pointee.notify(kind, event, database, place.key)
+    }
+
+    /// DEL with its event.
+    @discardableResult
+    public func deleteAndNotify() -> Bool {
+        guard delete() else { return false }
+        notify(.generic, "del")
+        return true
+    }
+}
+
+extension CollectionHandle {
+    /// After the change. Where that has taken the last element, `del` follows.
+    @inline(__always)
+    public func notify(_ event: StaticString) {
+        if key.context.pointee.audience.events.isEmpty { return }
+        key.notify(type.events, event)
+        if count == 0 { key.notify(.generic, "del") }
+    }
+}
+
+extension Partition {
+    /// Applies a peer's records by `apply`, and names an event for each kind of change to each key.
+    @inline(never)
+    mutating func notifying(
+        of records: [Record], _ context: inout ExecutionContext, apply: (inout Self, inout ExecutionContext) -> Bool
+    ) -> Bool {
+        var changes: [(key: DatabaseKey, existed: Bool, events: [(kind: KeyEvents, name: StaticString)])] = []
+        var places: [DatabaseKey: Int] = [:]
+        for case .key(let cell, let delta) in records {
+            let key = DatabaseKey(database: cell.database, key: cell.key)
+            let place = places[key] ?? changes.count
+            if place == changes.count { changes.append((key, isThere(key, context.nowMilliseconds), [])) }
+            places[key] = place
+            for event in delta.events(at: cell)
+            where !changes[place].events.contains(where: { ByteView($0.name) == ByteView(event.name) }) {
+                changes[place].events.append(event)
+            }
+        }
+        guard apply(&self, &context) else { return false }
+        for (key, existed, events) in changes {
+            let exists = isThere(key, context.nowMilliseconds)
+            key.key.withView { name in
+                if exists, !existed { context.notify(.new, "new", key.database, name) }
+                for event in events where exists { context.notify(event.kind, event.name, key.database, name) }
+                if existed, !exists { context.notify(.generic, "del", key.database, name) }
+            }
+        }
+        return true
+    }
+
+    private func isThere(_ key: DatabaseKey, _ nowMilliseconds: Int64) -> Bool {
+        key.key.withView { isThere(key.database, $0, hash(of: $0), nowMilliseconds) }
+    }
+}
+
+extension Delta {
+    fileprivate func events(at cell: DatabaseKey) -> [(kind: KeyEvents, name: StaticString)] {
+        if cell.part == .whole { return [] }
+        if cell.part == .deadline { return base.map { [(.generic, $0.value == [48] ? "persist" : "expire")] } ?? [] }
+        var events = eventOfValue(at: cell).map { [(kind: cell.type.events, name: $0)] } ?? []
+        if let deadline = deadline?.deadline ?? base?.deadline {
+            let persists = deadline == DeadlineRegister.persist
+            events.append(
+                cell.type == .hash
+                    ? (.hash, persists ? "hpersist" : "hexpire") : (.generic, persists ? "persist" : "expire"))
+        }
+        return events
+    }
+
+    private func eventOfValue(at cell: DatabaseKey) -> StaticString? {
+        let (sets, adds) = (base != nil, increment != nil)
+        guard sets || adds || clears || patches != nil else { return nil }
+        return switch cell.type {
+        case .string: sets ? "set" : adds ? "incrby" : patches != nil ? "setrange" : nil
+        case .set: sets ? "sadd" : "srem"
+        case .hash: sets ? "hset" : adds ? "hincrby" : "hdel"
+        case .sortedSet: sets ? "zadd" : adds ? "zincr" : "zrem"
+        case .list: !sets ? "lrem" : cell.element.first == ListName.before ? "lpush" : "rpush"
+        }
+    }
+}

@@ -1,0 +1,109 @@
+/// A loop's blocked clients: their timeouts, their replies, and what was popped for one that has gone.
+import Base
+import Commands
+import Core
+import RESP
+import Replication
+import Synchronization
+
+struct BlockedClients {
+    /// Those that wait, and those that have gone while another thread served them.
+    var count = 0
+    /// A binary heap, the earliest first. A client that is served leaves its entry behind.
+    fileprivate var deadlines: [(milliseconds: Int64, waiter: Waiter)] = []
+    /// Served in vain: their elements go back as soon as the node takes writes.
+    var unreached: [Waiter] = []
+
+    var nextDeadlineMilliseconds: Int64 { deadlines.first?.milliseconds ?? .max }
+
+    fileprivate mutating func add(_ waiter: Waiter, until milliseconds: Int64) {
+        if deadlines.count > 2 * count + 16 {
+            deadlines.removeAll { $0.waiter.isClaimed }
+            deadlines.sort { $0.milliseconds < $1.milliseconds }
+        }
+        var place = deadlines.count
+        deadlines.append((milliseconds, waiter))
+        while place > 0, deadlines[(place - 1) / 2].milliseconds > milliseconds {
+            deadlines.swapAt(place, (place - 1) / 2)
+            place = (place - 1) / 2
+        }
+    }
+
+    fileprivate mutating func removeEarliest() -> Waiter {
+        deadlines.swapAt(0, deadlines.count - 1)
+        let earliest = deadlines.removeLast()
+        var place = 0
+        while 2 * place + 1 < deadlines.count {
+            var child = 2 * place + 1
+            if child + 1 < deadlines.count, deadlines[child + 1].milliseconds < deadlines[child].milliseconds {
+                child += 1
+            }
+            if deadlines[place].milliseconds <= deadlines[child].milliseconds { break }
+            deadlines.swapAt(place, child)
+            place = child
+        }
+        return earliest.waiter
+    }
+}
+
+extension EventLoop {
+    /// The executor has put the waiter into its keys' queues.
+    func block(_ waiter: Waiter, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        blocked.count += 1
+        hold(slot, connection, .blocked(waiter))
+        if connection.pointee.peerHasClosed || connection.pointee.hasEnded { return abandonWait(slot, connection) }
+        guard waiter.timeoutMilliseconds > 0 else { return }
+        // The clock's millisecond is partly over.
+        blocked.add(waiter, until: steadyMilliseconds + min(waiter.timeoutMilliseconds, 1 << 60) + 1)
+    }
+
+    /// False where another thread has come first: then its letter is on the way.
+    @discardableResult
+    func withdraw(_ waiter: Waiter) -> Bool {
+        guard waiter.claim() else { return false }
+        executor.dequeue(waiter)
+        blocked.count -= 1
+        return true
+    }
+
+    /// The client has gone, and must not be served any more.
+    func abandonWait(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        guard case .blocked(let waiter) = connection.pointee.hold else { return }
+        withdraw(waiter)
+        connection.pointee.closesAfterReply = true
+        schedule(slot, connection)
+    }
+
+    func timeOutBlocked() {
+        while blocked.nextDeadlineMilliseconds <= steadyMilliseconds {
+            let waiter = blocked.removeEarliest()
+            guard withdraw(waiter), let connection = connections[waiter.client] else { continue }
+            connection.reply.pointee.nullArray()
+            letGo(waiter.client.slot, connection)
+        }
+    }
+
+    func answer(_ waiter: Waiter, _ reply: [UInt8]) {
+        executor.dequeue(waiter)
+        blocked.count -= 1
+        guard let connection = connections[waiter.client], !connection.pointee.closesAfterReply else {
+            if !waiter.restitution.isEmpty { blocked.unreached.append(waiter) }
+            return giveBackUnreached()
+        }
+        waiter.restitution = []
+        connection.reply.pointee.buffer.append(reply)
+        connection.pointee.replyPosition = node.window.end
+        letGo(waiter.client.slot, connection)
+    }
+
+    func giveBackUnreached() {
+        guard !blocked.unreached.isEmpty, takesWrites else { return }
+        blocked.unreached = blocked.unreached.filter { !executor.giveBack($0) }
+    }
+
+    /// Whether a write that no request has brought may happen now.
+    var takesWrites: Bool {
+        !holdsWrites && !shared.pause(steadyMilliseconds).isActive
+            && (node.admitsPlainly(.write) || node.shutGate == nil)
+    }
+}

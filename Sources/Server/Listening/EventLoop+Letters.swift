@@ -1,0 +1,115 @@
+/// Letters from the threads that commit, and how what a client has not asked for gets between its replies.
+import Base
+import Commands
+import Core
+import Options
+import RESP
+import Replication
+
+extension EventLoop {
+    /// A send takes about 4 µs: the loop sends to so many listeners, and then looks at its other clients again.
+    private static var pushesPerTurnMax: Int { 256 }
+
+    private struct Broadcast: Hashable {
+        let client: ClientAddress
+        let prefix: [UInt8]
+    }
+
+    /// Only between two commands.
+    @inline(__always)
+    func readLetters() {
+        if node.post.hasLetters(for: index) { read(node.post.takeLetters(for: index)) }
+    }
+
+    private func read(_ letters: [Letter]) {
+        var broadcasts: [Broadcast: Set<[UInt8]>] = [:]
+        for letter in letters {
+            switch letter {
+            case .served(let waiter, let reply): answer(waiter, reply)
+            // Otherwise the key's tick asks again.
+            case .look(let key, let partitions): if takesWrites { executor.look(at: key, with: partitions) }
+            case .message(let publication): deliver(publication)
+            case .invalidate(let client, let key, let prefix?):
+                broadcasts[Broadcast(client: client, prefix: prefix), default: []].insert(key)
+            case .invalidate(let client, let key, nil):
+                if connections[client]?.session.pointee.tracking?.mode != .broadcast { invalidate([key], for: client) }
+            case .invalidateAll:
+                for case let connection? in connections.slots { invalidate(nil, for: connection.session.pointee.place) }
+            case .redirected(let client, let keys): sendInvalidation(keys, to: client, isRedirected: true)
+            }
+        }
+        for (broadcast, keys) in broadcasts.sorted(by: { $0.key.prefix.lexicographicallyPrecedes($1.key.prefix) }) {
+            invalidate(keys.sorted { $0.lexicographicallyPrecedes($1) }, for: broadcast.client)
+        }
+        if letters.count > PostOffice.crowd { for mailbox in shared.mailboxes { mailbox.post(.resumePaused) } }
+    }
+
+    // MARK: invalidations
+
+    /// Nil means all keys.
+    private func invalidate(_ keys: [[UInt8]]?, for client: ClientAddress) {
+        guard let connection = connections[client], let tracking = connection.session.pointee.tracking else { return }
+        guard let redirect = tracking.redirect else { return sendInvalidation(keys, to: client, isRedirected: false) }
+        if let target = node.tracking.addresses.withLock({ $0[redirect] }) {
+            if target.loop == index { return sendInvalidation(keys, to: target, isRedirected: true) }
+            return node.post.post(.redirected(target, keys: keys), to: target.loop)
+        }
+        connection.session.pointee.tracking?.isRedirectBroken = true
+        guard connection.reply.pointee.protocolVersion == 3 else { return }
+        push(to: client.slot) { reply in
+            reply.push(2)
+            reply.bulk("tracking-redir-broken")
+            reply.integer(Int64(redirect))
+        }
+    }
+
+    private func sendInvalidation(_ keys: [[UInt8]]?, to client: ClientAddress, isRedirected: Bool) {
+        guard let connection = connections[client],
+            connection.reply.pointee.protocolVersion == 3 || isRedirected && connection.session.pointee.isSubscribed
+        else { return }
+        push(to: client.slot) { reply in
+            let head = reply.protocolVersion == 3 ? ["invalidate"] : ["message", "__redis__:invalidate"]
+            reply.push(head.count + 1)
+            for word in head { reply.bulk(word) }
+            guard let keys else { return reply.null() }
+            reply.array(keys.count)
+            for key in keys { reply.bulk(bytes: key) }
+        }
+    }
+
+    // MARK: pushes
+
+    @inline(__always)
+    func push(to slot: Int, _ write: (inout ReplyWriter) -> Void) {
+        guard let connection = connections[slot], !connection.pointee.closesAfterReply else { return }
+        if connection.pointee.defersPushes {
+            var aside = ReplyWriter(capacity: 128)
+            aside.protocolVersion = connection.reply.pointee.protocolVersion
+            write(&aside)
+            connection.pointee.deferredPushes += aside.takeAll()
+        } else {
+            write(&connection.reply.pointee)
+            if withholds, node.diskGate == nil { connection.pointee.replyPosition = node.window.end }
+            if !exchange(&connection.pointee.hasPushes, with: true) { pushed.append(slot) }
+        }
+        checkPushes(slot, connection)
+    }
+
+    /// The reply that they waited for is whole, or sent.
+    func sendDeferredPushes(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        guard !connection.pointee.deferredPushes.isEmpty, !connection.pointee.defersPushes else { return }
+        let bytes = exchange(&connection.pointee.deferredPushes, with: [])
+        push(to: slot) { $0.buffer.append(bytes) }
+    }
+
+    func schedulePushed() {
+        let count = min(pushed.count, Self.pushesPerTurnMax)
+        for slot in pushed[..<count] {
+            guard let connection = connections[slot] else { continue }
+            connection.pointee.hasPushes = false
+            countMemory(connection)
+            schedule(slot, connection)
+        }
+        pushed.removeFirst(count)
+    }
+}

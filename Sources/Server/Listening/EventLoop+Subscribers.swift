@@ -1,0 +1,131 @@
+/// A loop's subscribers. No other thread knows which they are.
+import Base
+import Commands
+import Core
+import Engine
+import RESP
+import Replication
+import Synchronization
+
+/// What one connection listens to.
+struct Subscriptions {
+    private var channels: Set<[UInt8]> = []
+    private var patterns: Set<[UInt8]> = []
+    private var shardChannels: Set<[UInt8]> = []
+
+    subscript(kind: Topic.Kind) -> Set<[UInt8]> {
+        get { kind == .channel ? channels : kind == .pattern ? patterns : shardChannels }
+        _modify {
+            if kind == .channel {
+                yield &channels
+            } else if kind == .pattern {
+                yield &patterns
+            } else {
+                yield &shardChannels
+            }
+        }
+    }
+
+    var isEmpty: Bool { channels.isEmpty && patterns.isEmpty && shardChannels.isEmpty }
+
+    /// As a confirmation tells it.
+    func count(beside kind: Topic.Kind) -> Int {
+        kind == .shardChannel ? shardChannels.count : channels.count + patterns.count
+    }
+}
+
+/// The slots that listen to each topic.
+struct Subscribers {
+    fileprivate var channels: [Topic: Set<Int>] = [:]
+    fileprivate var patterns: [Topic: Set<Int>] = [:]
+
+    fileprivate mutating func set(_ slot: Int, _ topic: Topic, listens: Bool) {
+        func apply(_ table: inout [Topic: Set<Int>]) {
+            if listens { table[topic, default: []].insert(slot) } else { table[topic]?.remove(slot) }
+            if table[topic]?.isEmpty == true { table[topic] = nil }
+        }
+        if topic.kind == .pattern { apply(&patterns) } else { apply(&channels) }
+    }
+}
+
+extension EventLoop {
+    /// From here on all subscribers share one copy of a payload.
+    private static var sharedPayloadBytesMin: Int { 4096 }
+
+    func subscribe(_ request: SubscriptionRequest, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        func confirm(_ name: [UInt8]?) {
+            connection.reply.pointee.push(3)
+            connection.reply.pointee.bulk(request.word)
+            connection.reply.pointee.bulk(bytes: name)
+            connection.reply.pointee.integer(connection.pointee.subscriptions.count(beside: request.kind))
+        }
+        var names = request.names
+        if names.isEmpty {
+            names = connection.pointee.subscriptions[request.kind].sorted { $0.lexicographicallyPrecedes($1) }
+        }
+        if names.isEmpty { confirm(nil) }
+        for name in names {
+            set(Topic(request.kind, name), listens: request.begins, slot, connection)
+            confirm(name)
+        }
+    }
+
+    private func set(_ topic: Topic, listens: Bool, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        let isChange =
+            listens
+            ? connection.pointee.subscriptions[topic.kind].insert(topic.name).inserted
+            : connection.pointee.subscriptions[topic.kind].remove(topic.name) != nil
+        guard isChange else { return }
+        subscribers.set(slot, topic, listens: listens)
+        node.channels.count(topic, listens ? 1 : -1, onLoop: index)
+        connection.session.pointee.isSubscribed = !connection.pointee.subscriptions.isEmpty
+        connection.session.pointee.refreshNeedsCare()
+    }
+
+    /// RESET, and the end of a connection.
+    func stopListening(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        let session = connection.session
+        executor.unwatch(session)
+        for kind in [Topic.Kind.channel, .pattern, .shardChannel] {
+            for name in connection.pointee.subscriptions[kind] {
+                set(Topic(kind, name), listens: false, slot, connection)
+            }
+        }
+        if session.pointee.tracking != nil { node.tracking.set(nil, of: session) }
+        guard session.pointee.isMonitor else { return }
+        session.pointee.isMonitor = false
+        session.pointee.refreshNeedsCare()
+        monitors.removeAll { $0 == slot }
+        shared.monitorCount.subtract(1, ordering: .relaxed)
+    }
+
+    func deliver(_ publication: Publication) {
+        if let slots = subscribers.channels[publication.channel] { deliver(publication, to: slots, by: nil) }
+        for (pattern, slots) in subscribers.patterns where pattern.matches(publication.channel) {
+            deliver(publication, to: slots, by: pattern)
+        }
+    }
+
+    /// The message is encoded once: the two protocols differ in its first byte alone.
+    private func deliver(_ publication: Publication, to slots: Set<Int>, by pattern: Topic?) {
+        var message = ReplyWriter(capacity: 256)
+        message.array(pattern == nil ? 3 : 4)
+        message.bulk(pattern != nil ? "pmessage" : publication.channel.kind == .channel ? "message" : "smessage")
+        if let pattern { message.bulk(bytes: pattern.name) }
+        message.bulk(bytes: publication.channel.name)
+        let block =
+            publication.payload.count < Self.sharedPayloadBytesMin
+            ? nil : publication.payload.withView { CountedBlock.copying($0) }
+        if block == nil { message.bulk(bytes: publication.payload) }
+        for slot in slots {
+            push(to: slot) { reply in
+                reply.buffer.append(UInt8(ascii: reply.protocolVersion == 3 ? ">" : "*"))
+                reply.buffer.append(message.buffer.view.dropFirst(1))
+                guard let block else { return }
+                block.retain()
+                reply.bulk(shared: block.bytes, count: block.count, token: UInt(bitPattern: block.address))
+            }
+        }
+        block?.release()
+    }
+}
