@@ -96,6 +96,11 @@ public struct CatalogTest: Sendable {
         CatalogTest("spop", "SPOP", "SPOP myset"),
         CatalogTest("zadd", "ZADD", "ZADD myzset RANK FIELD"),
         CatalogTest("zpopmin", "ZPOPMIN", "ZPOPMIN myzset"),
+        CatalogTest("xadd", "XADD", "XADD mystream * myfield VALUE", isDefault: false),
+        CatalogTest(
+            "xrange", "XRANGE (first 100 entries)", "XRANGE mystream - + COUNT 100", preparation: "xadd",
+            isDefault: false),
+        CatalogTest("publish", "PUBLISH", "PUBLISH mychannel VALUE", isDefault: false),
         CatalogTest("lrange_100", "LRANGE_100 (first 100 elements)", "LRANGE mylist 0 99", preparation: "lpush"),
         CatalogTest("lrange_300", "LRANGE_300 (first 300 elements)", "LRANGE mylist 0 299", preparation: "lpush"),
         CatalogTest("lrange_500", "LRANGE_500 (first 500 elements)", "LRANGE mylist 0 499", preparation: "lpush"),

@@ -11,6 +11,7 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
     case hash = 2
     case list = 3
     case sortedSet = 4
+    case stream = 5
 
     /// As TYPE replies it.
     public var name: StaticString {
@@ -20,6 +21,7 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
         case .hash: "hash"
         case .list: "list"
         case .sortedSet: "zset"
+        case .stream: "stream"
         }
     }
 }

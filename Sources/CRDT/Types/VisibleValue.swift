@@ -4,7 +4,7 @@ import Base
 public enum VisibleValue: Equatable, Sendable {
     case string([UInt8])
     /// A set: its members, in byte order. A hash: fields and values in turns, by field. A list: its elements. A sorted set:
-    /// members and scores in turns, in its order.
+    /// members and scores in turns, in its order. A stream: names and values of its cells, as a hash.
     case collection(ValueType, [[UInt8]])
 
     /// A collection out of its cells.
@@ -13,7 +13,7 @@ public enum VisibleValue: Equatable, Sendable {
         switch type {
         case .string, .set: self = .collection(type, cells.map(\.name))
         case .list: self = .collection(type, cells.map(\.value))
-        case .hash: self = .collection(type, cells.flatMap { [$0.name, $0.value] })
+        case .hash, .stream: self = .collection(type, cells.flatMap { [$0.name, $0.value] })
         case .sortedSet:
             let scored = cells.map { (score: $0.value.withView { Double(text: $0) } ?? 0, cell: $0) }
             // What is equal stays in the order of its names.
@@ -33,8 +33,8 @@ public enum VisibleValue: Equatable, Sendable {
 
 extension ValueType {
     /// Whether an element is two things to clients: field and value, member and score.
-    public var hasPairs: Bool { self == .hash || self == .sortedSet }
+    public var hasPairs: Bool { self == .hash || self == .sortedSet || self == .stream }
 
     /// Whether elements stand in an order that readers ask for.
-    public var isOrdered: Bool { self == .list || self == .sortedSet }
+    public var isOrdered: Bool { self == .list || self == .sortedSet || self == .stream }
 }

@@ -51,6 +51,7 @@ extension CollectionHandle {
         case .hash:
             !isSmall(thresholds.hashEntries, thresholds.hashBytes)
                 ? "hashtable" : hasFieldDeadlines ? "listpackex" : "listpack"
+        case .stream: "stream"
         case .sortedSet: isSmall(thresholds.sortedSetEntries, thresholds.sortedSetBytes) ? "listpack" : "skiplist"
         case .set:
             if count <= thresholds.integers, allSatisfy({ $0.name.canonicalInteger != nil }) {

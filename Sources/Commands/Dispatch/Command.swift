@@ -62,6 +62,8 @@ public struct KeySpec: Sendable {
         case word(StaticString)
         /// Behind BY and GET: patterns that only the values fill in, so that any partition may have the keys.
         case patterns
+        /// The first half of what stands behind STREAMS.
+        case streams
     }
 
     public let search: Search
@@ -99,6 +101,10 @@ public struct KeySpec: Sendable {
         search = .word(word)
     }
 
+    init(streamsFrom index: Int, _ flags: StaticString) {
+        (first, last, step, self.flags, search) = (index, -1, 1, flags, .streams)
+    }
+
     /// Keys of patterns, from an argument on.
     public init(patternsFrom index: Int, _ flags: StaticString) {
         first = index
@@ -123,6 +129,7 @@ public struct KeySpec: Sendable {
     private func searchedPlaces(in arguments: Arguments) -> Range<Int> {
         switch search {
         case .range, .patterns: return first..<first
+        case .streams: return arguments.streamKeys
         case .number: return first..<countedEnd(in: arguments)
         case .word(let word):
             var found = first

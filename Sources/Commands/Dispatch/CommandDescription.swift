@@ -115,10 +115,10 @@ extension KeySpec {
         case .range: describe(["index": first], into: &reply)
         case .number: describe(["index": first - 1], into: &reply)
         case .patterns: reply.map(0)
-        case .word(let word):
+        case .word, .streams:
             reply.map(2)
             reply.bulk("keyword")
-            reply.bulk(word)
+            if case .word(let word) = search { reply.bulk(word) } else { reply.bulk("STREAMS") }
             reply.bulk("startfrom")
             reply.integer(first)
         }
@@ -130,6 +130,9 @@ extension KeySpec {
         case .number:
             describe("type", "keynum", into: &reply)
             describe(["keynumidx": 0, "firstkey": 1, "keystep": step], into: &reply)
+        case .streams:
+            describe("type", "range", into: &reply)
+            describe(["lastkey": last, "keystep": step, "limit": 2], into: &reply)
         case .range, .word:
             describe("type", "range", into: &reply)
             // Redis counts from the first key.
@@ -166,7 +169,7 @@ extension KeySpec.Search {
     fileprivate var name: StaticString {
         switch self {
         case .range, .number: "index"
-        case .word: "keyword"
+        case .word, .streams: "keyword"
         case .patterns: "unknown"
         }
     }

@@ -86,6 +86,11 @@ public struct PackedReader {
 
     // MARK: listpack
 
+    /// Of the length that stands behind an element.
+    static func backwardBytes(_ length: Int) -> Int {
+        length < 128 ? 1 : length < 16383 ? 2 : length < 2_097_151 ? 3 : length < 268_435_455 ? 4 : 5
+    }
+
     private mutating func nextOfListpack(_ output: inout ByteBuffer) -> Step {
         let before = reader.remaining
         let first = reader.byte()
@@ -106,8 +111,7 @@ public struct PackedReader {
         case 0xFF: return reader.isAtEnd ? .end : .damaged
         default: return .damaged
         }
-        let length = before - reader.remaining
-        let backwards = length < 128 ? 1 : length < 16383 ? 2 : length < 2_097_151 ? 3 : length < 268_435_455 ? 4 : 5
+        let backwards = Self.backwardBytes(before - reader.remaining)
         guard backwards <= reader.remaining else { return .damaged }
         _ = reader.view(backwards)
         return reader.isValid ? step : .damaged

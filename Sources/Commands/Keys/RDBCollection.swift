@@ -22,6 +22,8 @@ public struct RDBCollectionForm: Sendable {
         case ziplists
         /// The same; a number says of each whether it is a blob or a long element.
         case listpacks
+        /// With its type byte.
+        case stream(UInt8)
     }
 
     public let type: ValueType
@@ -62,6 +64,7 @@ public struct RDBCollectionForm: Sendable {
         case 9: (type, layout) = (.hash, .packed(.zipmap))
         case 13: (type, layout) = (.hash, .packed(.ziplist))
         case 16: (type, layout) = (.hash, .packed(.listpack))
+        case 15, 19, 21: (type, layout) = (.stream, .stream(typeByte))
         default: return nil
         }
     }
@@ -72,6 +75,20 @@ public struct RDBCollectionForm: Sendable {
         into parts: inout NameList, length: () throws(Failure) -> Int,
         string: (inout ByteBuffer) throws(Failure) -> Void,
         bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
+    ) throws(Failure) -> Bool {
+        guard case .stream(let typeByte) = layout else { return try readElements(&parts, length, string, bytes) }
+        return try withoutActuallyEscaping(string) { (string) throws(Failure) in
+            try withoutActuallyEscaping(bytes) { (bytes) throws(Failure) in
+                var reader = RDBStreamReader(type: typeByte, string: string, bytes: bytes)
+                return try reader.read(into: &parts)
+            }
+        }
+    }
+
+    private func readElements<Failure: Error>(
+        _ parts: inout NameList, _ length: () throws(Failure) -> Int,
+        _ string: (inout ByteBuffer) throws(Failure) -> Void,
+        _ bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
     ) throws(Failure) -> Bool {
         var part = ByteBuffer(capacity: 256)
         if case .packed(let format) = layout {
@@ -190,13 +207,18 @@ public struct RDBCollectionForm: Sendable {
     /// Appends the type byte and the value. `parts`: how many there are, and a walk over them, the second half of each pair behind
     /// the first.
     public static func append(
-        _ type: ValueType, parts count: Int, to output: inout ByteBuffer, _ parts: ((ByteView) -> Void) -> Void
+        _ type: ValueType, parts count: Int, version: Int = Int(DumpPayload.versionWritten),
+        to output: inout ByteBuffer, _ parts: ((ByteView) -> Void) -> Void
     ) {
         switch type {
         case .list: output.append(list)
         case .set, .string: output.append(set)
         case .hash: output.append(hash)
         case .sortedSet: output.append(sortedSet)
+        case .stream:
+            var cells = NameList()
+            parts { cells.append($0) }
+            return RDBStreamWriter(cells: cells.view).append(version: version, to: &output)
         }
         RDBString.append(length: type.hasPairs ? count / 2 : count, to: &output)
         var isScore = false
@@ -287,9 +309,9 @@ extension CollectionHandle {
             switch type {
             case .string, .set: _ = add(part)
             case .list: push(.bytes(part), .right)
-            case .hash where isSecond: elementToChange(name).set(.bytes(part))
+            case .hash where isSecond, .stream where isSecond: elementToChange(name).set(.bytes(part))
             case .sortedSet where isSecond: setScore(Double(text: part) ?? 0, of: name)
-            case .hash, .sortedSet: name = part
+            case .hash, .sortedSet, .stream: name = part
             }
         }
     }

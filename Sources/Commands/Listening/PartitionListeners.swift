@@ -1,5 +1,6 @@
 /// The clients that wait for keys of one partition, or have cached them. The partition's lock guards all of it.
 import Base
+import CRDT
 import Engine
 import Replication
 
@@ -10,6 +11,8 @@ public final class WaitQueue {
     fileprivate var waitingCount = 0
     /// A loop has been asked to look at the key, and has not yet.
     public var hasLetter = false
+    /// Readers of a stream take nothing from each other, and those of a group have to hear that the key is gone.
+    public fileprivate(set) var hasReaders = false
 
     public var first: Waiter? {
         while waiters.first?.isClaimed == true { waiters.removeFirst() }
@@ -38,6 +41,7 @@ public final class PartitionListeners: @unchecked Sendable {
         if queue.waitingCount == 0 { queues[key] = queue }
         queue.waiters.append(waiter)
         queue.waitingCount += 1
+        if waiter.type == .stream { queue.hasReaders = true }
         partition.pointee.hasWaiters = true
     }
 

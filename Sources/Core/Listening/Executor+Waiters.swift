@@ -69,15 +69,16 @@ extension Executor {
             listeners.stalled.remove(key)
             guard queue.first != nil else { continue }
             for waiter in queue.waiters where !waiter.isClaimed {
-                guard let type = type(of: key) else { break }
-                if waiter.type != type { continue }
+                let type = type(of: key)
+                if type == nil, !queue.hasReaders { break }
+                if waiter.type != type, waiter.type != .stream { continue }
                 if let destination = waiter.destination, !tryToHold(destination.partition) {
                     listeners.askToLook(at: key, node.post)
                     break
                 }
                 if run(for: waiter), let destination = waiter.destination { ready.append(destination) }
                 // It is no element's turn, for the next client no more than for this one.
-                if !waiter.isClaimed { break }
+                if !waiter.isClaimed, !queue.hasReaders { break }
             }
         }
     }

@@ -18,6 +18,7 @@ extension ValueType {
         case .hash: .hash
         case .list: .list
         case .sortedSet: .sortedSet
+        case .stream: .stream
         }
     }
 }
@@ -109,6 +110,7 @@ extension Delta {
         case .set: sets ? "sadd" : "srem"
         case .hash: sets ? "hset" : adds ? "hincrby" : "hdel"
         case .sortedSet: sets ? "zadd" : adds ? "zincr" : "zrem"
+        case .stream: !cell.element.withView(StreamName.isOfEntry) ? nil : sets ? "xadd" : "xdel"
         case .list: !sets ? "lrem" : cell.element.first == ListName.before ? "lpush" : "rpush"
         }
     }

@@ -147,6 +147,7 @@ extension UnsafeMutablePointer<Collection> {
         let rank =
             switch pointee.type {
             case .list: ListName.rank(entry.key)
+            case .stream: StreamName.rank(entry.key)
             case .hash: UInt64(clamping: entry.deadlineMilliseconds)
             default: entry.score.orderedBits
             }

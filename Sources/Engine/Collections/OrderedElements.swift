@@ -91,6 +91,14 @@ extension CollectionHandle {
         body(order.pointee.text.view)
     }
 
+    // MARK: streams
+
+    /// How many cells have a name that sorts before this one.
+    func countCells(before name: ByteView) -> Int {
+        let rank = StreamName.rank(name)
+        return order.pointee.tree.countBefore { $0.rank == rank ? $0.entry.key < name : $0.rank < rank }
+    }
+
     // MARK: lists
 
     /// Puts an element between those that stand before and behind a place now.

@@ -15,7 +15,6 @@ extension RDBReader {
             _ = try length()
             try skipModuleValues()
             return .skipped("module value")
-        case 15, 19, 21: return try skipStream(type)
         case 22:
             // Of a release candidate of Redis 7.4, as is the next.
             try repeated(try length()) { () throws(ToolFailure) in
@@ -72,30 +71,4 @@ extension RDBReader {
         }
     }
 
-    private func skipLengths(_ count: Int) throws(ToolFailure) {
-        for _ in 0..<count { _ = try length() }
-    }
-
-    private func skipStream(_ type: UInt8) throws(ToolFailure) -> RDBItem {
-        try repeated(try length()) { () throws(ToolFailure) in
-            try skipString()
-            try skipString()
-        }
-        // Length and last id; then first id, highest deleted id and entries added.
-        try skipLengths(type >= 19 ? 8 : 3)
-        try repeated(try length()) { () throws(ToolFailure) in
-            try skipString()
-            try skipLengths(type >= 19 ? 3 : 2)
-            try repeated(try length()) { () throws(ToolFailure) in
-                try source.skip(24)
-                _ = try length()
-            }
-            try repeated(try length()) { () throws(ToolFailure) in
-                try skipString()
-                try source.skip(type >= 21 ? 16 : 8)
-                try repeated(try length()) { () throws(ToolFailure) in try source.skip(16) }
-            }
-        }
-        return .skipped("stream")
-    }
 }

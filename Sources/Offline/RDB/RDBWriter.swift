@@ -1,6 +1,6 @@
-/// Writing a dump that Redis loads: strings, numbers, sets and hashes with their deadlines.
+/// Writing a dump that Redis loads: keys of all types with their deadlines, and libraries of functions.
 ///
-/// Versions 9 to 11 differ in types a2 does not write, so only the head says which one it is. Version 12 has deadlines of
+/// Version 9 has no libraries and no counters in streams. Version 12 has deadlines of
 /// fields.
 import Base
 import CRDT
@@ -79,7 +79,7 @@ final class RDBWriter {
         if keepsDeadlines {
             RDBCollectionForm.append(fields: parts, key.fieldDeadlines, to: &value)
         } else {
-            RDBCollectionForm.append(type, parts: parts.count, to: &value) { show in
+            RDBCollectionForm.append(type, parts: parts.count, version: version, to: &value) { show in
                 for part in parts { part.withView(show) }
             }
         }

@@ -189,17 +189,18 @@ enum WriteCommands {
             return commands
         case .collection(let found, let elements): (type, parts) = (found, elements)
         }
-        if keepsExisting {
-            commands.append([
-                Array("RESTORE".utf8), name, deadline ?? Array("0".utf8), payload(type, parts, key.fieldDeadlines),
-                Array("ABSTTL".utf8),
-            ])
+        guard !keepsExisting, let filling = type.fillingCommand else {
+            commands.append(
+                [
+                    Array("RESTORE".utf8), name, deadline ?? Array("0".utf8), payload(type, parts, key.fieldDeadlines),
+                    Array("ABSTTL".utf8),
+                ] + (keepsExisting ? [] : [Array("REPLACE".utf8)]))
             return commands
         }
         commands.append([Array("DEL".utf8), name])
         for start in stride(from: 0, to: parts.count, by: partsMax) {
             commands.append(
-                [Array(type.fillingCommand.utf8), name]
+                [Array(filling.utf8), name]
                     + type.asArguments(parts[start..<min(start + partsMax, parts.count)]))
         }
         for (field, deadline) in key.fieldDeadlines.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
@@ -228,13 +229,14 @@ enum WriteCommands {
 }
 
 extension ValueType {
-    fileprivate var fillingCommand: String {
+    fileprivate var fillingCommand: String? {
         switch self {
         case .string: "SET"
         case .set: "SADD"
         case .hash: "HSET"
         case .list: "RPUSH"
         case .sortedSet: "ZADD"
+        case .stream: nil
         }
     }
 

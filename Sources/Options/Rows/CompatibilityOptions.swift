@@ -64,7 +64,6 @@ public enum CompatibilityOptions {
         ("slaveof", ""),
         ("stop-writes-on-bgsave-error", "yes"),
         ("stream-node-max-bytes", "4096"),
-        ("stream-node-max-entries", "100"),
         ("supervised", "no"),
         ("tls-port", "0"),
         ("unixsocket", ""),

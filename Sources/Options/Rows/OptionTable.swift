@@ -14,6 +14,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
+    case streamNodeMaxEntries, streamRead, streamOrderedWait
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
     case logLevel, logFormat, logFile
 
@@ -32,6 +33,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
         "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
+        "stream-node-max-entries", "stream-read", "stream-ordered-wait",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
         "latency-tracking-info-percentiles",
         "log-level", "log-format", "log-file",
@@ -222,6 +224,15 @@ public enum OptionTable {
         OptionRow(
             .trackingTableMaxKeys, section: "server", .integer(0...Int.max), "1000000", changeable: true,
             "Keys remembered for CLIENT TRACKING; beyond that the node invalidates some. 0 for no limit."),
+        OptionRow(
+            .streamNodeMaxEntries, section: "server", .integer(0...1 << 30), "100", changeable: true,
+            "Entries that XADD and XTRIM with ~ remove at a time."),
+        OptionRow(
+            .streamRead, section: "server", .choice(["eager", "ordered"]), "eager", changeable: true,
+            "With ordered, every XREAD shows an entry only when no other region can add one before it."),
+        OptionRow(
+            .streamOrderedWait, section: "server", .integer(0...natural.upperBound), "5000", changeable: true,
+            "Milliseconds for which an ordered XREAD waits for a silent region."),
         OptionRow(
             .slowlogLogSlowerThan, section: "monitoring", .integer(-1...Int.max), "10000", changeable: true,
             "Microseconds from which a command is in SLOWLOG; -1 for none, 0 for all."),

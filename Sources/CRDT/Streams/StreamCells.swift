@@ -1,0 +1,258 @@
+/// A stream as cells of a collection: what they are called, and what they hold.
+///
+///     name                          value
+///     0x8000 + lane (2), id (16)    an entry: its number in the lane, then fields and values
+///     1, writer (2)                 `StreamLedger`: what removed entries leave behind
+///     2, group's name               `GroupStart`: CREATE or SETID
+///     3, group, writer (2)          `GroupProgress`: what that replica knows to be handed out
+///     4, group, consumer's name     `ConsumerTimes`
+///     5, group, id (16)             `StreamClaim` of the first delivery: the entry is pending
+///     6, group, id (16)             `StreamClaim` of a later one
+///
+/// A *lane* is the entries that one replica has added; their ids ascend in the order in which every node receives them. What has
+/// to add up stands in one cell for each writer, and readers unite those. XACK removes cell 5 and XCLAIM writes cell 6, so an
+/// acknowledgement beats a concurrent claim. Any bytes are read as something: a peer's cannot stop this node.
+import Base
+
+public enum StreamName: UInt8 {
+    case ledger = 1
+    case group, progress, consumer, pending, reclaimed
+
+    public static let entryMark: UInt8 = 0x80
+
+    /// What the names of a group's cells of this kind begin with.
+    public func prefix(_ group: [UInt8], then rest: [UInt8] = []) -> [UInt8] {
+        var name: [UInt8] = []
+        name.reserveCapacity(group.count + rest.count + 6)
+        name.append(rawValue)
+        if self != .group {
+            name.append(UInt8(min(group.count, 255)))
+            if group.count >= 255 { withUnsafeBytes(of: UInt32(group.count).bigEndian) { name += $0 } }
+        }
+        name += group
+        name += rest
+        return name
+    }
+
+    public static func bytes(of lane: UInt16) -> [UInt8] { [UInt8(lane >> 8), UInt8(lane & 0xFF)] }
+
+    @inline(__always)
+    public static func withEntry<Result>(_ id: StreamID, lane: UInt16, _ body: (ByteView) -> Result) -> Result {
+        let words = (UInt64(lane | 0x8000).bigEndian, id.milliseconds.bigEndian, id.sequence.bigEndian)
+        return withUnsafePointer(to: words) {
+            body(
+                ByteView(
+                    start: UnsafeRawPointer($0).assumingMemoryBound(to: UInt8.self) + 6, count: 2 + StreamID.byteCount))
+        }
+    }
+
+    public static func isOfEntry(_ name: ByteView) -> Bool { !name.isEmpty && name[0] >= entryMark }
+
+    public static func lane(ofEntry name: ByteView) -> UInt16 { UInt16(rank(name) >> 48) & 0x7FFF }
+
+    /// Never falls while names rise, and tells entries of different milliseconds apart.
+    @inline(__always)
+    public static func rank(_ name: ByteView) -> UInt64 {
+        func number(_ places: Range<Int>) -> UInt64 {
+            places.reduce(0) { $0 << 8 | UInt64($1 < name.count ? name[$1] : 0) }
+        }
+        return number(0..<2) << 48
+            | min(name.count >= 10 ? name.word64(at: 2).byteSwapped : number(2..<10), 1 << 48 - 1)
+    }
+}
+
+/// Its views are valid until the next write to the partition.
+public struct StreamEntry {
+    public let id: StreamID
+    public let lane: UInt16
+    /// How many entries its lane had been given with this one.
+    public let number: UInt64
+    public let partCount: Int
+    private let parts: ByteReader
+
+    public init(name: ByteView, value: ByteView) {
+        id = StreamID(endOf: name)
+        lane = StreamName.lane(ofEntry: name)
+        var reader = ByteReader(value)
+        number = reader.varint()
+        partCount = min(reader.count(), value.count) & ~1
+        parts = reader
+    }
+
+    /// Fields and values in turns.
+    public func forEachPart(_ body: (ByteView) -> Void) {
+        var reader = parts
+        for _ in 0..<partCount { body(reader.lengthPrefixed()) }
+    }
+
+    /// Each part follows with its length.
+    public static func begin(number: UInt64, partCount: Int, in value: inout ByteBuffer) {
+        value.append(varint: number)
+        value.append(varint: partCount)
+    }
+}
+
+public protocol StreamCellValue {
+    init(_ reader: inout ByteReader)
+    func encode(to value: inout ByteBuffer)
+}
+
+extension StreamCellValue {
+    public init(_ value: ByteView) {
+        var reader = ByteReader(value)
+        self.init(&reader)
+    }
+}
+
+/// It also keeps an empty stream in existence.
+public struct StreamLedger: StreamCellValue {
+    public var top = StreamID.zero
+    public var highestDeleted = StreamID.zero
+    /// What XSETID or an import has added to the lanes' numbers, modulo 2^64.
+    public var extraAdded: UInt64 = 0
+    /// Of each lane the highest number among its removed entries.
+    public private(set) var numbers: [(lane: UInt16, number: UInt64)] = []
+
+    public init() {}
+
+    public init(_ reader: inout ByteReader) {
+        (top, highestDeleted, extraAdded) = (reader.streamID(), reader.streamID(), reader.varint())
+        while reader.isValid, !reader.isAtEnd {
+            raise(lane: UInt16(truncatingIfNeeded: reader.varint()), to: reader.varint())
+        }
+    }
+
+    public func encode(to value: inout ByteBuffer) {
+        value.append(top)
+        value.append(highestDeleted)
+        value.append(varint: extraAdded)
+        for (lane, number) in numbers {
+            value.append(varint: UInt64(lane))
+            value.append(varint: number)
+        }
+    }
+
+    public func number(of lane: UInt16) -> UInt64 { numbers.first { $0.lane == lane }?.number ?? 0 }
+
+    /// XINFO's entries-added, once the last entry of each lane is noted.
+    public var added: UInt64 { numbers.reduce(extraAdded) { $0 &+ $1.number } }
+
+    public mutating func note(_ entry: StreamEntry) {
+        top = max(top, entry.id)
+        raise(lane: entry.lane, to: entry.number)
+    }
+
+    public mutating func formUnion(_ other: StreamLedger) {
+        top = max(top, other.top)
+        highestDeleted = max(highestDeleted, other.highestDeleted)
+        extraAdded = max(extraAdded, other.extraAdded)
+        for (lane, number) in other.numbers { raise(lane: lane, to: number) }
+    }
+
+    private mutating func raise(lane: UInt16, to number: UInt64) {
+        guard let place = numbers.firstIndex(where: { $0.lane == lane }) else { return numbers.append((lane, number)) }
+        numbers[place].number = max(numbers[place].number, number)
+    }
+}
+
+public struct GroupStart: StreamCellValue {
+    /// SETID begins a new one, in which earlier progress does not count. Two regions that create one group share the first.
+    public var epoch: UInt64 = 0
+    public var id: StreamID
+    /// The same id where it lay above the stream's top: then the group passes over entries that come later, too.
+    public var floor: StreamID
+    /// ENTRIESREAD; -1 where it was not given.
+    public var entriesRead: Int64
+
+    public init(_ id: StreamID, top: StreamID, entriesRead: Int64) {
+        (self.id, floor, self.entriesRead) = (id, id > top ? id : .zero, entriesRead)
+    }
+
+    public init(_ reader: inout ByteReader) {
+        (epoch, id, floor, entriesRead) = (reader.varint(), reader.streamID(), reader.streamID(), reader.zigzag())
+    }
+
+    public func encode(to value: inout ByteBuffer) {
+        value.append(varint: epoch)
+        value.append(id)
+        value.append(floor)
+        value.append(zigzag: entriesRead)
+    }
+}
+
+public struct GroupProgress: StreamCellValue {
+    public let epoch: UInt64
+    public var handedOut = StreamSpans()
+
+    public init(epoch: UInt64) { self.epoch = epoch }
+
+    public init(_ reader: inout ByteReader) {
+        epoch = reader.varint()
+        while reader.isValid, !reader.isAtEnd {
+            let (lane, low, high) = (UInt16(truncatingIfNeeded: reader.varint()), reader.streamID(), reader.streamID())
+            if low <= high { handedOut.insert(low...high, lane: lane) }
+        }
+    }
+
+    public func encode(to value: inout ByteBuffer) {
+        value.append(varint: epoch)
+        for span in handedOut.spans {
+            value.append(varint: UInt64(span.lane))
+            value.append(span.ids.lowerBound)
+            value.append(span.ids.upperBound)
+        }
+    }
+
+    public mutating func formUnion(_ other: GroupProgress) {
+        guard other.epoch == epoch else { return }
+        if handedOut.spans.isEmpty { return handedOut = other.handedOut }
+        for span in other.handedOut.spans { handedOut.insert(span.ids, lane: span.lane) }
+    }
+
+    public func lastDelivered(_ start: GroupStart) -> StreamID {
+        handedOut.spans.reduce(start.id) { max($0, $1.ids.upperBound) }
+    }
+}
+
+public struct ConsumerTimes: StreamCellValue {
+    public var seenMilliseconds: Int64
+    /// When it last got an entry; -1 for never.
+    public var activeMilliseconds: Int64
+
+    public init(seen: Int64, active: Int64) { (seenMilliseconds, activeMilliseconds) = (max(seen, 0), max(active, -1)) }
+
+    public init(_ reader: inout ByteReader) { self.init(seen: reader.zigzag(), active: reader.zigzag()) }
+
+    public func encode(to value: inout ByteBuffer) {
+        value.append(zigzag: seenMilliseconds)
+        value.append(zigzag: activeMilliseconds)
+    }
+}
+
+public struct StreamClaim: StreamCellValue {
+    public var consumer: [UInt8]
+    /// Where the consumer was connected.
+    public var node: UInt8
+    public var deliveredMilliseconds: Int64
+    public var deliveries: Int64
+
+    public init(_ consumer: [UInt8], node: UInt8, at milliseconds: Int64, deliveries: Int64) {
+        (self.consumer, self.node, deliveredMilliseconds, self.deliveries) = (
+            consumer, node, max(milliseconds, 0), deliveries
+        )
+    }
+
+    public init(_ reader: inout ByteReader) {
+        self.init(reader.lengthPrefixed().array, node: reader.byte(), at: reader.zigzag(), deliveries: reader.zigzag())
+    }
+
+    public func encode(to value: inout ByteBuffer) {
+        value.append(varint: consumer.count)
+        value.append(consumer)
+        value.append(node)
+        value.append(zigzag: deliveredMilliseconds)
+        value.append(zigzag: deliveries)
+    }
+
+    public func idleMilliseconds(at now: Int64) -> Int64 { max(now - deliveredMilliseconds, 0) }
+}

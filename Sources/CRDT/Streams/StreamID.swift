@@ -1,0 +1,100 @@
+/// The ids of stream entries, and sets of them.
+import Base
+
+public struct StreamID: Comparable, Hashable, Sendable, CustomStringConvertible {
+    public var milliseconds: UInt64
+    public var sequence: UInt64
+
+    public static let zero = StreamID(0, 0)
+    public static let max = StreamID(.max, .max)
+    public static let byteCount = 16
+
+    public init(_ milliseconds: UInt64, _ sequence: UInt64) {
+        self.milliseconds = milliseconds
+        self.sequence = sequence
+    }
+
+    /// From the last bytes of a cell's name; zero where there are too few.
+    public init(endOf name: ByteView) {
+        let start = name.count - Self.byteCount
+        self = start < 0 ? .zero : StreamID(name.word64(at: start).byteSwapped, name.word64(at: start + 8).byteSwapped)
+    }
+
+    /// They sort as the ids do.
+    public var bytes: [UInt8] { withUnsafeBytes(of: (milliseconds.bigEndian, sequence.bigEndian)) { Array($0) } }
+
+    public var next: StreamID? {
+        sequence < .max
+            ? StreamID(milliseconds, sequence + 1) : milliseconds < .max ? StreamID(milliseconds + 1, 0) : nil
+    }
+
+    public var previous: StreamID? {
+        sequence > 0 ? StreamID(milliseconds, sequence - 1) : milliseconds > 0 ? StreamID(milliseconds - 1, .max) : nil
+    }
+
+    /// The lowest id from this one on that no other replica makes: the low ten bits are the replica.
+    public func ownFromHere(_ replica: Replica) -> StreamID? {
+        let own = UInt64(replica.rawValue)
+        let (raised, overflow) = sequence.addingReportingOverflow((own &- sequence) & 1023)
+        return !overflow ? StreamID(milliseconds, raised) : milliseconds < .max ? StreamID(milliseconds + 1, own) : nil
+    }
+
+    public static func < (left: StreamID, right: StreamID) -> Bool {
+        (left.milliseconds, left.sequence) < (right.milliseconds, right.sequence)
+    }
+
+    public var description: String { "\(milliseconds)-\(sequence)" }
+}
+
+/// Intervals of ids, for each lane apart. One set for all lanes would cover entries that other regions have yet to send.
+public struct StreamSpans: Equatable, Sendable {
+    public struct Span: Equatable, Sendable {
+        public let lane: UInt16
+        public var ids: ClosedRange<StreamID>
+    }
+
+    /// By lane, then ascending; no two of a lane touch.
+    public private(set) var spans: [Span] = []
+
+    public init() {}
+
+    public mutating func insert(_ ids: ClosedRange<StreamID>, lane: UInt16) {
+        let first =
+            spans.firstIndex { $0.lane > lane || $0.lane == lane && $0.ids.upperBound.next ?? .max >= ids.lowerBound }
+            ?? spans.count
+        var (end, joined) = (first, ids)
+        while end < spans.count, spans[end].lane == lane, spans[end].ids.lowerBound <= ids.upperBound.next ?? .max {
+            joined =
+                min(joined.lowerBound, spans[end].ids.lowerBound)...max(joined.upperBound, spans[end].ids.upperBound)
+            end += 1
+        }
+        spans.replaceSubrange(first..<end, with: CollectionOfOne(Span(lane: lane, ids: joined)))
+    }
+
+    public func contains(_ id: StreamID, lane: UInt16) -> Bool {
+        spans.contains { $0.lane == lane && $0.ids.contains(id) }
+    }
+
+    /// The ids of a lane above `floor` that are not in the set.
+    public func gaps(lane: UInt16, above floor: StreamID) -> [ClosedRange<StreamID>] {
+        var gaps: [ClosedRange<StreamID>] = []
+        var covered = floor
+        for span in spans where span.lane == lane {
+            if let low = covered.next, let high = span.ids.lowerBound.previous, low <= high { gaps.append(low...high) }
+            covered = max(covered, span.ids.upperBound)
+        }
+        if let low = covered.next { gaps.append(low...StreamID.max) }
+        return gaps
+    }
+}
+
+extension ByteBuffer {
+    mutating func append(_ id: StreamID) {
+        append(varint: id.milliseconds)
+        append(varint: id.sequence)
+    }
+}
+
+extension ByteReader {
+    mutating func streamID() -> StreamID { StreamID(varint(), varint()) }
+}

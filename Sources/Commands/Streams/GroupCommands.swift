@@ -1,0 +1,102 @@
+/// XGROUP: consumer groups and their consumers.
+import Base
+import CRDT
+import Engine
+import RESP
+
+let groupCommands: [Command] = [
+    Command(
+        name: "XGROUP", arity: -2, summary: "A container for consumer groups commands.", since: "5.0.0",
+        group: "stream",
+        complexity: "Depends on subcommand.",
+        subcommands: [
+            streamRow(
+                "CREATE", -5, [.write, .denyOutOfMemory], .one("RW INSERT", at: 2),
+                "key group id [MKSTREAM] [ENTRIESREAD entries-read]",
+                "Creates a consumer group.",
+                conflict: "two of one name are one group; it gets the entries that neither region had seen"
+            ) { (call) throws(CommandError) in try start(&call, creates: true) },
+            streamRow(
+                "CREATECONSUMER", 5, [.write, .denyOutOfMemory], .one("RW INSERT", at: 2), "key group consumer",
+                "Creates a consumer in a consumer group.", since: "6.2.0", conflict: "two of one name are one consumer"
+            ) { (call) throws(CommandError) in
+                let (group, name) = (try call.namedGroup(), call.arguments[4].array)
+                try call.checkNames(4..<5)
+                if group.has(consumer: name) { return call.reply.integer(0) }
+                group.see(name, isActive: false)
+                call.reply.integer(1)
+            },
+            streamRow(
+                "DELCONSUMER", 5, [.write], .one("RW DELETE", at: 2), "key group consumer",
+                "Deletes a consumer from a consumer group.",
+                conflict: "a consumer that reads elsewhere at the same time stays, with what it got there"
+            ) { (call) throws(CommandError) in
+                let pending = try call.namedGroup().remove(consumer: call.arguments[4].array)
+                if pending != nil { call.notify(.stream, "xgroup-delconsumer", at: 2) }
+                call.reply.integer(pending ?? 0)
+            },
+            streamRow(
+                "DESTROY", 4, [.write], .one("RW DELETE", at: 2), "key group", "Destroys a consumer group.",
+                conflict: "beats reading; a group created or set elsewhere at the same time stays"
+            ) { (call) throws(CommandError) in
+                guard let stream = try call.streamToChange(2) else { throw needsStream }
+                guard stream.group(call.arguments[3]) != nil else { return call.reply.integer(0) }
+                stream.destroyGroup(call.arguments[3])
+                stream.cells.notify("xgroup-destroy")
+                call.reply.integer(1)
+            },
+            streamHelpRow,
+            streamRow(
+                "SETID", -5, [.write], .one("RW UPDATE", at: 2), "key group id [ENTRIESREAD entries-read]",
+                "Sets the last-delivered ID of a consumer group.",
+                conflict: "the later stays; what other regions read at the same time is offered again"
+            ) { (call) throws(CommandError) in try start(&call, creates: false) },
+        ])
+]
+
+private let needsStream = CommandError.fixed(
+    "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically."
+)
+
+extension Invocation {
+    fileprivate func namedGroup() throws(CommandError) -> GroupHandle {
+        guard let stream = try streamToChange(2) else { throw needsStream }
+        guard let group = stream.group(arguments[3]) else { throw .noGroup(arguments[2], arguments[3]) }
+        return group
+    }
+}
+
+private func start(_ call: inout Invocation, creates: Bool) throws(CommandError) {
+    var (makesStream, entriesRead, index) = (false, Int64(-1), 5)
+    while index < call.arguments.count {
+        if creates, call.arguments.isWord(index, "mkstream") {
+            makesStream = true
+        } else {
+            guard call.arguments.isWord(index, "entriesread"), index + 1 < call.arguments.count else {
+                throw .badSubcommand(call)
+            }
+            index += 1
+            entriesRead = try call.arguments.integer(index)
+            if entriesRead < -1 { throw .fixed("ERR value for ENTRIESREAD must be positive or -1") }
+        }
+        index += 1
+    }
+    let present = creates ? try call.streamToChange(2) : try call.namedGroup().stream
+    if present == nil, !makesStream { throw needsStream }
+    let id: StreamID
+    if call.arguments.isWord(4, "$") {
+        id = present?.ledger.top ?? .zero
+    } else {
+        id =
+            creates || call.arguments[4].count > 1
+            ? try call.arguments.streamID(4) : try call.arguments.streamBound(4, isStart: true)
+    }
+    if creates, present?.group(call.arguments[3]) != nil {
+        throw .fixed("BUSYGROUP Consumer Group name already exists")
+    }
+    try call.checkNames(3..<4)
+    let stream = StreamHandle(try call.collectionToFill(2, .stream, elements: 2))
+    stream.startGroup(call.arguments[3], at: id, entriesRead: entriesRead)
+    stream.cells.notify(creates ? "xgroup-create" : "xgroup-setid")
+    call.reply.ok()
+}

@@ -1,0 +1,212 @@
+/// Entries that a consumer has got and not acknowledged. Every region knows them, so any can take them over.
+import Base
+import CRDT
+import Engine
+import RESP
+
+let pendingCommands: [Command] = [
+    streamRow(
+        "XACK", -4, [.write, .fast], .one("RW UPDATE"), "key group id [id ...]",
+        "Returns the number of messages that were successfully acknowledged by the consumer group member of a stream.",
+        conflict: "beats a claim; a delivery that this node has not heard of yet stays pending"
+    ) { (call) throws(CommandError) in
+        guard let group = try call.streamToChange(1)?.group(call.arguments[2]) else { return call.reply.integer(0) }
+        call.reply.integer(try call.arguments.streamIDs(3..<call.arguments.count).count { group.acknowledge($0) })
+    },
+    streamRow(
+        "XPENDING", -3, [.readOnly], .one("RO ACCESS"), "key group [[IDLE min-idle-time] start end count [consumer]]",
+        "Returns the information and entries from a stream consumer group's pending entries list.", pending),
+    streamRow(
+        "XCLAIM", -6, [.write, .fast], .one("RW UPDATE"),
+        "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
+        "Changes, or acquires, ownership of a message in a consumer group.",
+        conflict: "both consumers get the entry, and the later owns it", claim),
+    streamRow(
+        "XAUTOCLAIM", -6, [.write, .fast], .one("RW DELETE"),
+        "key group consumer min-idle-time start [COUNT count] [JUSTID]",
+        "Changes, or acquires, ownership of idle messages in a consumer group.", since: "6.2.0",
+        conflict: "regions that call it at least every ten seconds take turns", claimIdle),
+]
+
+/// Which pending entries this node may take over now.
+struct Reclaiming {
+    fileprivate let idleMilliseconds: Int64
+    fileprivate let turns: Turns?
+    fileprivate let now: Int64
+
+    func admits(_ id: StreamID, _ claim: StreamClaim) -> Bool {
+        let overdue = claim.idleMilliseconds(at: now) - idleMilliseconds
+        return overdue >= 0
+            && turns?.isOurs(lot: id.milliseconds, writer: claim.node, since: now - overdue, at: now) != false
+    }
+}
+
+extension StreamClaim {
+    func following(_ former: StreamClaim, counts: Bool = true) -> StreamClaim {
+        var claim = self
+        claim.deliveries = former.deliveries &+ (counts ? 1 : 0)
+        return claim
+    }
+}
+
+extension Invocation {
+    func newClaim(by consumer: ByteView) -> StreamClaim {
+        StreamClaim(consumer.array, node: node.replica.node, at: nowMilliseconds, deliveries: 1)
+    }
+
+    /// The nodes that reclaim need not be those that read, so they have turns of their own.
+    func reclaiming(in group: GroupHandle, idleMilliseconds: Int64) -> Reclaiming {
+        let turns = (group.name + [0]).withView { self.turns(of: group.stream.cells.key, group: $0) }
+        return Reclaiming(idleMilliseconds: max(idleMilliseconds, 0), turns: turns, now: nowMilliseconds)
+    }
+
+    fileprivate func group(of stream: StreamHandle?) throws(CommandError) -> GroupHandle {
+        try checkNames(2..<min(arguments.count, 4))
+        guard let group = stream?.group(arguments[2]) else { throw .noStreamOrGroup(arguments[1], arguments[2]) }
+        return group
+    }
+
+    fileprivate func number(_ index: Int, _ what: StaticString) throws(CommandError) -> Int64 {
+        guard let number = arguments[index].canonicalInteger else {
+            throw .built("ERR Invalid \(what) argument for \(command.pointee.name)")
+        }
+        return number
+    }
+
+    fileprivate func replyClaimed(_ ids: [StreamID], _ group: GroupHandle, onlyIDs: Bool) {
+        if !ids.isEmpty { group.see(arguments[3].array, isActive: true) }
+        if onlyIDs { reply.ids(ids) } else { reply.entries(ids.flatMap { group.stream.entries($0...$0) }) }
+    }
+}
+
+@Sendable
+private func pending(_ call: inout Invocation) throws(CommandError) {
+    let arguments = call.arguments
+    if arguments.count == 3 { return summarize(try call.group(of: call.stream(1)), &call.reply) }
+    guard 6...9 ~= arguments.count else { throw .syntax }
+    let first = arguments.isWord(3, "idle") ? 5 : 3
+    let idle = first == 5 ? try arguments.integer(4) : 0
+    guard first + 2 < arguments.count else { throw .syntax }
+    let limit = try arguments.integer(first + 2)
+    let (low, high) = (
+        try arguments.streamBound(first, isStart: true), try arguments.streamBound(first + 1, isStart: false)
+    )
+    let (consumer, now) = (first + 3 < arguments.count ? arguments[first + 3].array : nil, call.nowMilliseconds)
+    var found: [(StreamID, StreamClaim)] = []
+    try call.group(of: call.stream(1)).forEachPending(from: low) { id, claim in
+        guard id <= high, found.count < limit else { return false }
+        if consumer == nil || claim.consumer == consumer, claim.idleMilliseconds(at: now) >= idle {
+            found.append((id, claim))
+        }
+        return true
+    }
+    call.reply.array(found.count)
+    for (id, claim) in found {
+        call.reply.array(4)
+        call.reply.id(id)
+        call.reply.bulk(bytes: claim.consumer)
+        call.reply.integer(claim.idleMilliseconds(at: now))
+        call.reply.integer(claim.deliveries)
+    }
+}
+
+private func summarize(_ group: GroupHandle, _ reply: inout ReplyWriter) {
+    let owners = group.consumers.filter { !$0.pending.isEmpty }
+    reply.array(4)
+    reply.integer(group.pendingCount)
+    for end in [owners.compactMap(\.pending.first).min(), owners.compactMap(\.pending.last).max()] {
+        if let end { reply.id(end) } else { reply.null() }
+    }
+    if owners.isEmpty { return reply.nullArray() }
+    reply.array(owners.count)
+    for owner in owners {
+        reply.array(2)
+        reply.bulk(bytes: owner.name)
+        reply.bulk(Int64(owner.pending.count))
+    }
+}
+
+@Sendable
+private func claim(_ call: inout Invocation) throws(CommandError) {
+    let (group, now) = (try call.group(of: call.streamToChange(1)), call.nowMilliseconds)
+    let idle = try call.number(4, "min-idle-time")
+    var (ids, index) = ([StreamID](), 5)
+    while index < call.arguments.count, let id = try? call.arguments.streamID(index) {
+        ids.append(id)
+        index += 1
+    }
+    var (isForced, onlyIDs, deliveries, time, last) = (false, false, Int64(-1), now, StreamID.zero)
+    while index < call.arguments.count {
+        let (word, hasValue) = (call.arguments[index].string.lowercased(), index + 1 < call.arguments.count)
+        switch word {
+        case "force": isForced = true
+        case "justid": onlyIDs = true
+        case "idle" where hasValue: time = now &- (try call.number(index + 1, "IDLE option"))
+        case "time" where hasValue: time = try call.number(index + 1, "TIME option")
+        case "retrycount" where hasValue: deliveries = try call.number(index + 1, "RETRYCOUNT option")
+        case "lastid" where hasValue: last = try call.arguments.streamID(index + 1)
+        default: throw .quoting("ERR Unrecognized XCLAIM option '", call.arguments[index])
+        }
+        index += word == "force" || word == "justid" ? 1 : 2
+    }
+    if last > group.progress.lastDelivered(group.start) {
+        group.stream.startGroup(call.arguments[2], at: last, entriesRead: -1)
+    }
+    var fresh = call.newClaim(by: call.arguments[3])
+    if 0...now ~= time { fresh.deliveredMilliseconds = time }
+    let claimed = ids.filter { id in
+        guard group.stream.count(of: id...id) > 0 else {
+            if group.hasSeenEntry(id) { group.acknowledge(id) }
+            return false
+        }
+        let former = group.claim(on: id)
+        guard former.map({ $0.idleMilliseconds(at: now) >= idle }) ?? isForced else { return false }
+        var claim = fresh.following(former ?? fresh, counts: !onlyIDs)
+        if deliveries >= 0 { claim.deliveries = deliveries }
+        if former == nil { group.deliver(id, claim) } else { group.redeliver(id, claim) }
+        return true
+    }
+    call.replyClaimed(claimed, group, onlyIDs: onlyIDs)
+}
+
+@Sendable
+private func claimIdle(_ call: inout Invocation) throws(CommandError) {
+    let (idle, start) = (try call.number(4, "min-idle-time"), try call.arguments.streamBound(5, isStart: true))
+    var (limit, onlyIDs, index) = (100, false, 6)
+    while index < call.arguments.count {
+        if call.arguments.isWord(index, "count"), index + 1 < call.arguments.count {
+            index += 1
+            guard let count = call.arguments[index].canonicalInteger, 1...Int64.max / 16 ~= count else {
+                throw .fixed("ERR COUNT must be > 0")
+            }
+            limit = Int(count)
+        } else {
+            guard call.arguments.isWord(index, "justid") else { throw .syntax }
+            onlyIDs = true
+        }
+        index += 1
+    }
+    let group = try call.group(of: call.streamToChange(1))
+    let rule = call.reclaiming(in: group, idleMilliseconds: idle)
+    var (claimed, deleted, cursor, looks) = ([(id: StreamID, former: StreamClaim)](), [StreamID](), StreamID.zero, 0)
+    group.forEachPending(from: start) { id, claim in
+        guard claimed.count + deleted.count < limit, looks < 10 * limit else {
+            cursor = id
+            return false
+        }
+        looks += 1
+        if group.stream.count(of: id...id) == 0 {
+            if group.hasSeenEntry(id) { deleted.append(id) }
+        } else if rule.admits(id, claim) {
+            claimed.append((id, claim))
+        }
+        return true
+    }
+    let fresh = call.newClaim(by: call.arguments[3])
+    for (id, former) in claimed { group.redeliver(id, fresh.following(former, counts: !onlyIDs)) }
+    for id in deleted { group.acknowledge(id) }
+    call.reply.array(3)
+    call.reply.id(cursor)
+    call.replyClaimed(claimed.map(\.id), group, onlyIDs: onlyIDs)
+    call.reply.ids(deleted)
+}

@@ -1,0 +1,154 @@
+/// A stream of Redis' RDB format (types 15, 19 and 21) as cells. Its entries go into lane 0, which is no replica's.
+///
+///     stream   = nodes (first id, listpack)…, length, top, [first id, highest deleted, added], groups…
+///     listpack = living, deleted, fields…, 0, then (flags, id less the first, [count, fields and] values, length)…
+///     group    = name, last delivered, [entries read], pending (id, time, deliveries)…, consumers (name, times, ids)…
+import Base
+import CRDT
+
+struct RDBStreamReader<Failure: Error>: ~Copyable {
+    private let type: UInt8
+    private let readString: (inout ByteBuffer) throws(Failure) -> Void
+    private let readBytes: (Int, inout ByteBuffer) throws(Failure) -> Void
+    private var ledger = StreamLedger()
+    /// Two regions may have given one id to two entries.
+    private var lane: UInt16 = 0
+    private var isWhole = true
+
+    init(
+        type: UInt8, string: @escaping (inout ByteBuffer) throws(Failure) -> Void,
+        bytes: @escaping (Int, inout ByteBuffer) throws(Failure) -> Void
+    ) {
+        self.type = type
+        readString = string
+        readBytes = bytes
+    }
+
+    /// Appends names and values in turns. False where the input is damaged. Counts come from outside: each round reads at least
+    /// a byte, so the input's end bounds them.
+    mutating func read(into cells: inout NameList) throws(Failure) -> Bool {
+        for _ in 0..<(try number()) {
+            let (first, packed) = (try string(), try string())
+            guard first.count == StreamID.byteCount,
+                packed.withView({ readNode($0, first: first.withView(StreamID.init(endOf:)), &cells) })
+            else { return false }
+        }
+        guard try number() == ledger.added else { return false }
+        ledger.top = max(ledger.top, try id())
+        if type >= 19 {
+            _ = try id()
+            ledger.highestDeleted = try id()
+            ledger.extraAdded = try number() &- ledger.added
+        }
+        append(ledger, as: [StreamName.ledger.rawValue, 0, 0], &cells)
+        var names: Set<[UInt8]> = []
+        for _ in 0..<(try number()) {
+            let name = try string()
+            guard names.insert(name).inserted, try readGroup(name, &cells) else { return false }
+        }
+        return isWhole
+    }
+
+    private mutating func readNode(_ packed: ByteView, first: StreamID, _ cells: inout NameList) -> Bool {
+        guard var reader = PackedReader(packed, .listpack) else { return false }
+        var part = ByteBuffer()
+        var isSound = true
+        func text() -> [UInt8] {
+            part.removeAll()
+            if reader.next(into: &part) != .element { isSound = false }
+            return part.array
+        }
+        func integer() -> UInt64 {
+            let number = text().withView { $0.canonicalInteger }
+            if number == nil { isSound = false }
+            return UInt64(bitPattern: number ?? 0)
+        }
+        func count() -> Int { Int(min(integer(), UInt64(packed.count))) }
+        let entries = count() + count()
+        let fields = (0..<count()).map { _ in text() }
+        _ = integer()
+        for _ in 0..<entries where isSound {
+            let (flags, id) = (integer(), StreamID(first.milliseconds &+ integer(), first.sequence &+ integer()))
+            let parts = flags & 2 != 0 ? fields.flatMap { [$0, text()] } : (0..<2 * count()).map { _ in text() }
+            _ = integer()
+            if flags & 1 != 0 { continue }
+            guard id >= ledger.top, lane < 1023 else { return false }
+            lane = id == ledger.top ? lane + 1 : 0
+            var value = ByteBuffer()
+            StreamEntry.begin(number: ledger.number(of: lane) + 1, partCount: parts.count, in: &value)
+            for part in parts {
+                value.append(varint: part.count)
+                value.append(part)
+            }
+            guard Limits.admitsValue(bytes: value.count) else { return false }
+            StreamName.withEntry(id, lane: lane) {
+                ledger.note(StreamEntry(name: $0, value: value.view))
+                cells.append($0)
+            }
+            cells.append(value.view)
+        }
+        return isSound && reader.next(into: &part) == .end
+    }
+
+    private mutating func readGroup(_ name: [UInt8], _ cells: inout NameList) throws(Failure) -> Bool {
+        let start = GroupStart(
+            try id(), top: ledger.top, entriesRead: type >= 19 ? Int64(bitPattern: try number()) : -1)
+        var progress = GroupProgress(epoch: start.epoch)
+        for (lane, _) in ledger.numbers { progress.handedOut.insert(.zero...start.id, lane: lane) }
+        append(start, as: StreamName.group.prefix(name), &cells)
+        append(progress, as: StreamName.progress.prefix(name, then: [0, 0]), &cells)
+        var (claims, consumers) = ([[UInt8]: StreamClaim](), Set<[UInt8]>())
+        for _ in 0..<(try number()) {
+            let id = try bytes(StreamID.byteCount)
+            claims[id] = StreamClaim([], node: 0, at: try time(), deliveries: Int64(clamping: try number()))
+        }
+        for _ in 0..<(try number()) {
+            let (consumer, seen) = (try string(), try time())
+            guard consumers.insert(consumer).inserted else { return false }
+            append(
+                ConsumerTimes(seen: seen, active: type >= 21 ? try time() : seen),
+                as: StreamName.consumer.prefix(name, then: consumer), &cells)
+            for _ in 0..<(try number()) {
+                let id = try bytes(StreamID.byteCount)
+                guard var claim = claims.removeValue(forKey: id) else { return false }
+                claim.consumer = consumer
+                append(claim, as: StreamName.pending.prefix(name, then: id), &cells)
+            }
+        }
+        return claims.isEmpty
+    }
+
+    private mutating func append(_ value: some StreamCellValue, as name: [UInt8], _ cells: inout NameList) {
+        var encoded = ByteBuffer()
+        value.encode(to: &encoded)
+        if !Limits.admitsValue(bytes: 2 * max(name.count, encoded.count) + 64) { isWhole = false }
+        name.withView { cells.append($0) }
+        cells.append(encoded.view)
+    }
+
+    private func string() throws(Failure) -> [UInt8] {
+        var part = ByteBuffer()
+        try readString(&part)
+        return part.array
+    }
+
+    private func bytes(_ count: Int) throws(Failure) -> [UInt8] {
+        var part = ByteBuffer(capacity: count)
+        try readBytes(count, &part)
+        return part.array
+    }
+
+    private func time() throws(Failure) -> Int64 { try bytes(8).withView { Int64(bitPattern: $0.word64(at: 0)) } }
+
+    private mutating func id() throws(Failure) -> StreamID { StreamID(try number(), try number()) }
+
+    /// A length with all its 64 bits.
+    private mutating func number() throws(Failure) -> UInt64 {
+        let first = try bytes(1)[0]
+        if first < 0x40 { return UInt64(first) }
+        if first > 0x81 { isWhole = false }
+        return try bytes(first < 0x80 ? 1 : first == 0x80 ? 4 : 8).reduce(first < 0x80 ? UInt64(first & 0x3F) : 0) {
+            $0 << 8 | UInt64($1)
+        }
+    }
+}

@@ -1,0 +1,114 @@
+/// What the commands of streams share: ids as arguments, entries as replies, rows.
+import Base
+import CRDT
+import Engine
+import RESP
+
+func streamRow(
+    _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ key: KeySpec, _ arguments: StaticString,
+    _ summary: StaticString, since: StaticString = "5.0.0", conflict: StaticString = "", _ handler: @escaping Handler
+) -> Command {
+    Command(
+        name: name, arity: arity, flags: flags, keys: [key], arguments: arguments, summary: summary, since: since,
+        group: "stream", complexity: "O(log(N)) for each entry or pending entry that it looks at.", conflict: conflict,
+        handler: handler)
+}
+
+let streamHelpRow = Command(
+    name: "HELP", arity: 2, flags: [.loading, .stale], summary: "Returns helpful text about the different subcommands.",
+    since: "5.0.0", group: "stream"
+) { call in call.replyHelpFromRows() }
+
+extension CommandError {
+    static let badStreamID = CommandError.fixed("ERR Invalid stream ID specified as stream command argument")
+
+    static func noStreamOrGroup(_ key: ByteView, _ group: ByteView, _ suffix: String = "") -> CommandError {
+        .built("NOGROUP No such key '\(key.string)' or consumer group '\(group.string)'\(suffix)")
+    }
+
+    static func noGroup(_ key: ByteView, _ group: ByteView) -> CommandError {
+        .built("NOGROUP No such consumer group '\(group.string)' for key name '\(key.string)'")
+    }
+}
+
+extension StreamID {
+    /// `ms` or `ms-seq`.
+    init(text: ByteView, missingSequence: UInt64 = 0) throws(CommandError) {
+        func number(_ digits: ByteView) throws(CommandError) -> UInt64 {
+            guard digits.count < 128,
+                let value = digits.canonicalInteger.flatMap({ UInt64(exactly: $0) }) ?? UInt64(digits.string)
+            else { throw .badStreamID }
+            return value
+        }
+        let dash = text.firstIndex(of: UInt8(ascii: "-")) ?? text.count
+        self.init(
+            try number(text.slice(0, dash)), dash == text.count ? missingSequence : try number(text.dropFirst(dash + 1))
+        )
+    }
+}
+
+extension Arguments {
+    func streamID(_ index: Int) throws(CommandError) -> StreamID { try StreamID(text: self[index]) }
+
+    func streamIDs(_ indices: Range<Int>) throws(CommandError) -> [StreamID] {
+        try indices.map { (index) throws(CommandError) in try streamID(index) }
+    }
+
+    /// One end of an interval: also `-`, `+`, and `(` for an id that does not belong to it.
+    func streamBound(_ index: Int, isStart: Bool) throws(CommandError) -> StreamID {
+        if isWord(index, "-") { return .zero }
+        if isWord(index, "+") { return .max }
+        let isOpen = self[index].count > 1 && self[index][0] == UInt8(ascii: "(")
+        let id = try StreamID(text: self[index].dropFirst(isOpen ? 1 : 0), missingSequence: isStart ? 0 : .max)
+        guard let bound = !isOpen ? id : isStart ? id.next : id.previous else {
+            throw .built("ERR invalid \(isStart ? "start" : "end") ID for the interval")
+        }
+        return bound
+    }
+}
+
+extension Invocation {
+    func stream(_ index: Int) throws(CommandError) -> StreamHandle? {
+        try collection(index, .stream).map(StreamHandle.init)
+    }
+
+    /// Names of groups and consumers become parts of cells, which every node has to be able to read.
+    func checkNames(_ indices: Range<Int>) throws(CommandError) {
+        for index in indices where !Limits.admitsValue(bytes: 2 * arguments[index].count + 64) { throw .stringTooLong }
+    }
+
+    func streamToChange(_ index: Int) throws(CommandError) -> StreamHandle? {
+        try collectionToTakeFrom(index, .stream, elements: 2).map(StreamHandle.init)
+    }
+}
+
+extension ReplyWriter {
+    mutating func id(_ id: StreamID) {
+        guard let milliseconds = Int64(exactly: id.milliseconds), let sequence = Int64(exactly: id.sequence) else {
+            return bulk(id.description)
+        }
+        bulkHeader(decimalLength(milliseconds) + 1 + decimalLength(sequence))
+        buffer.append(decimal: milliseconds)
+        buffer.append(UInt8(ascii: "-"))
+        buffer.append(decimal: sequence)
+        lineEnd()
+    }
+
+    mutating func ids(_ ids: [StreamID]) {
+        array(ids.count)
+        for one in ids { id(one) }
+    }
+
+    /// The caller adds `extras` more elements.
+    mutating func entry(_ entry: StreamEntry, extras: Int = 0) {
+        array(2 + extras)
+        id(entry.id)
+        array(entry.partCount)
+        entry.forEachPart { bulk($0) }
+    }
+
+    mutating func entries(_ entries: [StreamEntry]) {
+        array(entries.count)
+        for one in entries { entry(one) }
+    }
+}

@@ -1,0 +1,145 @@
+/// XINFO. A group's lag is counted, so it is never null.
+import Base
+import CRDT
+import Engine
+import RESP
+import Synchronization
+
+let streamInfoCommands: [Command] = [
+    Command(
+        name: "XINFO", arity: -2, summary: "A container for stream introspection commands.", since: "5.0.0",
+        group: "stream", complexity: "Depends on subcommand.",
+        subcommands: [
+            streamRow(
+                "CONSUMERS", 4, [.readOnly], .one("RO ACCESS", at: 2), "key group",
+                "Returns a list of the consumers in a consumer group.", consumers),
+            streamRow(
+                "GROUPS", 3, [.readOnly], .one("RO ACCESS", at: 2), "key",
+                "Returns a list of the consumer groups of a stream.", groups),
+            streamHelpRow,
+            streamRow(
+                "STREAM", -3, [.readOnly], .one("RO ACCESS", at: 2), "key [FULL [COUNT count]]",
+                "Returns information about a stream.", describe),
+        ])
+]
+
+@Sendable
+private func consumers(_ call: inout Invocation) throws(CommandError) {
+    guard let stream = try call.stream(2) else { throw .noSuchKey }
+    guard let consumers = stream.group(call.arguments[3])?.consumers else {
+        throw .noGroup(call.arguments[2], call.arguments[3])
+    }
+    call.reply.array(consumers.count)
+    for (name, times, pending) in consumers {
+        call.reply.begin(name, fields: 4)
+        call.reply.field("pending", pending.count)
+        call.reply.field("idle", max(call.nowMilliseconds - times.seenMilliseconds, 0))
+        call.reply.field(
+            "inactive", times.activeMilliseconds < 0 ? -1 : max(call.nowMilliseconds - times.activeMilliseconds, 0))
+    }
+}
+
+@Sendable
+private func groups(_ call: inout Invocation) throws(CommandError) {
+    guard let groups = try call.stream(2)?.groups else { throw .noSuchKey }
+    call.reply.array(groups.count)
+    for group in groups {
+        call.reply.begin(group.name, fields: 6)
+        call.reply.field("consumers", group.consumerCount)
+        call.reply.field("pending", group.pendingCount)
+        call.reply.progress(of: group)
+    }
+}
+
+@Sendable
+private func describe(_ call: inout Invocation) throws(CommandError) {
+    guard let stream = try call.stream(2) else { throw .noSuchKey }
+    let count = call.arguments.count
+    guard
+        count == 3
+            || call.arguments.isWord(3, "full") && (count == 4 || count == 6 && call.arguments.isWord(4, "count"))
+    else { throw .badSubcommand(call) }
+    let wanted = count == 6 ? try call.arguments.integer(5) : 10
+    let limit = wanted < 0 ? 10 : wanted == 0 ? Int.max : Int(wanted)
+    let (ledger, first, groups) = (stream.ledger, stream.entries(limit: 1).first, stream.groups)
+    let size = call.node.streamNodeEntries.load(ordering: .relaxed)
+    let nodes = (stream.length + size - 1) / size
+    call.reply.map(count == 3 ? 10 : 9)
+    call.reply.field("length", stream.length)
+    call.reply.field("radix-tree-keys", nodes)
+    call.reply.field("radix-tree-nodes", nodes + 1)
+    call.reply.field("last-generated-id", ledger.top)
+    call.reply.field("max-deleted-entry-id", ledger.highestDeleted)
+    call.reply.field("entries-added", ledger.added)
+    call.reply.field("recorded-first-entry-id", first?.id ?? .zero)
+    if count == 3 {
+        call.reply.field("groups", groups.count)
+        for (name, entry) in [("first-entry", first), ("last-entry", stream.entries(limit: 1, reversed: true).first)] {
+            call.reply.bulk(name)
+            if let entry { call.reply.entry(entry) } else { call.reply.null() }
+        }
+        return
+    }
+    call.reply.bulk("entries")
+    call.reply.entries(stream.entries(limit: limit))
+    call.reply.bulk("groups")
+    call.reply.array(groups.count)
+    for group in groups { call.reply.describe(group, limit: limit) }
+}
+
+extension ReplyWriter {
+    fileprivate mutating func begin(_ name: [UInt8], fields: Int) {
+        map(fields)
+        bulk("name")
+        bulk(bytes: name)
+    }
+
+    fileprivate mutating func field(_ name: StaticString, _ number: some BinaryInteger) {
+        bulk(name)
+        integer(Int64(truncatingIfNeeded: number))
+    }
+
+    fileprivate mutating func field(_ name: StaticString, _ value: StreamID) {
+        bulk(name)
+        id(value)
+    }
+
+    fileprivate mutating func progress(of group: GroupHandle) {
+        let (last, lag) = (group.progress.lastDelivered(group.start), group.lag)
+        let read =
+            last == group.start.id ? group.start.entriesRead : Int64(clamping: group.stream.ledger.added) - Int64(lag)
+        field("last-delivered-id", last)
+        bulk("entries-read")
+        if read < 0 { null() } else { integer(read) }
+        field("lag", lag)
+    }
+
+    fileprivate mutating func describe(_ group: GroupHandle, limit: Int) {
+        let consumers = group.consumers
+        begin(group.name, fields: 7)
+        progress(of: group)
+        pending(consumers.flatMap(\.pending).sorted(), group, limit: limit, withConsumer: true)
+        bulk("consumers")
+        array(consumers.count)
+        for consumer in consumers {
+            begin(consumer.name, fields: 5)
+            field("seen-time", consumer.times.seenMilliseconds)
+            field("active-time", consumer.times.activeMilliseconds)
+            pending(consumer.pending, group, limit: limit, withConsumer: false)
+        }
+    }
+
+    private mutating func pending(_ ids: [StreamID], _ group: GroupHandle, limit: Int, withConsumer: Bool) {
+        let claims = ids.prefix(limit).compactMap { id in group.claim(on: id).map { (id, $0) } }
+        field("pel-count", ids.count)
+        bulk("pending")
+        array(claims.count)
+        for (one, claim) in claims {
+            array(withConsumer ? 4 : 3)
+            id(one)
+            if withConsumer { bulk(bytes: claim.consumer) }
+            integer(claim.deliveredMilliseconds)
+            integer(claim.deliveries)
+        }
+    }
+}

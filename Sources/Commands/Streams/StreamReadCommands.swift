@@ -1,0 +1,266 @@
+/// XREAD and XREADGROUP. For a blocked client they run again whenever one of its streams changes.
+import Base
+import CRDT
+import Engine
+import RESP
+import Synchronization
+
+let streamReadCommands: [Command] = [
+    streamRow(
+        "XREAD", -4, [.readOnly, .blocking, .movableKeys], KeySpec(streamsFrom: 1, "RO ACCESS"),
+        "[COUNT count] [BLOCK milliseconds] [ORDERED] STREAMS key [key ...] id [id ...]",
+        "Returns messages from multiple streams with IDs greater than the ones requested. Blocks until one is available.",
+        conflict:
+            "may pass over an entry that another region sends late; ORDERED waits for all regions and passes over none",
+        read),
+    streamRow(
+        "XREADGROUP", -7, [.write, .blocking, .movableKeys], KeySpec(streamsFrom: 4, "RO ACCESS"),
+        "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]",
+        "Returns new or historical messages from a stream for a consumer in a group. Blocks until one is available.",
+        conflict: "regions take turns (pop-turn-ms), so one gets each entry; while their link is cut both may",
+        readAsGroup),
+]
+
+extension Arguments {
+    /// The first half of what stands behind STREAMS: what is locked, and what is read.
+    var streamKeys: Range<Int> {
+        var index = 1
+        while index < count, !isWord(index, "streams") {
+            index += isWord(index, "group") ? 3 : 1
+        }
+        return index >= count ? 0..<0 : index + 1..<index + 1 + (count - index - 1) / 2
+    }
+}
+
+private struct ReadRequest {
+    var limit = Int.max
+    var timeoutMilliseconds: Int64?
+    /// Where the group's name stands; the consumer's follows.
+    var group: Int?
+    var skipsAcknowledging = false
+    var isOrdered = false
+    var claimMilliseconds: Int64?
+    let keys: Range<Int>
+
+    init(_ call: borrowing Invocation, isOfGroup: Bool) throws(CommandError) {
+        let arguments = call.arguments
+        keys = arguments.streamKeys
+        var index = 1
+        while index >= arguments.count - 1 || !arguments.isWord(index, "streams") {
+            guard index < arguments.count else { throw .syntax }
+            index += try readOption(call, index, isOfGroup)
+        }
+        guard keys.upperBound + keys.count == arguments.count else {
+            throw .built(
+                "ERR Unbalanced '\(call.commandName)' list of streams: for each stream key an ID or '\(isOfGroup ? ">" : "$")' must be specified."
+            )
+        }
+        if isOfGroup, group == nil { throw .fixed("ERR Missing GROUP option for XREADGROUP") }
+    }
+
+    /// Returns how many arguments it has.
+    private mutating func readOption(_ call: borrowing Invocation, _ index: Int, _ isOfGroup: Bool) throws(CommandError)
+        -> Int
+    {
+        let (arguments, left) = (call.arguments, call.arguments.count - index - 1)
+        func needGroup(_ word: StaticString) throws(CommandError) {
+            if !isOfGroup {
+                throw .built("ERR The \(word) option is only supported by XREADGROUP. You called XREAD instead.")
+            }
+        }
+        if left >= 2, arguments.isWord(index, "group") {
+            try needGroup("GROUP")
+            group = index + 1
+            return 3
+        } else if left >= 1, arguments.isWord(index, "count") {
+            let count = try arguments.integer(index + 1)
+            limit = count > 0 ? Int(count) : .max
+        } else if left >= 1, arguments.isWord(index, "block") {
+            timeoutMilliseconds = try call.timeoutMilliseconds(index + 1)
+        } else if left >= 1, arguments.isWord(index, "claim") {
+            try needGroup("CLAIM")
+            guard let idle = arguments[index + 1].canonicalInteger else {
+                throw .fixed("ERR min-idle-time is not an integer")
+            }
+            guard idle >= 0 else { throw .fixed("ERR min-idle-time must be a positive integer") }
+            claimMilliseconds = idle
+        } else if arguments.isWord(index, "noack") {
+            try needGroup("NOACK")
+            skipsAcknowledging = true
+            return 1
+        } else {
+            guard !isOfGroup, arguments.isWord(index, "ordered") else { throw .syntax }
+            isOrdered = true
+            return 1
+        }
+        return 2
+    }
+}
+
+/// A map in RESP3, pairs in RESP2, and nothing at all before its first stream.
+private struct StreamsReply {
+    private var length: ReplyWriter.DeferredLength?
+    private var count = 0
+    let hasOneKey: Bool
+
+    init(_ request: ReadRequest) { hasOneKey = request.keys.count == 1 }
+
+    mutating func begin(_ key: ByteView, _ reply: inout ReplyWriter) {
+        let isMap = reply.protocolVersion == 3
+        if hasOneKey {
+            if isMap { reply.map(1) } else { reply.array(1) }
+        } else if count == 0 {
+            length = reply.beginDeferred(isMap ? .map : .array)
+        }
+        count += 1
+        if !isMap { reply.array(2) }
+        reply.bulk(key)
+    }
+
+    /// Where no stream had anything, the client waits, or gets a null.
+    func end(_ call: inout Invocation, _ request: ReadRequest, running command: () -> Transaction? = { nil }) {
+        if let length { call.reply.endDeferred(length, count: count) }
+        if count > 0 || call.serving != nil { return }
+        guard let timeout = request.timeoutMilliseconds else { return call.reply.nullArray() }
+        call.block(on: request.keys, .stream, timeoutMilliseconds: timeout, running: command())
+    }
+}
+
+@Sendable
+private func read(_ call: inout Invocation) throws(CommandError) {
+    let (request, arguments) = (try ReadRequest(call, isOfGroup: false), call.arguments)
+    var sources: [(stream: StreamHandle?, after: StreamID)] = []
+    for index in request.keys where call.mayLook(at: index) {
+        let (stream, place) = (
+            call.serving == nil ? try call.stream(index) : try? call.stream(index), index + request.keys.count
+        )
+        if arguments.isWord(place, ">") {
+            throw .fixed(
+                "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
+        } else if arguments.isWord(place, "+") {
+            sources.append((stream, stream?.entries(limit: 1, reversed: true).first?.id.previous ?? .zero))
+        } else {
+            sources.append(
+                (stream, arguments.isWord(place, "$") ? stream?.ledger.top ?? .zero : try arguments.streamID(place)))
+        }
+    }
+    let isOrdered = request.isOrdered || call.node.readsStreamsOrdered.load(ordering: .relaxed)
+    let patience = call.node.orderedWaitMilliseconds.load(ordering: .relaxed)
+    var reply = StreamsReply(request)
+    for case (let stream?, let after) in sources {
+        guard let from = after.next else { continue }
+        var entries = stream.entries(from...StreamID.max, limit: request.limit)
+        if isOrdered, !entries.isEmpty {
+            let highest = stream.orderedUpTo(patienceMilliseconds: patience)
+            entries.removeAll { $0.id > highest }
+            call.lookAgain(at: stream.cells.key)
+        }
+        guard !entries.isEmpty, call.claim() else { continue }
+        reply.begin(stream.cells.key.name, &call.reply)
+        call.reply.entries(entries)
+    }
+    // `$` means the top of now, not that of the next run.
+    reply.end(&call, request) {
+        Transaction(words: arguments.words.dropLast(sources.count) + sources.map { Array($0.after.description.utf8) })
+    }
+}
+
+@Sendable
+private func readAsGroup(_ call: inout Invocation) throws(CommandError) {
+    let (request, arguments) = (try ReadRequest(call, isOfGroup: true), call.arguments)
+    guard let place = request.group else { return }
+    try call.checkNames(place..<place + 2)
+    var sources: [(group: GroupHandle, historyAfter: StreamID?)] = []
+    for index in request.keys where call.mayLook(at: index) {
+        if call.serving != nil, call.key(index).type != .stream {
+            throw .fixed("UNBLOCKED the stream key no longer exists")
+        }
+        guard let group = try call.streamToChange(index)?.group(arguments[place]) else {
+            if call.serving != nil {
+                throw .fixed("NOGROUP the consumer group this client was blocked on no longer exists")
+            }
+            throw .noStreamOrGroup(arguments[index], arguments[place], " in XREADGROUP with GROUP option")
+        }
+        let id = index + request.keys.count
+        if arguments.isWord(id, "$") {
+            throw .fixed(
+                "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set."
+            )
+        }
+        sources.append((group, arguments.isWord(id, ">") ? nil : try arguments.streamID(id)))
+    }
+    let claim = call.newClaim(by: arguments[place + 1])
+    var reply = StreamsReply(request)
+    for (group, after) in sources {
+        let turns = call.turns(of: group.stream.cells.key, group: arguments[place])
+        if let after {
+            reply.begin(group.stream.cells.key.name, &call.reply)
+            call.replyHistory(of: group, after: after, claim, limit: request.limit, turns)
+        }
+        let isActive = after == nil && call.handOut(from: group, claim, request, turns, &reply)
+        if isActive || call.serving == nil { group.see(claim.consumer, isActive: isActive) }
+    }
+    reply.end(&call, request)
+}
+
+extension Invocation {
+    /// Returns whether the consumer has got anything.
+    fileprivate func handOut(
+        from group: GroupHandle, _ fresh: StreamClaim, _ request: ReadRequest, _ turns: Turns?,
+        _ streams: inout StreamsReply
+    ) -> Bool {
+        let idle =
+            request.claimMilliseconds.map { longestIdle(in: group, milliseconds: $0, limit: request.limit) } ?? []
+        let offer = group.offer(limit: request.limit - idle.count, turns)
+        if offer.hasWithheld { lookAgain(at: group.stream.cells.key) }
+        guard idle.count + offer.entries.count > 0, claim() else { return false }
+        streams.begin(group.stream.cells.key.name, &reply)
+        reply.array(idle.count + offer.entries.count)
+        func show(_ entry: StreamEntry, _ former: StreamClaim?) {
+            guard request.claimMilliseconds != nil else { return reply.entry(entry) }
+            reply.entry(entry, extras: 2)
+            reply.integer(former?.idleMilliseconds(at: nowMilliseconds) ?? 0)
+            reply.integer(former?.deliveries ?? 0)
+        }
+        for (entry, former) in idle { show(entry, former) }
+        for entry in offer.entries { show(entry, nil) }
+        for (entry, former) in idle { group.redeliver(entry.id, fresh.following(former)) }
+        if !offer.entries.isEmpty { group.keep(offer.progress) }
+        for entry in offer.entries where !request.skipsAcknowledging { group.deliver(entry.id, fresh) }
+        return true
+    }
+
+    private func longestIdle(in group: GroupHandle, milliseconds: Int64, limit: Int) -> [(StreamEntry, StreamClaim)] {
+        let rule = reclaiming(in: group, idleMilliseconds: milliseconds)
+        var found: [(StreamEntry, StreamClaim)] = []
+        group.forEachPending { id, claim in
+            if rule.admits(id, claim), let entry = group.stream.entries(id...id).first { found.append((entry, claim)) }
+            return true
+        }
+        lookAgain(at: group.stream.cells.key)
+        return Array(found.sorted { $0.1.deliveredMilliseconds < $1.1.deliveredMilliseconds }.prefix(limit))
+    }
+
+    /// A consumer of the same name in a region that still reads keeps what it has; from any other this one inherits.
+    fileprivate func replyHistory(
+        of group: GroupHandle, after: StreamID, _ fresh: StreamClaim, limit: Int, _ turns: Turns?
+    ) {
+        var own: [(StreamID, StreamClaim)] = []
+        group.forEachPending(from: after) { id, claim in
+            let isHere = claim.node == fresh.node || turns?.nodes.contains(claim.node) != true
+            if id > after, claim.consumer == fresh.consumer, isHere { own.append((id, claim)) }
+            return own.count < limit
+        }
+        reply.array(own.count)
+        for (id, former) in own {
+            guard let entry = group.stream.entries(id...id).first else {
+                reply.array(2)
+                reply.id(id)
+                reply.nullArray()
+                continue
+            }
+            reply.entry(entry)
+            group.redeliver(id, fresh.following(former))
+        }
+    }
+}

@@ -1,0 +1,130 @@
+/// The options that XADD and XTRIM share, and the trimming that they ask for.
+import Base
+import CRDT
+import Engine
+import Synchronization
+
+/// What a removal does about groups that still know the entry.
+enum ReferencePolicy {
+    case keep, delete, onlyAcknowledged
+
+    init?(_ arguments: Arguments, _ index: Int) {
+        if arguments.isWord(index, "keepref") {
+            self = .keep
+        } else if arguments.isWord(index, "delref") {
+            self = .delete
+        } else if arguments.isWord(index, "acked") {
+            self = .onlyAcknowledged
+        } else {
+            return nil
+        }
+    }
+
+    /// Whether the entries of this id may go.
+    func releases(_ id: StreamID, _ entries: [StreamEntry], _ groups: [GroupHandle]) -> Bool {
+        if self == .delete { for group in groups { group.acknowledge(id) } }
+        return self != .onlyAcknowledged
+            || !groups.contains { $0.claim(on: id) != nil || entries.contains(where: $0.needs) }
+    }
+}
+
+struct StreamTrim {
+    enum Bound {
+        case length(Int)
+        case lowest(StreamID)
+    }
+
+    private(set) var bound: Bound?
+    private var isApproximate = false
+    private var limit: Int?
+    private var policy: ReferencePolicy?
+    /// Of XADD.
+    private(set) var makesStream = true
+    private(set) var wanted = WantedID.any
+    /// The argument behind the options.
+    private(set) var end = 2
+
+    init(_ arguments: Arguments, isOfAdd: Bool) throws(CommandError) {
+        while end < arguments.count {
+            let hasValue = end + 1 < arguments.count
+            if hasValue, arguments.isWord(end, "maxlen") || arguments.isWord(end, "minid") {
+                try readBound(arguments)
+            } else if hasValue, arguments.isWord(end, "limit") {
+                end += 1
+                limit = Int(try arguments.integer(end))
+                if limit ?? 0 < 0 { throw .fixed("ERR The LIMIT argument must be >= 0.") }
+            } else if policy == nil, let given = ReferencePolicy(arguments, end) {
+                policy = given
+            } else if isOfAdd, arguments.isWord(end, "nomkstream") {
+                makesStream = false
+            } else {
+                guard isOfAdd else { throw .syntax }
+                wanted = try WantedID(arguments[end])
+                break
+            }
+            end += 1
+        }
+        if bound == nil, limit ?? 0 > 0 {
+            throw .fixed("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
+        }
+        if bound == nil, !isOfAdd { throw .fixed("ERR syntax error, XTRIM must be called with a trimming strategy") }
+        if limit != nil, !isApproximate {
+            throw .fixed("ERR syntax error, LIMIT cannot be used without the special ~ option")
+        }
+    }
+
+    private mutating func readBound(_ arguments: Arguments) throws(CommandError) {
+        guard bound == nil else {
+            throw .fixed("ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
+        }
+        let isLength = arguments.isWord(end, "maxlen")
+        end += 1
+        if end + 1 < arguments.count, arguments[end] == ByteView("~") || arguments[end] == ByteView("=") {
+            isApproximate = arguments[end] == ByteView("~")
+            end += 1
+        }
+        guard isLength else { return bound = .lowest(try arguments.streamID(end)) }
+        let length = try arguments.integer(end)
+        guard length >= 0 else { throw .fixed("ERR The MAXLEN argument must be >= 0.") }
+        bound = .length(Int(length))
+    }
+
+    /// Returns how many entries it has removed.
+    func apply(to stream: StreamHandle, _ node: Node) -> Int {
+        var (ids, excess) = (StreamID.zero...StreamID.max, 0)
+        switch bound {
+        case nil: return 0
+        case .length(let length): excess = stream.length - length
+        case .lowest(let id):
+            ids = .zero...(id.previous ?? .zero)
+            excess = stream.count(of: ids)
+        }
+        if isApproximate, excess > 0 { excess = wholeNodes(excess, of: stream, node) }
+        var removed = 0
+        let groups = policy == nil ? [] : stream.groups
+        // ACKED passes over what a group still needs.
+        while removed < excess {
+            let next = stream.entries(ids, limit: groups.isEmpty ? excess : max(excess - removed, 64))
+            var going: [StreamEntry] = []
+            for entry in next
+            where removed + going.count < excess && policy?.releases(entry.id, [entry], groups) != false {
+                going.append(entry)
+            }
+            stream.remove(going, areDeleted: false)
+            removed += going.count
+            guard !isApproximate, let from = next.last?.id.next, from <= ids.upperBound else { break }
+            ids = from...ids.upperBound
+        }
+        if removed > 0 { stream.cells.notify("xtrim") }
+        return removed
+    }
+
+    /// `~` removes `stream-node-max-entries` at a time, as Redis does, and in one frame.
+    private func wholeNodes(_ excess: Int, of stream: StreamHandle, _ node: Node) -> Int {
+        let size = node.streamNodeEntries.load(ordering: .relaxed)
+        let most = limit == 0 ? excess : min(excess, limit ?? 100 * size)
+        guard most < stream.length, let first = stream.entries(limit: 1).first else { return most }
+        let head = size - Int((first.number &- 1) % UInt64(size))
+        return most < head ? 0 : most - (most - head) % size
+    }
+}

@@ -1,0 +1,234 @@
+/// A command's grip on a consumer group, which is one group in all regions.
+import Base
+import CRDT
+
+public struct GroupHandle {
+    public let stream: StreamHandle
+    public let name: [UInt8]
+    public let start: GroupStart
+
+    private var nowMilliseconds: Int64 { stream.cells.key.context.pointee.nowMilliseconds }
+
+    // MARK: what has been handed out
+
+    /// Of all writers.
+    public var progress: GroupProgress {
+        var progress = GroupProgress(epoch: start.epoch)
+        stream.forEachCell(under: StreamName.progress.prefix(name)) { progress.formUnion(GroupProgress($1)) }
+        return progress
+    }
+
+    public func keep(_ progress: GroupProgress) {
+        stream.write(progress, as: StreamName.progress.prefix(name, then: StreamName.bytes(of: stream.ownLane)))
+    }
+
+    /// Entries that no consumer has got yet.
+    public var lag: Int {
+        let handedOut = progress.handedOut
+        var count = 0
+        stream.forEachLane { last, places in
+            for gap in handedOut.gaps(lane: last.lane, above: start.floor) {
+                count += stream.narrow(places, to: gap, last).count
+            }
+        }
+        return count
+    }
+
+    public struct Offer {
+        public var entries: [StreamEntry] = []
+        /// With the entries in it.
+        public var progress: GroupProgress
+        /// Others wait for their turn.
+        public var hasWithheld = false
+    }
+
+    /// The first entries that no consumer has got, and whose turn it is here.
+    public func offer(limit: Int, _ turns: Turns?) -> Offer {
+        var offer = Offer(progress: progress)
+        var found: [(entry: StreamEntry, from: StreamID)] = []
+        // A span takes in the ids between two entries, which were never used or have been deleted. Where a peer's state has
+        // brought entries ahead of its frames, they may be on their way instead.
+        let isGapless = !stream.cells.key.partition.pointee.holdsAhead
+        stream.forEachLane { last, places in
+            var (taken, passed) = (0, 0)
+            for gap in offer.progress.handedOut.gaps(lane: last.lane, above: start.floor)
+            where taken < limit && passed < Turns.reach {
+                let open = stream.narrow(places, to: gap, last)
+                if open.isEmpty, isGapless, gap.upperBound < last.id {
+                    offer.progress.handedOut.insert(gap, lane: last.lane)
+                }
+                var from = gap.lowerBound
+                stream.cells.visit(open) { cell in
+                    let entry = StreamEntry(name: cell.name, value: stream.bytes(cell.value))
+                    // Sixteen in a row share their turns, which keeps the spans few.
+                    if turns?.isOurs(lot: entry.number >> 4, written: stream.cells.stamp(of: cell), at: nowMilliseconds)
+                        ?? true
+                    {
+                        found.append((entry, isGapless ? min(from, entry.id) : entry.id))
+                        taken += 1
+                    } else {
+                        passed += 1
+                    }
+                    from = entry.id.next ?? .max
+                    return taken < limit && passed < Turns.reach
+                }
+            }
+            if passed > 0 { offer.hasWithheld = true }
+        }
+        if found.first?.entry.lane != found.last?.entry.lane { found.sort { $0.entry.id < $1.entry.id } }
+        for (entry, from) in found.prefix(limit) {
+            offer.entries.append(entry)
+            offer.progress.handedOut.insert(from...entry.id, lane: entry.lane)
+        }
+        return offer
+    }
+
+    /// Whether the group has yet to get the entry, or to acknowledge it.
+    public func needs(_ entry: StreamEntry) -> Bool {
+        entry.id > start.floor && !progress.handedOut.contains(entry.id, lane: entry.lane) || claim(on: entry.id) != nil
+    }
+
+    // MARK: pending entries
+
+    public var pendingCount: Int { stream.places(under: StreamName.pending.prefix(name)).count }
+
+    public func claim(on id: StreamID) -> StreamClaim? {
+        stream.read(StreamName.pending.prefix(name, then: id.bytes)).map { latest(of: id, $0) }
+    }
+
+    private func latest(of id: StreamID, _ first: StreamClaim) -> StreamClaim {
+        stream.read(StreamName.reclaimed.prefix(name, then: id.bytes)) ?? first
+    }
+
+    /// In the order of their ids, until `body` returns false. It must not write.
+    public func forEachPending(from id: StreamID = .zero, _ body: (StreamID, StreamClaim) -> Bool) {
+        let end = stream.places(under: StreamName.pending.prefix(name)).upperBound
+        let hasReclaimed = !stream.places(under: StreamName.reclaimed.prefix(name)).isEmpty
+        stream.cells.visit(stream.place(of: StreamName.pending.prefix(name, then: id.bytes))..<end) { cell in
+            let (id, first) = (StreamID(endOf: cell.name), StreamClaim(stream.bytes(cell.value)))
+            return body(id, hasReclaimed ? latest(of: id, first) : first)
+        }
+    }
+
+    /// Of a pending entry that is not in the stream: whether it was deleted. One region's delivery can arrive ahead of the entry,
+    /// which a third has added.
+    public func hasSeenEntry(_ id: StreamID) -> Bool {
+        let partition = stream.cells.key.partition
+        guard !partition.pointee.isSole,
+            let stamp = StreamName.pending.prefix(name, then: id.bytes).withView({
+                stream.cells.element($0).describe()?.stamp
+            })
+        else { return true }
+        return stamp.replica == partition.pointee.replica || stamp <= partition.pointee.announcedCut
+    }
+
+    /// The entry is pending from now on.
+    public func deliver(_ id: StreamID, _ claim: StreamClaim) {
+        var cell = StreamName.pending.prefix(name, then: id.bytes)
+        stream.write(claim, as: cell)
+        cell[0] = StreamName.reclaimed.rawValue
+        cell.withView { _ = stream.removeCell($0) }
+    }
+
+    /// Of an entry that is pending.
+    public func redeliver(_ id: StreamID, _ claim: StreamClaim) {
+        stream.write(claim, as: StreamName.reclaimed.prefix(name, then: id.bytes))
+    }
+
+    /// Returns whether the entry was pending.
+    @discardableResult
+    public func acknowledge(_ id: StreamID) -> Bool {
+        var cell = StreamName.reclaimed.prefix(name, then: id.bytes)
+        cell.withView { _ = stream.removeCell($0) }
+        cell[0] = StreamName.pending.rawValue
+        return cell.withView { stream.removeCell($0) }
+    }
+
+    // MARK: consumers
+
+    /// By name, each with the ids that it has pending. One that another region has removed is there while it has any.
+    public var consumers: [(name: [UInt8], times: ConsumerTimes, pending: [StreamID])] {
+        var found: [[UInt8]: (times: ConsumerTimes, pending: [StreamID])] = [:]
+        stream.forEachCell(under: StreamName.consumer.prefix(name)) { found[$0.array] = (ConsumerTimes($1), []) }
+        forEachPending { id, claim in
+            let time = claim.deliveredMilliseconds
+            found[claim.consumer, default: (ConsumerTimes(seen: time, active: time), [])].pending.append(id)
+            return true
+        }
+        return found.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map {
+            ($0.key, $0.value.times, $0.value.pending)
+        }
+    }
+
+    public var consumerCount: Int { stream.places(under: StreamName.consumer.prefix(name)).count }
+
+    public func has(consumer: [UInt8]) -> Bool { times(of: consumer) != nil }
+
+    private func times(of consumer: [UInt8]) -> ConsumerTimes? {
+        stream.read(StreamName.consumer.prefix(name, then: consumer))
+    }
+
+    /// A consumer's times go to every region, so they are kept no finer than this.
+    private static var timesMilliseconds: Int64 { 50 }
+
+    /// Creates the consumer where there is none.
+    public func see(_ consumer: [UInt8], isActive: Bool) {
+        let (known, now) = (times(of: consumer), nowMilliseconds)
+        if let known, abs(now - (isActive ? known.activeMilliseconds : known.seenMilliseconds)) < Self.timesMilliseconds
+        {
+            return
+        }
+        stream.write(
+            ConsumerTimes(seen: now, active: isActive ? now : known?.activeMilliseconds ?? -1),
+            as: StreamName.consumer.prefix(name, then: consumer))
+        if known == nil { stream.cells.notify("xgroup-createconsumer") }
+    }
+
+    /// Returns how many entries it had pending; nil where there was no such consumer.
+    public func remove(consumer: [UInt8]) -> Int? {
+        guard let pending = consumers.first(where: { $0.name == consumer })?.pending else { return nil }
+        for id in pending { acknowledge(id) }
+        StreamName.consumer.prefix(name, then: consumer).withView { _ = stream.removeCell($0) }
+        return pending.count
+    }
+}
+
+extension StreamHandle {
+    public func group(_ name: ByteView) -> GroupHandle? {
+        let name = name.array
+        return read(StreamName.group.prefix(name)).map { GroupHandle(stream: self, name: name, start: $0) }
+    }
+
+    public var groups: [GroupHandle] {
+        var groups: [GroupHandle] = []
+        forEachCell(under: [StreamName.group.rawValue]) {
+            groups.append(GroupHandle(stream: self, name: $0.array, start: GroupStart($1)))
+        }
+        return groups
+    }
+
+    /// CREATE and SETID: the group passes over the entries up to an id that this node has seen, and gets all others.
+    public func startGroup(_ name: ByteView, at id: StreamID, entriesRead: Int64) {
+        var start = GroupStart(id, top: ledger.top, entriesRead: entriesRead)
+        if let former = group(name) {
+            start.epoch = max(former.start.epoch &+ 1, UInt64(clamping: cells.key.context.pointee.nowMilliseconds))
+            removeCells(under: StreamName.progress.prefix(former.name))
+        } else {
+            // What other regions wrote while a former group of the name was destroyed.
+            destroyGroup(name)
+        }
+        var progress = GroupProgress(epoch: start.epoch)
+        progress.handedOut.insert(.zero...id, lane: ownLane)
+        forEachLane { last, _ in progress.handedOut.insert(.zero...min(id, last.id), lane: last.lane) }
+        write(start, as: StreamName.group.prefix(name.array))
+        GroupHandle(stream: self, name: name.array, start: start).keep(progress)
+    }
+
+    public func destroyGroup(_ name: ByteView) {
+        keep(ledger)
+        StreamName.group.prefix(name.array).withView { _ = removeCell($0) }
+        for kind in [StreamName.progress, .consumer, .pending, .reclaimed] {
+            removeCells(under: kind.prefix(name.array))
+        }
+    }
+}
