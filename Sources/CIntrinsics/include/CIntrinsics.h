@@ -75,3 +75,6 @@ extern void __tsan_acquire(void *_Nonnull address);
 extern void __tsan_release(void *_Nonnull address);
 static inline void a2_sanitizer_acquire(void *_Nonnull address) { __tsan_acquire(address); }
 static inline void a2_sanitizer_release(void *_Nonnull address) { __tsan_release(address); }
+
+// The calling thread's count of table buckets that it has looked at. Only debug builds count, for tests.
+size_t *_Nonnull a2_visits(void);

@@ -131,6 +131,9 @@ struct Table: ~Copyable {
 
     @inline(__always)
     private func bucket(for hash: UInt64) -> Bucket? {
+        #if DEBUG
+            a2_visits().pointee += 1
+        #endif
         guard let buckets else { return nil }
         if let oldBuckets {
             let old = Self.index(hash, oldBucketCount)
@@ -413,6 +416,9 @@ struct Table: ~Copyable {
     }
 
     #if DEBUG
+        /// Lookups and steps of walks by this thread, in all tables.
+        static var visits: Int { a2_visits().pointee }
+
         /// What overflow buckets take in the arena.
         var overflowBytes: Int {
             var bytes = 0

@@ -1,0 +1,7 @@
+// A count for each thread, which Swift cannot declare.
+#include "CIntrinsics.h"
+
+size_t *a2_visits(void) {
+    static _Thread_local size_t visits;
+    return &visits;
+}
