@@ -20,13 +20,8 @@
             var needsSteps = false
             /// Nodes join that not every member reaches.
             var needsJoiners = false
-            /// Generations come and go.
-            var needsGenerations = false
             /// Of a rule that chance needs seldom: where it does.
             var firstSeed: UInt64 = 0
-            /// So seldom that 60 seeds may do without. A schedule that makes it common is to be found; until then only
-            /// A2_SIM_RARE asks for it.
-            var isRare = false
         }
 
         static let rules: [Rule] = [
@@ -43,9 +38,6 @@
             Rule(
                 name: "a joiner is counted by all members", profile: .churn, replication: .countsMetOnly,
                 needsJoiners: true, firstSeed: 70),
-            Rule(
-                name: "who comes from alone listens first", profile: .partitions, replication: .speaksAtOnce,
-                firstSeed: 100, isRare: true),
             Rule(name: "what was counted alone adds up", profile: .alone, merge: .forgetsCounts),
             Rule(name: "history is forgotten at the lowest announced cut", profile: .flaky, merge: .settlesAtOwnCut),
             Rule(
@@ -57,9 +49,6 @@
             Rule(name: "no position of the window is used twice", profile: .disks, disk: .reusesPositions),
             Rule(name: "the member table is kept", profile: .disks, disk: .forgetsMembers),
             Rule(
-                name: "the next generation is kept before it writes", profile: .disks, disk: .forgetsGeneration,
-                needsGenerations: true, firstSeed: 70, isRare: true),
-            Rule(
                 name: "the log stays until a snapshot's end is durable", profile: .snapshots, disk: .dropsLogEarly),
             Rule(
                 name: "a snapshot is headed by what was there before its first key", profile: .snapshots,
@@ -70,7 +59,6 @@
         @Test("A rule left out is caught", arguments: rules.indices)
         func caught(index: Int) {
             let rule = Self.rules[index]
-            if rule.isRare, getenv("A2_SIM_RARE") == nil { return }
             for seed in rule.firstSeed..<rule.firstSeed + 60 {
                 var plan = ClusterTests.plan(rule.profile, seed: seed)
                 if rule.needsBacklog {
@@ -85,10 +73,6 @@
                     plan.faults = [(.joinPartly, 3), (.leave, 2)]
                     plan.milliseconds = 15_000
                 }
-                if rule.needsGenerations {
-                    plan.faults += [(.crash, 6), (.isolate, 4)]
-                    plan.timing.ownPastMilliseconds = 300
-                }
                 let control = Cluster(seed: seed, plan: plan)
                 plan.mergeFaults = rule.merge
                 plan.faultsOfReplication = rule.replication
@@ -98,8 +82,6 @@
                 if cluster.failures.isEmpty { continue }
                 if getenv("A2_SIM_COUNTS") != nil { print("\(rule.name): seed \(seed), \(cluster.failures[0])") }
                 control.run()
-                // With so many lives some nodes rightly stop for want of a fifth name: such a schedule shows nothing.
-                if rule.needsGenerations, control.failures.contains(where: { $0.contains("are used up") }) { continue }
                 #expect(control.failures.isEmpty, "seed \(seed) fails without the mutation too")
                 return
             }

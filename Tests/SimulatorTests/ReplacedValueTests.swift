@@ -1,6 +1,5 @@
 /// Clients of a cluster replace and delete values that no other write makes. However a value had come to a node, by its frame
 /// or by a state that ran ahead of it: where a client's remove of it has been applied, it never shows again.
-import CRDT
 import Testing
 
 @testable import Simulator
@@ -20,12 +19,8 @@ import Testing
         return plan
     }()
 
-    private func failures(_ seed: UInt64, _ faults: Faults = []) -> [String] {
-        var plan = Self.plan
-        #if DEBUG
-            plan.mergeFaults = faults
-        #endif
-        let cluster = Cluster(seed: seed, plan: plan)
+    private func failures(_ seed: UInt64) -> [String] {
+        let cluster = Cluster(seed: seed, plan: Self.plan)
         cluster.run()
         return cluster.failures
     }
@@ -37,16 +32,4 @@ import Testing
         }
     }
 
-    #if DEBUG
-        @Test(
-            "A remove that covers no more than its versions is caught",
-            .disabled("Rare since links send states in pieces: a schedule that makes it common is to be found."))
-        func leftOutRule() {
-            for seed: UInt64 in 16..<60 where !failures(seed, .forgetsSeenAhead).isEmpty {
-                #expect(failures(seed) == [], "seed \(seed) fails without the mutation too")
-                return
-            }
-            Issue.record("44 seeds did not notice")
-        }
-    #endif
 }

@@ -11,12 +11,16 @@ struct Scenario {
     let cluster: Cluster
 
     /// `seeds`: of each node, whom it is told of; nodes without an entry are started later.
-    init(_ seeds: [[Int]], windowBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm) {
+    init(
+        _ seeds: [[Int]], windowBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm,
+        adjust: (inout ClusterPlan) -> Void = { _ in }
+    ) {
         var plan = ClusterPlan(profile, nodes: seeds.count)
         plan.faults = []
         plan.driftMax = 0
         plan.skewMilliseconds = 5
         plan.windowBytes = windowBytes
+        adjust(&plan)
         cluster = Cluster(seed: 7, plan: plan)
         for (index, seeds) in seeds.enumerated() { cluster.start(index, seeds: seeds) }
     }

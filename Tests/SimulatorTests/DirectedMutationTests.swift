@@ -1,0 +1,86 @@
+/// Rules that random schedules seldom need. Each has a schedule of its own, which goes well with the rule and wrong without.
+#if DEBUG
+    import Base
+    import CRDT
+    import Commands
+    import Core
+    import Engine
+    import RESP
+    import Testing
+
+    @testable import Simulator
+
+    @Suite struct DirectedMutationTests {
+        @Test("A node that comes from alone listens first", arguments: [true, false])
+        func newcomer(hasRule: Bool) {
+            let scenario = Scenario([[1], [0], []], .disks) { if !hasRule { $0.faultsOfReplication = .speaksAtOnce } }
+            scenario.pass(1500)
+            scenario.runUntilTaken(2, "SET counted 5")
+            // Until the slowest disk has it.
+            scenario.pass(6000)
+            scenario.crash(2)
+            // With a member away the increment does not settle: only a writer that has seen it removes it.
+            scenario.crash(1)
+            scenario.runUntilTaken(0, "INCRBY counted 6")
+            scenario.cluster.start(2, seeds: [0])
+            scenario.pass(3000)
+            scenario.cluster.start(1, seeds: [0])
+            let failures = scenario.rest()
+            #expect((scenario.shown("counted") == ["'5'"]) == hasRule)
+            if hasRule { #expect(failures == []) }
+        }
+
+        @Test("The next generation is kept before it writes", arguments: [true, false])
+        func generation(hasRule: Bool) {
+            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
+                if !hasRule { $0.faultsOfDisk = .forgetsGeneration }
+            }
+            scenario.pass(1500)
+            scenario.runUntilTaken(0, "SET counted 1")
+            scenario.pass(6000)
+scenario.part(0, 2)
+            scenario.crash(0)
+            scenario.cluster.slots[0].disk?.isWhole = false
+            scenario.cluster.start(0, seeds: [1, 2])
+            scenario.runUntilTaken(0, "SET counted 2")
+            #expect(scenario.node(0).core.node.replica.generation == 1)
+            scenario.pass(6000)
+            scenario.crash(0)
+            scenario.join(0, 2)
+            scenario.cluster.start(0, seeds: [1, 2])
+            scenario.pass(8000)
+            // Under its former name the node is a member that has left.
+            let isRefused = if case .error = scenario.run(0, "SET counted 3") { true } else { false }
+            #expect(isRefused != hasRule, "\(scenario.cluster.failures) \(scenario.node(0).lines.map(\.text))")
+            if hasRule { #expect(scenario.rest() == []) }
+        }
+
+        /// Node 1 gets the writes of node 2 only in states of node 0, whose later slices show more than their head covers.
+        @Test("A remove covers what a state has shown ahead of its versions", arguments: [true, false])
+        func seenAhead(hasRule: Bool) throws {
+            let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) { plan in
+                plan.slowPipesPercent = 100
+                plan.outputBytesMax = 300
+                plan.stateMessageBytesMax = 256
+                if !hasRule { plan.mergeFaults = .forgetsSeenAhead }
+            }
+            scenario.runUntilTaken(1, "SET {a}first v")
+            scenario.runUntilTaken(2, "SET {a}first v")
+            scenario.part(1, 2)
+            let partition = scenario.node(1).core.partition(Slots.partition("{a}"))
+            var keys: [String] = []
+            while !partition.pointee.showsMore, keys.count < 3000 {
+                keys.append("{a}\(keys.count)")
+                scenario.run(2, "SET \(keys[keys.count - 1]) v", later: 5)
+            }
+            let showsMore = partition.pointee.showsMore
+            try #require(showsMore)
+            let removed = keys.filter { scenario.run(1, "DEL \($0)", later: 0) == .integer(1) }
+            scenario.join(1, 2)
+            let failures = scenario.rest()
+            let back = (0..<3).map { scenario.run($0, "EXISTS " + removed.joined(separator: " ")) }
+            #expect(back.allSatisfy { $0 == .integer(0) } == hasRule, "\(back)")
+            if hasRule { #expect(failures == []) }
+        }
+    }
+#endif
