@@ -208,6 +208,8 @@ extension UnsafeMutablePointer<Partition> {
         for (entry, hash) in histories {
             guard let place = aside.pointee.find(hash, where: { $0.address == entry.address }) else { continue }
             aside.pointee.remove(place, hash, &pointee.arena)
+            // The order went with the table.
+            entry.isOrdered = false
             if let made = table.pointee.find(entry.key, hash)?.entry {
                 // The frame has made the cell anew, which clears what had been there.
                 context.pointee.draft.keys[made.draftNumber].pointee.old = entry
@@ -217,7 +219,6 @@ extension UnsafeMutablePointer<Partition> {
             key.oldStamp = entry.stamp
             key.clear()
             entry.isGone = false
-            entry.isOrdered = false
             pointee.hang(entry, table, hash)
             entry.isDrafted = true
             if let collection {

@@ -216,6 +216,7 @@ extension Partition {
 
     /// Gives a counter the general form, for callers that look at what a deadline has left of it.
     mutating func generalize(_ position: SlotPosition, _ handle: KeyHandle) {
+        if let collection = handle.collection { leaveOrder(of: collection, position.entry, handle.hash) }
         let state = CompactCounter(position.entry).state
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
