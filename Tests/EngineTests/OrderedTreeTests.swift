@@ -20,6 +20,17 @@ import Testing
         }
     }
 
+    @Test("Falling ranks behind a full leaf do not take a leaf each")
+    func falling() {
+        let names = Names()
+        var tree = OrderedTree()
+        for rank in Array(0..<64) + (64..<1000).reversed() {
+            tree.insert(OrderedItem(rank: UInt64(rank), entry: names.entry([])))
+        }
+        let bytes = tree.footprintBytes
+        #expect(bytes < 40_000)
+    }
+
     @Test("A tree is a sorted array that counts", arguments: [1, 5, 60, 700, 9000])
     func sorted(countMax: Int) {
         for seed in 0..<6 as Range<UInt64> {

@@ -50,7 +50,7 @@ struct OrderedTree: ~Copyable {
             self.root = leaf
             return
         }
-        guard let sibling = insert(item, below: root) else { return }
+        guard let sibling = insert(item, below: root, isLast: true) else { return }
         let top = makeNode(isLeaf: false, capacity: TreeNode.branchCapacity)
         _ = insert(Branch(root), at: 0, of: top)
         _ = insert(Branch(sibling), at: 1, of: top)
@@ -70,21 +70,25 @@ struct OrderedTree: ~Copyable {
         return larger
     }
 
-    /// Returns the new node behind this one where it had to be divided.
-    private mutating func insert(_ item: OrderedItem, below node: TreeNode) -> TreeNode? {
-        if node.isLeaf { return insert(item, at: node.items.countBefore(node.count) { $0 < item }, of: node) }
+    /// Returns the new node behind this one where it had to be divided. `isLast`: no node of its level follows it.
+    private mutating func insert(_ item: OrderedItem, below node: TreeNode, isLast: Bool) -> TreeNode? {
+        if node.isLeaf {
+            return insert(item, at: node.items.countBefore(node.count) { $0 < item }, of: node, isLast: isLast)
+        }
         let index = node.branchIndex { $0 < item }
         let branch = node.branches + index
-        let sibling = insert(item, below: branch.pointee.node)
+        let sibling = insert(item, below: branch.pointee.node, isLast: isLast && index == node.count - 1)
         branch.pointee.first = branch.pointee.node.first
         branch.pointee.total += 1
         guard let sibling else { return nil }
         let added = Branch(sibling)
         branch.pointee.total -= added.total
-        return insert(added, at: index + 1, of: node)
+        return insert(added, at: index + 1, of: node, isLast: isLast)
     }
 
-    private mutating func insert<Element>(_ element: Element, at index: Int, of node: TreeNode) -> TreeNode? {
+    private mutating func insert<Element>(_ element: Element, at index: Int, of node: TreeNode, isLast: Bool = false)
+        -> TreeNode?
+    {
         let elements = node.elements(as: Element.self)
         let count = node.count
         if count < node.capacity {
@@ -95,7 +99,7 @@ struct OrderedTree: ~Copyable {
         }
         let sibling = makeNode(isLeaf: node.isLeaf, capacity: node.capacity)
         // Where elements come in their order, the nodes that they leave behind stay full.
-        let kept = index == count ? count : index == 0 ? 0 : count / 2
+        let kept = isLast && index == count ? count : index == 0 ? 0 : count / 2
         a2_memory_copy(
             sibling.elements(as: Element.self), elements + kept, (count - kept) * MemoryLayout<Element>.stride)
         sibling.count = count - kept
