@@ -23,7 +23,7 @@ public struct Amount: Equatable, Sendable {
         return remainder == 0 ? Int64(exactly: quotient) : nil
     }
 
-    var isWhole: Bool { units % Self.unitsPerOne == 0 }
+    public var isWhole: Bool { units % Self.unitsPerOne == 0 }
 
     public static func + (left: Amount, right: Amount) -> Amount { Amount(units: left.units &+ right.units) }
     public static func - (left: Amount, right: Amount) -> Amount { Amount(units: left.units &- right.units) }

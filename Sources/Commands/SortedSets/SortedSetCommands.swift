@@ -22,7 +22,9 @@ let sortedSetCommands: [Command] = [
         arguments: "key increment member", summary: "Increments the score of a member in a sorted set.",
         since: "1.2.0", group: "sorted-set",
         complexity: "O(log(N)) where N is the number of elements in the sorted set.",
-        conflict: "both increments count, also beside a ZADD", handler: increment),
+        conflict:
+            "both increments count, also beside a ZADD, to 17 decimals; a sum below 1e-6 or above 9e18 may count as a ZADD",
+        handler: increment),
     Command(
         name: "ZREM", arity: -3, flags: [.write, .fast], keys: [.one("RW DELETE")],
         arguments: "key member [member ...]",
@@ -162,11 +164,10 @@ private func addToScore(
     let members = try call.collectionToFill(1, .sortedSet, elements: 1)
     let present = members.score(of: name)
     let sum = (present ?? 0) + amount
-    if sum.isNaN { throw .fixed("ERR resulting score is not a number (NaN)") }
+    if sum.isNaN, options.condition != .isNew { throw .fixed("ERR resulting score is not a number (NaN)") }
     guard options.admits(sum, over: present) else { return call.reply.null() }
-    members.addToScore(amount, of: name)
+    call.reply.double(members.addToScore(amount, of: name))
     if sum != present { members.notify("zincr") }
-    call.reply.double(sum)
 }
 
 @Sendable

@@ -65,19 +65,32 @@ extension CollectionHandle {
         spell(score) { member.set(.bytes($0)) }
     }
 
-    /// ZINCRBY: adds to whatever score the member has, concurrently with others. The sum is a number.
-    public func addToScore(_ amount: Double, of name: ByteView) {
+    /// ZINCRBY: adds to whatever score the member has, concurrently with others. The sum is a number; returns it.
+    public func addToScore(_ amount: Double, of name: ByteView) -> Double {
         let member = elementToChange(name)
         let present = member.liveEntry()?.entry.score ?? 0
         let sum = present + amount
         if let whole = Int64(exactly: amount), Self.isExact(present), Self.isExact(sum), Self.isExact(amount),
             (try? member.increment(by: whole)) != nil
         {
-            return
+            return sum
         }
         key.context.pointee.drafts = true
-        spell(sum) { member.draftIncrementFloat(to: $0.array) }
+        var text: [UInt8] = []
+        spell(sum) { text = $0.array }
+        // Increments have 17 decimals. A sum with more would go out as a new score, and replace a concurrent one.
+        guard !key.partition.pointee.isSole, Self.roundedScores ~= sum.magnitude,
+            let rounded = text.withView({ Amount(rounding: $0) })?.text
+        else {
+            member.draftIncrementFloat(to: text)
+            return sum
+        }
+        member.draftIncrementFloat(to: rounded)
+        return rounded.withView { Double(text: $0) } ?? sum
     }
+
+    /// Larger doubles need no more than 17 decimals. Smaller ones would keep fewer than twelve digits.
+    private static let roundedScores = 1e-6..<0.1
 
     /// Whether integers and doubles count alike here.
     private static func isExact(_ value: Double) -> Bool {

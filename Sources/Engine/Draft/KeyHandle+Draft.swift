@@ -181,7 +181,7 @@ extension KeyHandle {
         let number = draft(live ?? slot, .bytes, valueLength: text.count, deadline: deadline(of: live))
         text.withView { a2_memory_copy(draftedEntry(number).valueAddress, $0.start, $0.count) }
         // As a sum of integers a larger one would read as the largest of them.
-        if let old, let new, new.integer != nil || text.contains(UInt8(ascii: ".")) {
+        if let old, let new, new.integer != nil || !new.isWhole {
             context.pointee.draft.add(new - old, to: number, creates: live == nil)
         } else {
             context.pointee.draft.keys[number].pointee.set()
