@@ -56,3 +56,22 @@ public struct DeadlineRegister: Equatable, Sendable {
         return latest.unixMilliseconds + Self.hearingMilliseconds
     }
 }
+
+extension KeyState {
+    /// Of the cell that holds a collection's deadline as text, "0" for none: the state with only the longest of its
+    /// concurrent values. Readers and settling go by this, where any other cell shows its latest value.
+    public var withLongestDeadline: KeyState {
+        func end(_ base: CellBase) -> Int64 {
+            base.value.withView { $0.canonicalInteger }.flatMap { $0 > 0 ? $0 : nil } ?? DeadlineRegister.persist
+        }
+        guard cell.bases.count > 1, let longest = cell.bases.max(by: { end($0) < end($1) }) else { return self }
+        var state = self
+        state.cell.bases = [longest]
+        return state
+    }
+
+    /// What a reader sees of the cell at this place.
+    public func visible(_ place: CellPlace, at unixMilliseconds: Int64) -> [UInt8]? {
+        (place.part == .deadline ? withLongestDeadline : self).visible(at: unixMilliseconds)
+    }
+}

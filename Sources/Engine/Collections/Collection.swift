@@ -4,7 +4,8 @@
 /// merges, settles and is taken back by the same. What groups them has no history. An entry of kind `collection` stands in the
 /// database's table under the key's name and owns the collection; it comes with the first element and goes with the last.
 ///
-/// The deadline is one more cell: its value is the time as text, and "0" after a PERSIST.
+/// The deadline is one more cell: its value is the time as text, and "0" after a PERSIST. Of concurrent values
+/// the longest counts.
 import Base
 import CIntrinsics
 import CRDT
@@ -72,7 +73,7 @@ extension UnsafeMutablePointer<Collection> {
     /// When the collection ends, Unix milliseconds; nil for never.
     var deadline: Int64? {
         guard pointee.mayHaveDeadline, let entry = deadlineCell?.entry, !entry.isGone else { return nil }
-        let text = entry.unsettledState.map { $0.cell.visible ?? [] } ?? entry.text
+        let text = entry.unsettledState.map { $0.withLongestDeadline.cell.visible ?? [] } ?? entry.text
         guard let milliseconds = text.withView({ $0.canonicalInteger }), milliseconds > 0 else { return nil }
         return milliseconds
     }

@@ -138,6 +138,9 @@ extension Partition {
     mutating func store(_ state: KeyState, for handle: KeyHandle) {
         var state = state
         let position = handle.slot
+        if state.cell.bases.count > 1, isSole || state.modified <= settleCut, handle.place.part == .deadline {
+            state = state.withLongestDeadline
+        }
         if isSole {
             state.settleAlone(over: position?.entry.countAlone?.modified)
         } else {

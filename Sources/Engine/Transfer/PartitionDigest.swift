@@ -172,7 +172,7 @@ extension KeyState {
     func fingerprint(_ place: CellPlace, at milliseconds: Int64, key: (UInt64, UInt64)) -> UInt128? {
         var fingerprint = Fingerprint(key: key)
         fingerprint.begin(place)
-        guard let bytes = visible(at: milliseconds) else { return nil }
+        guard let bytes = visible(place, at: milliseconds) else { return nil }
         bytes.withView { fingerprint.combine(string: $0) }
         fingerprint.combine(UInt64(bitPattern: deadline(at: milliseconds) ?? -1))
         return fingerprint.finish()

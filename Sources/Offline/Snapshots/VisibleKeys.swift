@@ -103,7 +103,7 @@ enum VisibleKeys {
         case .general(let place, let state):
             losses.unsettled += 1
             losses.concurrentValues += max(state.cell.bases.count - 1, 0)
-            guard let value = state.visible(at: now) else {
+            guard let value = state.visible(place, at: now) else {
                 losses.expired += state.visible(at: .min) == nil ? 0 : 1
                 return nil
             }
