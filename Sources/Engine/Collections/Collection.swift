@@ -23,6 +23,8 @@ struct Collection: ~Copyable {
     var writtenMilliseconds = Int64.min
     /// There may be a cell for the deadline.
     var mayHaveDeadline = false
+    /// A cell here has been a counter or has had the general form.
+    var mayHaveHistories = false
     /// There is something else under the key's name: two regions have written different types at the same time.
     var isContested = false
     /// Stands in the partition's list of those that the frame under way has changed.

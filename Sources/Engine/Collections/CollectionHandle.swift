@@ -89,7 +89,7 @@ public struct CollectionHandle {
     public func remove(_ name: ByteView) -> Bool {
         let element = elementToChange(name)
         guard element.exists else { return false }
-        if collection.count == 1 {
+        if collection.count == 1, !collection.emptiesCellByCell {
             key.partition.pointee.flush(collection, &key.context.pointee)
         } else {
             element.delete()

@@ -136,6 +136,12 @@ extension KeyHandle {
         case .wrongType: return nil
         case .missing: break
         }
+        if let emptied = partition.pointee.findCollection(type, database, name, hash)?.entry.collection,
+            emptied.emptiesCellByCell
+        {
+            partition.pointee.touch(emptied)
+            return CollectionHandle(key: self, collection: emptied)
+        }
         // Other nodes may have elements and a deadline that this one has forgotten with the expired key.
         deleteCollections()
         let collection = partition.pointee.makeCollection(

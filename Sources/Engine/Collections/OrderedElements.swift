@@ -137,7 +137,7 @@ extension CollectionHandle {
     /// Removes the elements of these places. With the last goes all that the key has.
     public func remove(_ places: Range<Int>) {
         if places.isEmpty { return }
-        if places.count == count { return key.partition.pointee.flush(collection, &key.context.pointee) }
+        if places.count == count, count > 1 { return key.partition.pointee.flush(collection, &key.context.pointee) }
         for _ in places { withName(at: places.lowerBound) { _ = remove($0) } }
     }
 

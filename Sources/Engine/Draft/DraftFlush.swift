@@ -148,7 +148,7 @@ extension UnsafeMutablePointer<Partition> {
         record.append(to: &context.pointee.records)
         pointee.announce(flush.database, key, &context.pointee)
         let dependencies = pointee.dependenciesBehind()
-        if collection.pointee.latest > pointee.settleCut || dependencies != nil {
+        if pointee.hasHistories(collection) || dependencies != nil {
             takeHistories(from: flush.aside, into: flush.table, dependencies, context)
         }
         pointee.abandon(flush.aside)
@@ -174,11 +174,12 @@ extension UnsafeMutablePointer<Partition> {
             position = flush.aside.pointee.visit(at) { slot in
                 guard slot.entry.kind == .collection else { return }
                 let old = slot.entry.collection
-                guard old.pointee.latest > pointee.settleCut || dependencies != nil else { return }
+                guard pointee.hasHistories(old) || dependencies != nil else { return }
                 let new = pointee.makeCollection(
                     old.pointee.type, flush.database, slot.entry.key, pointee.hash(of: slot.entry.key),
                     access: slot.entry.access)
                 pointee.touch(new)
+                new.pointee.mayHaveHistories = true
                 // The frame may have made it anew, and given it one.
                 if old.pointee.mayHaveDeadline { new.pointee.mayHaveDeadline = true }
                 takeHistories(from: old.table, into: new.table, dependencies, context)
@@ -213,6 +214,10 @@ extension UnsafeMutablePointer<Partition> {
             if let made = table.pointee.find(entry.key, hash)?.entry {
                 // The frame has made the cell anew, which clears what had been there.
                 context.pointee.draft.keys[made.draftNumber].pointee.old = entry
+                continue
+            }
+            if let collection, dependencies == nil, entry.isRemoveAlone {
+                pointee.keep(entry, hash, in: collection)
                 continue
             }
             var key = DraftedKey(hash: hash, table: table, database: database, entry: entry, old: entry)

@@ -170,6 +170,7 @@ extension Partition {
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
         give(state, to: entry)
+        handle.collection?.pointee.mayHaveHistories = true
         handle.table.pointee.setGone(entry, !state.exists(at: handle.context.pointee.nowMilliseconds))
         // What is settled stays as it is until the next write: only other types keep the general form then.
         if !isSole, state.modified > settleCut {

@@ -180,36 +180,25 @@ extension Partition {
         if !frame.isCovered(by: receiver.versions) {
             receiver.pendingClears.insert(frame, ofDatabase: database)
         }
-        for key in cells(of: database) { mergeClear(key, frame, &context) }
+        var keys: [DatabaseKey] = []
+        var found: [UnsafeMutablePointer<Collection>] = []
+        var position: UInt64? = 0
+        while let at = position {
+            position = tables[database].visit(at) { slot in
+                if slot.entry.kind == .collection { return found.append(slot.entry.collection) }
+                keys.append(DatabaseKey(database: database, key: slot.entry.key.array))
+            }
+        }
+        for key in keys { mergeClear(key, frame, &context) }
+        for collection in found { mergeClear(collection, frame, &context) }
     }
 
-    private mutating func mergeClear(_ key: DatabaseKey, _ frame: FrameContext, _ context: inout ExecutionContext) {
+    mutating func mergeClear(_ key: DatabaseKey, _ frame: FrameContext, _ context: inout ExecutionContext) {
         withHandle(key, &context) { handle in
             var state = handle.partition.pointee.state(of: handle)
             state.mergeClear(in: frame)
             handle.become(state)
         }
-    }
-
-    /// DEL of a collection: of each cell what the author had seen.
-    private mutating func mergeClear(
-        of key: DatabaseKey, _ delta: Delta, _ frame: FrameContext, _ context: inout ExecutionContext
-    ) {
-        returns.hasRemoval = true
-        receiver.rememberUnseen(delta, of: key, in: frame)
-        guard let found = key.key.withView({ findCollection(key.type, key.database, $0, hash(of: $0)) }) else { return }
-        let collection = found.entry.collection
-        touch(collection)
-        let frame = frame.knowing(delta.seenAhead)
-        if hasSeenAll(of: collection, frame) { return removeAll(from: collection, &context) }
-        var cells: [DatabaseKey] = []
-        visitCells(of: collection) { place, _ in cells.append(DatabaseKey(place)) }
-        for cell in cells { mergeClear(cell, frame, &context) }
-    }
-
-    private func hasSeenAll(of collection: UnsafeMutablePointer<Collection>, _ frame: FrameContext) -> Bool {
-        if collection.pointee.latest >= frame.stamp || holdsAhead || !receiver.faults.isEmpty { return false }
-        return collection.pointee.latest <= frame.cut || versions.stamps.allSatisfy { frame.covers($0) }
     }
 
     /// Forgets the history that no frame still in flight can ask for; of compact counters a share of them.

@@ -190,6 +190,7 @@ extension Partition {
                 position, kind: .counter, valueLength: needed, deadline: counter.deadline, stamp: counter.modified)
         }
         counter.write(to: entry, shown: shown)
+        handle.collection?.pointee.mayHaveHistories = true
         handle.table.pointee.setGone(entry, !entry.counterExists)
         if !entry.waits {
             entry.waits = true
