@@ -84,7 +84,7 @@ extension KeyHandle {
     /// Tells listeners that the key was written: for each frame that has a record of it, while the partition is held.
     @inline(__always)
     public func announce() {
-        if partition.pointee.isListenedTo(database, &context.pointee) {
+        if partition.pointee.isListenedTo(database, &context.pointee), collection?.pointee.writes != .renewals {
             partition.pointee.announce(database, place.key, &context.pointee)
         }
     }

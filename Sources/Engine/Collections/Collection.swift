@@ -29,12 +29,21 @@ struct Collection: ~Copyable {
     var isContested = false
     /// Stands in the partition's list of those that the frame under way has changed.
     var isTouched = false
+    /// What clients have done to the elements in the frame under way.
+    var writes = Writes.none
     /// The draft has set the table aside.
     var isFlushed = false
     /// What the draft has written here.
     var draftedCells = Chain()
     /// Of a list or a sorted set.
     var order: UnsafeMutablePointer<ElementOrder>?
+
+    enum Writes {
+        case none
+        /// Members were written as they are, so that they outlive a concurrent remove. Listeners hear nothing of that.
+        case renewals
+        case changes
+    }
 
     static let bytes = MemoryLayout<Collection>.stride
 }

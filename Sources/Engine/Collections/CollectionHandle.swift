@@ -81,8 +81,15 @@ public struct CollectionHandle {
         let member = element(name)
         let isNew = member.liveEntry() == nil
         // One that is there is written anew where another node may be removing it.
-        if isNew || !key.partition.pointee.isSole { member.set(.bytes(.empty)) }
+        if !isNew, key.partition.pointee.isSole { return false }
+        noteWrite(isNews: isNew)
+        member.set(.bytes(.empty))
         return isNew
+    }
+
+    @inline(__always)
+    func noteWrite(isNews: Bool) {
+        if collection.pointee.writes != .changes { collection.pointee.writes = isNews ? .changes : .renewals }
     }
 
     /// Returns whether there was one. With the last element goes all that the key has.

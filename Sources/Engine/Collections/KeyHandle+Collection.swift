@@ -72,6 +72,7 @@ extension KeyHandle {
         guard let collection = shownCollection()?.entry.collection else { return }
         partition.pointee.touch(collection)
         collection.pointee.mayHaveDeadline = true
+        collection.pointee.writes = .changes
         var text = ByteBuffer(capacity: 24)
         text.append(decimal: milliseconds)
         KeyHandle(

@@ -9,7 +9,8 @@ public enum ListEnd: Sendable {
 extension CollectionHandle {
     /// The handle of an element that is about to be written.
     @inline(__always)
-    public func elementToChange(_ name: ByteView) -> KeyHandle {
+    public func elementToChange(_ name: ByteView, isNews: Bool = true) -> KeyHandle {
+        noteWrite(isNews: isNews)
         let element = element(name)
         key.partition.pointee.leaveOrder(of: collection, name, element.hash)
         return element
@@ -61,7 +62,7 @@ extension CollectionHandle {
     /// removing it.
     public func setScore(_ score: Double, of name: ByteView, isNews: Bool = true) {
         if !isNews, key.partition.pointee.isSole { return }
-        let member = elementToChange(name)
+        let member = elementToChange(name, isNews: isNews)
         spell(score) { member.set(.bytes($0)) }
     }
 

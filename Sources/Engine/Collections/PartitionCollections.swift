@@ -142,6 +142,7 @@ extension Partition {
             collection.pointee.isTouched = false
             collection.pointee.draftedCells = Chain()
             collection.pointee.isFlushed = false
+            collection.pointee.writes = .none
             collection.pointee.latest = max(collection.pointee.latest, stamp)
             collection.pointee.writtenMilliseconds = max(collection.pointee.writtenMilliseconds, writtenMilliseconds)
             if collection.pointee.table.count == 0 { forget(collection) } else { update(collection) }
