@@ -14,8 +14,9 @@ public enum HyperLogLog {
     static let headBytes = 16
     /// Of a whole value in dense form.
     static let denseBytes = headBytes + registerCount * 6 / 8
-    /// Redis' hll-sparse-max-bytes, which leaves the head out.
-    private static let sparseBytesMax = headBytes + 3000
+    /// So many registers in use take about Redis' hll-sparse-max-bytes. Unlike the bytes, their number never falls: the form
+    /// does not depend on the order of the raises.
+    private static let sparseRegistersMax = 1600
 
     public enum Form: UInt8 {
         case dense, sparse
@@ -136,7 +137,7 @@ public enum HyperLogLog {
             }
         }
         guard isWhole else { return }
-        if let sparse = runs.finish(), sparse.count <= sparseBytesMax {
+        if let sparse = runs.finish(), runs.usedCount <= sparseRegistersMax {
             value = sparse
         } else {
             value = dense(value)
@@ -162,6 +163,7 @@ private struct RunWriter {
     private var count = 0
     private var held: UInt8 = 0
     private var fits = true
+    private(set) var usedCount = 0
 
     init(_ head: [UInt8]) { bytes = head }
 
@@ -172,6 +174,7 @@ private struct RunWriter {
             held = value
         }
         count += more
+        if value > 0 { usedCount += more }
     }
 
     private mutating func flush() {

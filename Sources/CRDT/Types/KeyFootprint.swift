@@ -11,12 +11,14 @@ extension Cell {
     fileprivate var footprintBytes: Int {
         var bytes = bases.storageBytes + patches.storageBytes + runs.storageBytes + resets.storageBytes
         for base in bases { bytes += base.value.storageBytes }
-        for patch in patches {
-            bytes += patch.operations.storageBytes
-            for operation in patch.operations { bytes += operation.footprintBytes }
-        }
+        for patch in patches { bytes += patch.ownedBytes }
         return bytes
     }
+}
+
+extension Patch {
+    /// Outside the array of patches.
+    public var ownedBytes: Int { operations.reduce(operations.storageBytes) { $0 + $1.footprintBytes } }
 }
 
 extension PatchOperation {

@@ -10,12 +10,22 @@ struct ShownText {
     /// Counted on it since it was last spelled out.
     private var counted: Amount?
 
+    /// Registers raised since: raising them together rewrites a sparse HyperLogLog once.
+    private var raised: [UInt8] = []
+
     init(_ text: [UInt8]?) { self.text = text }
 
-    mutating func count(_ amount: Amount) { counted = (counted ?? .zero) + amount }
+    mutating func count(_ amount: Amount) {
+        if !raised.isEmpty { patch([]) }
+        counted = (counted ?? .zero) + amount
+    }
 
     mutating func patch(_ operations: [PatchOperation]) {
+        if counted == nil, operations.count == 1, case .raise(let registers) = operations[0], !registers.isEmpty {
+            return raised += registers
+        }
         var bytes = spelled ?? []
+        raised = []
         counted = nil
         text = nil
         for operation in operations { operation.apply(to: &bytes) }
@@ -24,6 +34,11 @@ struct ShownText {
 
     /// Nil where there is nothing.
     var spelled: [UInt8]? {
+        if !raised.isEmpty {
+            var bytes = text ?? []
+            PatchOperation.raise(raised).apply(to: &bytes)
+            return bytes
+        }
         guard counted != nil else { return text }
         // What is no number hides what was counted.
         return sum?.shown.text ?? text

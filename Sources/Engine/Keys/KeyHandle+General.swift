@@ -11,13 +11,19 @@ extension KeyHandle {
     @discardableResult
     func compose(_ operations: [KeyOperation]) -> Bool {
         let author = partition.pointee.author(&context.pointee)
-        let before = partition.pointee.state(of: self)
+        var before = partition.pointee.state(of: self)
         var delta = Delta()
         for operation in operations {
             guard delta.compose(operation, before: before, author: author) else { return false }
         }
         if author.dependencies != nil { partition.pointee.rememberUnseen(delta, of: DatabaseKey(place), by: author) }
-        become(before.applying(delta, author: author))
+        if delta.patches != nil, slot?.entry.kind == .general {
+            // A second reference to the patches would make a copy of them.
+            before = KeyState()
+            if !raiseInPlace(delta, stamp: author.stamp) { become(state.applying(delta, author: author)) }
+        } else {
+            become(before.applying(delta, author: author))
+        }
         if !delta.isEmpty { RecordCodec.append(delta, place, to: &context.pointee.records) }
         return true
     }

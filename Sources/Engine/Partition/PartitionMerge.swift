@@ -169,6 +169,7 @@ extension Partition {
     ) {
         if key.part == .whole { return mergeClear(of: key, delta, frame, &context) }
         withHandle(key, &context) { handle in
+            if handle.raiseInPlace(delta, stamp: frame.stamp) { return }
             var state = handle.partition.pointee.state(of: handle)
             state.merge(delta, of: key, in: frame, receiver: &handle.partition.pointee.receiver)
             handle.become(state)

@@ -5,10 +5,13 @@ import Base
 import CRDT
 
 final class GeneralState {
-    let state: KeyState
-    let stateBytes: Int
+    private(set) var state: KeyState
+    private(set) var stateBytes: Int
     /// The value last shown, kept so that a view of it can be lent.
     private var shown = ByteBuffer(capacity: 16)
+
+    /// `shown` is the value at any time before this.
+    private var shownUntilMilliseconds = Int64.min
 
     init(_ state: KeyState) {
         self.state = state
@@ -22,13 +25,52 @@ final class GeneralState {
 
     /// The string a reader sees at a time. Valid until the next call or write.
     fileprivate func text(at unixMilliseconds: Int64) -> ByteView? {
+        if unixMilliseconds < shownUntilMilliseconds { return shown.view }
         guard let value = state.visible(at: unixMilliseconds) else { return nil }
+        let deadline = state.effectiveDeadline ?? .max
+        shownUntilMilliseconds = unixMilliseconds < deadline ? deadline : .min
         shown.removeAll()
         shown.append(value)
         return shown.view
     }
 
-    func length(at unixMilliseconds: Int64) -> Int { state.visible(at: unixMilliseconds)?.count ?? 0 }
+    func length(at unixMilliseconds: Int64) -> Int {
+        unixMilliseconds < shownUntilMilliseconds ? shown.count : state.visible(at: unixMilliseconds)?.count ?? 0
+    }
+
+    fileprivate func mergeRaise(_ delta: Delta, stamp: Stamp) -> Bool {
+        guard let patch = state.mergeRaise(delta, stamp: stamp) else { return false }
+        stateBytes += MemoryLayout<Patch>.stride + patch.ownedBytes
+        guard shownUntilMilliseconds != .min, state.modified == stamp else {
+            shownUntilMilliseconds = .min
+            return true
+        }
+        var value = shown.array
+        patch.operations[0].apply(to: &value)
+        shown.removeAll()
+        shown.append(value)
+        return true
+    }
+}
+
+extension KeyHandle {
+    /// A busy HyperLogLog has thousands of patches that wait to settle: one more goes in without a copy of them. False,
+    /// and nothing changed, where the general rules are needed.
+    func raiseInPlace(_ delta: Delta, stamp: Stamp) -> Bool {
+        guard delta.patches != nil, !partition.pointee.isSole, let entry = slot?.entry, entry.kind == .general,
+            !entry.isGone,
+            min(entry.stamp, stamp) > partition.pointee.settleCut, partition.pointee.receiver.pendingClears.isEmpty
+        else { return false }
+        let general = entry.general.takeUnretainedValue()
+        let before = (state: general.stateBytes, shown: general.shownBytes)
+        guard general.mergeRaise(delta, stamp: stamp) else { return false }
+        partition.pointee.ownedBytes += general.stateBytes - before.state
+        partition.pointee.shownBytes += general.shownBytes - before.shown
+        entry.stamp = general.state.modified
+        noteAccess(entry)
+        announceChange()
+        return true
+    }
 }
 
 extension Partition {
