@@ -51,3 +51,63 @@ extension Partition {
         key.withPlace { withHandle($0, &context, body) }
     }
 }
+
+/// A walk over a partition's cells that can pause after any bucket, also inside a large collection. The cells of a collection
+/// follow each other.
+struct CellCursor: Sendable {
+    private var database = 0
+    private var position: UInt64 = 0
+    /// Large collections of the bucket before that position that are yet to be shown, and how far the last has come.
+    private var collections: [DatabaseKey] = []
+    private var positionInCollection: UInt64 = 0
+
+    static let smallCollectionMax = 256
+
+    func isAtEnd(_ partition: UnsafeMutablePointer<Partition>) -> Bool {
+        database == partition.pointee.databaseCount && collections.isEmpty
+    }
+
+    /// Shows the cells of one bucket, of those keys that are wanted.
+    @inline(__always)
+    mutating func step(
+        _ partition: UnsafeMutablePointer<Partition>, wants: (Int, ByteView) -> Bool = { _, _ in true },
+        _ body: (CellPlace, Entry) -> Void
+    ) {
+        if let key = collections.last { return step(in: key, partition, body) }
+        let database = database
+        var large: [DatabaseKey] = []
+        var next: UInt64?
+        if partition.pointee.tables[database].count > 0 {
+            next = partition.pointee.tables[database].visit(position) { slot in
+                let entry = slot.entry
+                guard wants(database, entry.key) else { return }
+                guard entry.kind == .collection else {
+                    return body(CellPlace(database: database, key: entry.key), entry)
+                }
+                if entry.collection.pointee.table.count <= Self.smallCollectionMax {
+                    return partition.pointee.visitCells(of: entry.collection) { body($0, $1.entry) }
+                }
+                let type = entry.collection.pointee.type
+                large.append(DatabaseKey(CellPlace(database: database, key: entry.key, type: type, part: .whole)))
+            }
+        }
+        collections = large
+        position = next ?? 0
+        if next == nil { self.database += 1 }
+    }
+
+    private mutating func step(
+        in key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>, _ body: (CellPlace, Entry) -> Void
+    ) {
+        // It may have gone since, or be another.
+        let found = key.key.withView {
+            partition.pointee.findCollection(key.type, key.database, $0, partition.pointee.hash(of: $0))
+        }
+        let next = found.flatMap { owner in
+            let collection = owner.entry.collection
+            return collection.pointee.table.visit(positionInCollection) { body(collection.place(of: $0), $0.entry) }
+        }
+        positionInCollection = next ?? 0
+        if next == nil { collections.removeLast() }
+    }
+}

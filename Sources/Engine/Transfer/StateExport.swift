@@ -35,11 +35,7 @@ public struct StateExport: Sendable {
     private var salt: UInt64 = 0
     /// Keys last written up to here are known where this goes.
     private var since = Stamp.zero
-    private var database = 0
-    private var position: UInt64 = 0
-    /// Large collections of the bucket before that position, which are yet to be written, and how far the last has come.
-    private var collections: [DatabaseKey] = []
-    private var positionInCollection: UInt64 = 0
+    private var cursor = CellCursor()
 
     public init(_ request: StateRequest) { self.request = request }
 
@@ -80,59 +76,16 @@ public struct StateExport: Sendable {
             versions: partition.pointee.versions, fences: partition.pointee.fences,
             settleCut: partition.pointee.settleCut, into: &out)
         var left = bucketsMax
-        while left > 0, out.count - start < bytesWanted, database < partition.pointee.databaseCount {
+        var cursor = cursor
+        while left > 0, out.count - start < bytesWanted, !cursor.isAtEnd(partition) {
             left -= 1
-            if let collection = collections.last {
-                writeBucket(of: collection, partition, &out)
-                continue
-            }
-            if partition.pointee.tables[database].count == 0 {
-                database += 1
-                position = 0
-                continue
-            }
-            var large: [DatabaseKey] = []
-            let next = partition.pointee.tables[database].visit(position) { slot in
-                guard slot.entry.kind == .collection else {
-                    return write(slot.entry, CellPlace(database: database, key: slot.entry.key), partition, &out)
-                }
-                let collection = slot.entry.collection
-                if collection.pointee.table.count <= Self.smallCollectionMax {
-                    partition.pointee.visitCells(of: collection) { write($1.entry, $0, partition, &out) }
-                } else {
-                    large.append(
-                        DatabaseKey(
-                            CellPlace(
-                                database: database, key: slot.entry.key, type: collection.pointee.type, part: .whole)))
-                }
-            }
-            collections = large
-            position = next ?? 0
-            if next == nil { database += 1 }
+            cursor.step(partition) { write($1, $0, partition, &out) }
         }
+        self.cursor = cursor
         out.append(Tag.endOfSlice)
-        guard database == partition.pointee.databaseCount, collections.isEmpty else { return false }
+        guard cursor.isAtEnd(partition) else { return false }
         out.append(Tag.endOfState)
         return true
-    }
-
-    private static let smallCollectionMax = 256
-
-    private mutating func writeBucket(
-        of key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>, _ out: inout ByteBuffer
-    ) {
-        // It may have gone since, or be another: what happened to it follows in frames.
-        let found = key.key.withView {
-            partition.pointee.findCollection(key.type, key.database, $0, partition.pointee.hash(of: $0))
-        }
-        let next = found.flatMap { owner in
-            let collection = owner.entry.collection
-            return collection.pointee.table.visit(positionInCollection) {
-                write($0.entry, collection.place(of: $0), partition, &out)
-            }
-        }
-        positionInCollection = next ?? 0
-        if next == nil { collections.removeLast() }
     }
 
     /// For tools that put a state together without a partition.
