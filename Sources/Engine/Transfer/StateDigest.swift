@@ -6,23 +6,43 @@ import Base
 import CRDT
 
 public struct StateDigest: Equatable, Sendable {
-    public private(set) var sum: UInt128 = 0
-    /// Keys that are there at the time.
-    public private(set) var keys = 0
-    public private(set) var volatileKeys = 0
-    public private(set) var strings = 0
-    public private(set) var sets = 0
-    /// Keys with a history: concurrent values, running counters, patches.
+    public var sum: UInt128 { totals.sum }
+    /// Keys that are there at the time. A key that two regions have written as two types counts as both.
+    public var keys: Int { totals.keys.reduce(0, +) }
+    public var volatileKeys: Int { totals.volatileKeys }
+    public func keys(of type: ValueType) -> Int { totals.keys[Int(type.rawValue)] }
+    /// Cells with a history: concurrent values, running counters, patches.
     public private(set) var unsettledKeys = 0
     /// Entries that are stored and show nothing at the time.
     public private(set) var hiddenEntries = 0
-    public private(set) var nameBytes = 0
     public private(set) var valueBytes = 0
 
     /// Keys that expire up to here are not there. Unix milliseconds.
     public let beforeMilliseconds: Int64
     private let key0: UInt64
     private let key1: UInt64
+    private var closed = Totals()
+    private var open = KeySum()
+
+    private struct Totals: Equatable {
+        var sum: UInt128 = 0
+        /// By type.
+        var keys = [Int](repeating: 0, count: ValueType.allCases.count)
+        var volatileKeys = 0
+
+        mutating func add(_ key: KeySum, at milliseconds: Int64) {
+            guard key.isThere(at: milliseconds) else { return }
+            sum &+= key.sum
+            keys[Int(key.type.rawValue)] += 1
+            if key.deadline != nil { volatileKeys += 1 }
+        }
+    }
+
+    private var totals: Totals {
+        var totals = closed
+        totals.add(open, at: beforeMilliseconds)
+        return totals
+    }
 
     /// `key` is the cluster's: `Fingerprint.key(named:)` of its name.
     public init(beforeMilliseconds: Int64, key: (UInt64, UInt64)) {
@@ -60,20 +80,59 @@ public struct StateDigest: Equatable, Sendable {
             hiddenEntries += 1
             return
         }
-        sum &+= fingerprint
-        keys += 1
         switch entry {
         case .plain(let entry):
-            strings += 1
-            nameBytes += entry.place.key.count
             valueBytes += entry.integer == nil ? entry.value.count : 8
-            if entry.deadline != nil { volatileKeys += 1 }
+            add(
+                fingerprint, entry.place,
+                deadline: entry.place.part == .deadline ? entry.integer ?? entry.value.canonicalInteger : entry.deadline
+            )
         case .general(let place, let state):
-            nameBytes += place.key.count
-            if state.deadline(at: beforeMilliseconds) != nil { volatileKeys += 1 }
-            strings += 1
-            valueBytes += state.visible(at: beforeMilliseconds)?.count ?? 0
+            let value = state.visible(place, at: beforeMilliseconds) ?? []
+            valueBytes += value.count
+            add(
+                fingerprint, place,
+                deadline: place.part == .deadline
+                    ? value.withView { $0.canonicalInteger } : state.deadline(at: beforeMilliseconds))
         case .name: break
         }
+    }
+
+    private mutating func add(_ fingerprint: UInt128, _ place: CellPlace, deadline: Int64?) {
+        if !open.goesOn(with: place) {
+            closed.add(open, at: beforeMilliseconds)
+            open.begin(place)
+        }
+        open.add(fingerprint, place, deadline: deadline)
+    }
+}
+
+/// The cells of one key, added up as a walk shows them one behind the other.
+struct KeySum: Equatable, Sendable {
+    private(set) var database = 0
+    private(set) var name: [UInt8] = []
+    private(set) var type = ValueType.string
+    private(set) var sum: UInt128 = 0
+    /// Without the cell of a collection's deadline.
+    private(set) var cellCount = 0
+    private(set) var deadline: Int64?
+
+    func isThere(at milliseconds: Int64) -> Bool { cellCount > 0 && deadline.map { $0 > milliseconds } ?? true }
+
+    func goesOn(with place: CellPlace) -> Bool {
+        place.isInCollection && place.type == type && place.database == database && name.withView { $0 == place.key }
+    }
+
+    mutating func begin(_ place: CellPlace) {
+        name.removeAll(keepingCapacity: true)
+        name.append(contentsOf: UnsafeBufferPointer(start: place.key.start, count: place.key.count))
+        (database, type, sum, cellCount, deadline) = (place.database, place.type, 0, 0, nil)
+    }
+
+    /// `deadline`: that of a string, or the value of the cell of a collection's deadline.
+    mutating func add(_ fingerprint: UInt128, _ place: CellPlace, deadline: Int64?) {
+        sum &+= fingerprint
+        if place.part == .element { cellCount += 1 }
+        if place.part == .deadline || !place.isInCollection, let deadline, deadline > 0 { self.deadline = deadline }
     }
 }

@@ -111,12 +111,21 @@ struct SnapshotSurvey {
         "\(header.owner.node)" + (header.owner.generation == 0 ? "" : ".\(header.owner.generation)")
     }
 
+    private var keysByType: [(name: StaticString, count: Int)] {
+        let types: [(StaticString, ValueType)] = [
+            ("strings", .string), ("sets", .set), ("hashes", .hash), ("lists", .list), ("zsets", .sortedSet),
+        ]
+        return types.map { ($0, digest.keys(of: $1)) }
+    }
+
     var rows: [(String, String)] {
-        [
+        let head = [
             ("file", name), ("format version", "\(SnapshotHeader.version)"), ("cluster", header.clusterName),
             ("node", owner), ("incarnation", String(header.owner.incarnation, radix: 16)),
             ("created", TimeText.utc(header.createdUnixMilliseconds)), ("keys", "\(digest.keys)"),
-            ("strings", "\(digest.strings)"), ("sets", "\(digest.sets)"), ("with a deadline", "\(digest.volatileKeys)"),
+        ]
+        let tail = [
+            ("with a deadline", "\(digest.volatileKeys)"),
             ("with a history", "\(digest.unsettledKeys)"), ("removes waiting", "\(pendingRemoves)"),
             ("values", String(humanBytes: digest.valueBytes)), ("states", String(humanBytes: stateBytes)),
             ("partitions", "\(footer.partitionCount)"), ("log", "\(header.start) to \(footer.end)"),
@@ -124,6 +133,7 @@ struct SnapshotSurvey {
             ("stable up to", cut.isZero ? "-" : TimeText.utc(cut.unixMilliseconds)),
             ("versions", versions.stamps.map(\.description).joined(separator: " ")),
         ]
+        return head + keysByType.map { ("\($0.name)", "\($0.count)") } + tail
     }
 
     func write(to json: inout JSONOutput) {
@@ -135,8 +145,7 @@ struct SnapshotSurvey {
         json.field("incarnation", String(header.owner.incarnation, radix: 16))
         json.field("created-ms", header.createdUnixMilliseconds)
         json.field("keys", digest.keys)
-        json.field("strings", digest.strings)
-        json.field("sets", digest.sets)
+        for (name, count) in keysByType { json.field(name, count) }
         json.field("with-deadline", digest.volatileKeys)
         json.field("with-history", digest.unsettledKeys)
         json.field("removes-waiting", pendingRemoves)

@@ -48,40 +48,53 @@ enum VisibleKeys {
         in state: ByteView, partition: Int, at now: Int64, _ losses: inout Losses,
         _ body: (VisibleKey) throws(ToolFailure) -> Void
     ) throws(ToolFailure) {
+        var gathered: [DatabaseKey: GatheredCollection] = [:]
+        try forEachCell(in: state, partition: partition, at: now, &losses) { cell in
+            guard cell.place.isInCollection, let key = DatabaseKey(cell.place).collection else { return }
+            gathered[key, default: GatheredCollection()].add(cell)
+        }
+        // Of several types under one name the last shows: Redis refuses a dump that has a name twice.
+        var shown: Set<DatabaseKey> = []
+        for (key, collection) in gathered.sorted(by: { $0.key > $1.key }) {
+            guard let value = collection.value(key.type) else { continue }
+            if let deadline = collection.deadline, deadline <= now {
+                losses.expired += 1
+            } else if !shown.insert(DatabaseKey(database: key.database, key: key.key)).inserted {
+                losses.concurrentValues += 1
+            } else {
+                try key.key.withView { (name) throws(ToolFailure) in
+                    try body(
+                        VisibleKey(
+                            database: key.database, name: name, value: value, deadline: collection.deadline,
+                            fieldDeadlines: collection.fieldDeadlines))
+                }
+            }
+        }
+        var countedBefore = Losses()
+        try forEachCell(in: state, partition: partition, at: now, &countedBefore) { (cell) throws(ToolFailure) in
+            if cell.place.isInCollection { return }
+            if !shown.isEmpty, shown.contains(DatabaseKey(cell.place)) { return losses.concurrentValues += 1 }
+            try body(
+                VisibleKey(
+                    database: cell.place.database, name: cell.place.key, value: .string(cell.value),
+                    deadline: cell.deadline))
+        }
+    }
+
+    private static func forEachCell(
+        in state: ByteView, partition: Int, at now: Int64, _ losses: inout Losses,
+        _ body: (VisibleCell) throws(ToolFailure) -> Void
+    ) throws(ToolFailure) {
         var reader: StateReader
         do throws(StateFailure) { reader = try StateReader(state) } catch { throw .state(error, partition: partition) }
         let pending = reader.head.context
         losses.pendingRemoves += pending.deferred.sorted.count + pending.pendingClears.sortedKeys.count
         losses.pendingRemoves += pending.pendingClears.databaseClears.count
-        // The cells of one collection may stand in several slices.
-        var collections: [DatabaseKey: GatheredCollection] = [:]
         while true {
             let item: StateReader.Item?
             do throws(StateFailure) { item = try reader.next() } catch { throw .state(error, partition: partition) }
-            guard let item else { break }
-            guard case .entry(let entry) = item, let cell = cell(entry, at: now, &losses) else { continue }
-            if cell.place.isInCollection, let key = DatabaseKey(cell.place).collection {
-                collections[key, default: GatheredCollection()].add(cell)
-            } else {
-                try body(
-                    VisibleKey(
-                        database: cell.place.database, name: cell.place.key, value: .string(cell.value),
-                        deadline: cell.deadline)
-                )
-            }
-        }
-        for (key, collection) in collections.sorted(by: { $0.key < $1.key }) {
-            guard let value = collection.value(key.type) else { continue }
-            if let deadline = collection.deadline, deadline <= now {
-                losses.expired += 1
-                continue
-            }
-            try key.key.withView { (name) throws(ToolFailure) in
-                try body(
-                    VisibleKey(
-                        database: key.database, name: name, value: value, deadline: collection.deadline,
-                        fieldDeadlines: collection.fieldDeadlines))
-            }
+            guard let item else { return }
+            if case .entry(let entry) = item, let cell = cell(entry, at: now, &losses) { try body(cell) }
         }
     }
 
