@@ -6,10 +6,10 @@
 ///
 /// It may live in a class, a struct, or memory initialised in place; once used it must not move.
 import CLinux
+import Glibc
 import Synchronization
 
 #if A2_THREAD_SANITIZER
-    import Glibc
 
     public struct Lock: ~Copyable, @unchecked Sendable {
         private let mutex: UnsafeMutablePointer<pthread_mutex_t>
@@ -29,6 +29,8 @@ import Synchronization
         public borrowing func tryLock() -> Bool { pthread_mutex_trylock(mutex) == 0 }
 
         public borrowing func unlock() { pthread_mutex_unlock(mutex) }
+
+        public borrowing func handOver() { unlock() }
     }
 #else
     public struct Lock: ~Copyable, Sendable {
@@ -59,6 +61,13 @@ import Synchronization
         @inline(__always)
         public borrowing func unlock() {
             if word.exchange(0, ordering: .releasing) == 2 { wakeOne() }
+        }
+
+        /// Unlocks, and gives a sleeping thread the time to wake: a caller that locks again at once would starve it.
+        public borrowing func handOver() {
+            guard word.exchange(Self.free, ordering: .releasing) == Self.contended else { return }
+            wakeOne()
+            usleep(50)
         }
 
         @inline(never)

@@ -81,9 +81,11 @@ public struct MessageMaker {
         let levels: [DigestRequest.Level] = [
             .partitions, .buckets(partition: random.below(256)),
             .keys(partition: random.below(256), bucket: random.below(64)),
+            .ranges(.init(database: 0, key: [107], count: 3 + random.below(300), wanted: Array(0..<random.below(3)))),
         ]
         return DigestRequest(
-            request: number(), expiryUnixMilliseconds: Int64(bitPattern: number()), level: levels[random.below(3)])
+            request: number(), expiryUnixMilliseconds: Int64(bitPattern: number()),
+            level: levels[random.below(levels.count)])
     }
 
     /// One message of the kind, whose views live as long as `use` runs.

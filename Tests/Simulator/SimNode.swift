@@ -68,7 +68,7 @@ public final class SimNode {
 
     private let memory: UnsafeMutableRawPointer
     private let windowMemory: UnsafeMutableRawPointer
-    private let session: UnsafeMutablePointer<Session>
+    let session: UnsafeMutablePointer<Session>
     private let reply: UnsafeMutablePointer<ReplyWriter>
     private let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
     private var query = ByteBuffer()

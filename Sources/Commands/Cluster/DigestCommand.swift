@@ -93,7 +93,7 @@ private final class DigestWalk: Walk {
     private struct KeyLine {
         let database: Int
         let key: [UInt8]
-        let fingerprint: UInt128
+        var fingerprint: UInt128
     }
 
     /// What one digest of the reply is about.
@@ -110,6 +110,8 @@ private final class DigestWalk: Walk {
     private var database = 0
     private var position: UInt64 = 0
     private var parts: [Part]
+    /// Large collections that the walk has passed, and how far each has been added up.
+    private var large: [(line: KeyLine, part: Int, position: UInt64)] = []
     /// Of the partitions looked at that have any.
     private var versions: [(partition: Int, stamps: [Stamp])] = []
 
@@ -126,14 +128,16 @@ private final class DigestWalk: Walk {
         var bucketsLeft = visit.bucketsMax
         while bucketsLeft > 0 {
             bucketsLeft -= 1
-            let next = visit.visitKeys(database, from: position) { add($0.name, visit) }
-            if let next {
-                position = next
+            if !large.isEmpty {
+                addBucketOfLarge(visit)
                 continue
             }
-            position = 0
-            database += 1
-            if database < databaseCount { continue }
+            if database < databaseCount {
+                let next = visit.visitKeys(database, from: position) { add($0.name, visit) }
+                position = next ?? 0
+                if next == nil { database += 1 }
+                continue
+            }
             let stamps = visit.partition.pointee.versions.stamps
             if tellsVersions, !stamps.isEmpty, let partition { versions.append((partition, stamps)) }
             database = 0
@@ -142,11 +146,30 @@ private final class DigestWalk: Walk {
         }
     }
 
-    private func add(_ name: ByteView, _ visit: PartitionVisit) {
-        guard let part = scope.part(of: name) else { return }
-        let handle = KeyHandle(
+    private func handle(_ database: Int, _ name: ByteView, _ visit: PartitionVisit) -> KeyHandle {
+        KeyHandle(
             partition: visit.partition, context: visit.context, database: database,
             hash: visit.partition.pointee.hash(of: name), name: name)
+    }
+
+    private func addBucketOfLarge(_ visit: PartitionVisit) {
+        var (line, part, position) = large.removeLast()
+        let (database, name) = (line.database, line.key)
+        let next = name.withView {
+            handle(database, $0, visit).peekCollection()?.addFingerprints(
+                from: position, key: clusterKey, to: &line.fingerprint)
+        }
+        if let next { return large.append((line, part, next)) }
+        parts[part].sum &+= line.fingerprint
+        if tellsKeys { parts[part].lines.append(line) }
+    }
+
+    private func add(_ name: ByteView, _ visit: PartitionVisit) {
+        guard let part = scope.part(of: name) else { return }
+        let handle = handle(database, name, visit)
+        if handle.peekCollection()?.count ?? 0 > 16 {
+            return large.append((KeyLine(database: database, key: name.array, fingerprint: 0), part, 0))
+        }
         guard let fingerprint = handle.fingerprint(key: clusterKey) else { return }
         parts[part].sum &+= fingerprint
         if tellsKeys {

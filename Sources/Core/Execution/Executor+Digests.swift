@@ -5,16 +5,14 @@ import Engine
 import Replication
 
 extension Executor {
-    func digest(_ partition: Int, before expiry: Int64, key: (UInt64, UInt64)) -> PartitionDigest {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
-        return partitions[partition].pointee.digest(before: expiry, key: key)
-    }
-
-    func keyDigests(_ partition: Int, bucket: Int, before expiry: Int64, key: (UInt64, UInt64)) -> [KeyDigest] {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
-        return partitions[partition].pointee.keyDigests(bucket: bucket, before: expiry, key: key)
+    /// Holds the partition for one slice at a time.
+    func complete(_ survey: inout PartitionSurvey, _ partition: Int) {
+        var isOver = false
+        while !isOver {
+            lending.acquire(partition)
+            isOver = survey.advance(partitions[partition], stepsMax: 1024)
+            lending.handOver(partition)
+        }
     }
 
     func writeKeyStates(

@@ -7,11 +7,15 @@ public protocol PartitionLending: Sendable {
     /// Returns whether it is lent: at once, in any order.
     func tryAcquire(_ partition: Int) -> Bool
     func release(_ partition: Int)
+    /// Releases between two slices: a thread that waits gets the partition before the caller takes it again.
+    func handOver(_ partition: Int)
     /// A steadily rising count for measuring how long commands take; its rate is the server's affair.
     func ticks() -> UInt64
 }
 
 extension PartitionLending {
+    public func handOver(_ partition: Int) { release(partition) }
+
     /// Where one thread runs everything.
     public func tryAcquire(_ partition: Int) -> Bool {
         acquire(partition)

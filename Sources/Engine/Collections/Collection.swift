@@ -60,6 +60,13 @@ extension Entry {
 }
 
 extension Entry {
+    /// What the cell of a collection's deadline says; nil for never.
+    var collectionDeadline: Int64? {
+        let text = unsettledState.map { $0.withLongestDeadline.cell.visible ?? [] } ?? text
+        guard let milliseconds = text.withView({ $0.canonicalInteger }), milliseconds > 0 else { return nil }
+        return milliseconds
+    }
+
     /// Whether a string is there, its deadline and other values of the key left aside.
     var holdsValue: Bool {
         if let state = unsettledState { return state.cell.exists }
@@ -84,9 +91,7 @@ extension UnsafeMutablePointer<Collection> {
     /// When the collection ends, Unix milliseconds; nil for never.
     var deadline: Int64? {
         guard pointee.mayHaveDeadline, let entry = deadlineCell?.entry, !entry.isGone else { return nil }
-        let text = entry.unsettledState.map { $0.withLongestDeadline.cell.visible ?? [] } ?? entry.text
-        guard let milliseconds = text.withView({ $0.canonicalInteger }), milliseconds > 0 else { return nil }
-        return milliseconds
+        return entry.collectionDeadline
     }
 
     /// Whether readers see nothing here any more at a time.

@@ -14,11 +14,10 @@ extension KeyHandle {
 
     /// Nil for a key that is not there.
     public func fingerprint(key: (UInt64, UInt64)) -> UInt128? {
-        if let collection = shownCollection()?.entry.collection {
+        if let collection = peekCollection() {
             var sum: UInt128 = 0
-            partition.pointee.visitCells(of: collection) { place, slot in
-                sum &+= slot.entry.fingerprint(place, at: context.pointee.nowMilliseconds, key: key) ?? 0
-            }
+            var position: UInt64? = 0
+            while let at = position { position = collection.addFingerprints(from: at, key: key, to: &sum) }
             return sum
         }
         var fingerprint = Fingerprint(key: key)
@@ -30,5 +29,17 @@ extension KeyHandle {
         fingerprint.combine(bytes)
         fingerprint.combine(UInt64(bitPattern: deadlineMilliseconds ?? -1))
         return fingerprint.finish()
+    }
+}
+
+extension CollectionHandle {
+    /// Adds the cells of one bucket to what `KeyHandle.fingerprint` is in the end. Returns where the next bucket begins.
+    public func addFingerprints(from position: UInt64, key clusterKey: (UInt64, UInt64), to sum: inout UInt128)
+        -> UInt64?
+    {
+        let now = key.context.pointee.nowMilliseconds
+        return collection.pointee.table.visit(position) { slot in
+            sum &+= slot.entry.fingerprint(collection.place(of: slot), at: now, key: clusterKey) ?? 0
+        }
     }
 }

@@ -17,19 +17,24 @@ public struct PartitionDigest: Equatable, Sendable {
 public struct KeyDigest: Equatable, Sendable {
     public var database: Int
     public var name: [UInt8]
-    public var fingerprint: UInt128
+    public var fingerprint: UInt128 = 0
     /// The stamp of the last record applied to the key.
-    public var modified: Stamp
+    public var modified = Stamp.zero
+    public var cellCount = 0
 }
 
 /// The sums last worked out, and what they hold for.
 struct DigestCache {
-    fileprivate var versions = Versions()
-    fileprivate var digest: PartitionDigest?
-    fileprivate var key: (UInt64, UInt64) = (0, 0)
-    fileprivate var beforeMilliseconds: Int64 = 0
-    /// No key had a deadline: the time does not matter.
-    fileprivate var isTimeless = false
+    var versions = Versions()
+    var digest: PartitionDigest?
+    var key: (UInt64, UInt64) = (0, 0)
+    /// Nil if no cell had a deadline: then the time does not matter.
+    var beforeMilliseconds: Int64?
+
+    func digest(of versions: Versions, before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest? {
+        self.versions == versions && self.key == key && beforeMilliseconds ?? milliseconds == milliseconds
+            ? digest : nil
+    }
 
     mutating func invalidate() { digest = nil }
 }
@@ -37,74 +42,18 @@ struct DigestCache {
 extension Partition {
     /// The sums over keys that are there at `before`, Unix milliseconds. `key` is the cluster's.
     public mutating func digest(before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest {
-        let versions = versions
-        if let digest = digestCache.digest, digestCache.versions == versions, digestCache.key == key,
-            digestCache.isTimeless || digestCache.beforeMilliseconds == milliseconds
-        {
-            return digest
-        }
-        var digest = PartitionDigest()
-        digest.buckets = Array(repeating: 0, count: Slots.perPartition)
-        var isTimeless = true
-        for database in 0..<databaseCount {
-            if tables[database].volatileCount > 0 { isTimeless = false }
-            var position: UInt64? = 0
-            while let at = position {
-                position = visitCells(database, from: at, before: milliseconds) { place, entry in
-                    guard let fingerprint = entry.fingerprint(place, at: milliseconds, key: key) else { return }
-                    digest.buckets[Self.digestBucket(of: place.key)] &+= fingerprint
-                    digest.sum &+= fingerprint
-                }
-            }
-        }
-        if !versions.stamps.isEmpty {
-            var fingerprint = Fingerprint(key: key)
-            for stamp in versions.stamps { fingerprint.combine(stamp.rawValue) }
-            digest.versions = max(UInt64(truncatingIfNeeded: fingerprint.finish()), 1)
-        }
-        digestCache = DigestCache(
-            versions: versions, digest: digest, key: key, beforeMilliseconds: milliseconds, isTimeless: isTimeless)
-        return digest
+        complete(PartitionSurvey(.buckets, before: milliseconds, key: key)).digest
     }
 
     /// The keys of one slot, as they go into its sum.
-    public func keyDigests(bucket: Int, before milliseconds: Int64, key: (UInt64, UInt64)) -> [KeyDigest] {
-        var digests: [KeyDigest] = []
-        for database in 0..<databaseCount {
-            var position: UInt64? = 0
-            while let at = position {
-                position = visitCells(database, from: at, before: milliseconds) { place, entry in
-                    guard Self.digestBucket(of: place.key) == bucket,
-                        let fingerprint = entry.fingerprint(place, at: milliseconds, key: key)
-                    else { return }
-                    let modified = entry.unsettledState?.modified ?? entry.stamp
-                    // The cells of a collection follow each other.
-                    if let last = digests.last, last.database == database, last.name.withView({ $0 == place.key }) {
-                        digests[digests.count - 1].fingerprint &+= fingerprint
-                        digests[digests.count - 1].modified = max(last.modified, modified)
-                        return
-                    }
-                    digests.append(
-                        KeyDigest(
-                            database: database, name: place.key.array, fingerprint: fingerprint, modified: modified))
-                }
-            }
-        }
-        return digests
+    public mutating func keyDigests(bucket: Int, before milliseconds: Int64, key: (UInt64, UInt64)) -> [KeyDigest] {
+        complete(PartitionSurvey(.keys(bucket: bucket), before: milliseconds, key: key)).keys
     }
 
-    /// Without the collections that readers do not see at a time: some nodes have forgotten them by then.
-    private func visitCells(
-        _ database: Int, from position: UInt64, before milliseconds: Int64, _ body: (CellPlace, Entry) -> Void
-    ) -> UInt64? {
-        tables[database].visit(position) { slot in
-            guard slot.entry.kind == .collection else {
-                return body(CellPlace(database: database, key: slot.entry.key), slot.entry)
-            }
-            let collection = slot.entry.collection
-            if collection.count == 0 || collection.isExpired(at: milliseconds) { return }
-            visitCells(of: collection) { body($0, $1.entry) }
-        }
+    private mutating func complete(_ survey: PartitionSurvey) -> PartitionSurvey {
+        var survey = survey
+        withUnsafeMutablePointer(to: &self) { _ = survey.advance($0, stepsMax: .max) }
+        return survey
     }
 
     static func digestBucket(of name: ByteView) -> Int { Slots.slot(of: name) % Slots.perPartition }
@@ -115,16 +64,20 @@ extension Partition {
         var place = CellPlace(database: database, key: key)
         if let collection = shownCollection(database, key, hash(of: key), at: context.nowMilliseconds)?.entry.collection
         {
-            visitCells(of: collection) { found, slot in
-                if !slot.entry.isGone, found.part == .element { place = found }
+            withHandle(place, &context) { key in
+                guard let element = CollectionHandle(key: key, collection: collection).randomElement() else { return }
+                place.type = collection.pointee.type
+                place.element = element.name
             }
         }
-        withHandle(place, &context) { handle in
+        // The name lies in the entry, which the change frees.
+        withHandle(DatabaseKey(place), &context) { handle in
             var state = handle.partition.pointee.state(of: handle)
             guard state.damage() else { return }
             isDone = true
             handle.become(state)
         }
+        if draftStamp.isZero { settleTouched(.zero) }
         if isDone { digestCache.invalidate() }
         return isDone
     }

@@ -299,6 +299,25 @@ public struct DigestRequest: Equatable, Sendable {
         case partitions
         case buckets(partition: Int)
         case keys(partition: Int, bucket: Int)
+        case ranges(Ranges)
+    }
+
+    /// The cells of a large key, divided by their hashes.
+    public struct Ranges: Equatable, Sendable {
+        public var database: UInt8
+        public var key: [UInt8]
+        public var count: Int
+        /// The ranges whose states the peer is to send. Without any it sends the sums of all.
+        public var wanted: [Int]
+
+        public static let countMax = 1 << 20
+
+        public init(database: UInt8, key: [UInt8], count: Int, wanted: [Int] = []) {
+            self.database = database
+            self.key = key
+            self.count = count
+            self.wanted = wanted
+        }
     }
 
     public var request: UInt64

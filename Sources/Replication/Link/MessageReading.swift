@@ -310,6 +310,15 @@ extension ByteReader {
             let bucket = varint()
             guard bucket < UInt64(Slots.perPartition) else { return nil }
             level = .keys(partition: partition, bucket: Int(bucket))
+        case 3:
+            let (database, key, count, wanted) = (byte(), lengthPrefixed().array, varint(), varint())
+            guard 1...UInt64(DigestRequest.Ranges.countMax) ~= count, wanted <= min(count, UInt64(remaining)) else {
+                return nil
+            }
+            level = .ranges(
+                .init(
+                    database: database, key: key, count: Int(count),
+                    wanted: (0..<wanted).map { _ in Int(clamping: varint()) }))
         default: return nil
         }
         return DigestRequest(request: request, expiryUnixMilliseconds: expiry, level: level)

@@ -191,19 +191,7 @@ extension ByteBuffer {
             append(varint: request)
             append(varint: partition)
             append(body)
-        case .digestRequest(let digest):
-            append(varint: digest.request)
-            append(zigzag: digest.expiryUnixMilliseconds)
-            switch digest.level {
-            case .partitions: append(UInt8(0))
-            case .buckets(let partition):
-                append(UInt8(1))
-                append(varint: partition)
-            case .keys(let partition, let bucket):
-                append(UInt8(2))
-                append(varint: partition)
-                append(varint: bucket)
-            }
+        case .digestRequest(let digest): appendBody(of: digest)
         case .digestReply(let request, let body), .keyStates(let request, let body):
             append(varint: request)
             append(body)
@@ -314,6 +302,29 @@ extension LinkMessage {
         case .interest: .interest
         case .publish: .publish
         case .probeReply: .probeReply
+        }
+    }
+}
+
+extension ByteBuffer {
+    fileprivate mutating func appendBody(of digest: DigestRequest) {
+        append(varint: digest.request)
+        append(zigzag: digest.expiryUnixMilliseconds)
+        switch digest.level {
+        case .partitions: append(UInt8(0))
+        case .buckets(let partition):
+            append(UInt8(1))
+            append(varint: partition)
+        case .keys(let partition, let bucket):
+            append(UInt8(2))
+            append(varint: partition)
+            append(varint: bucket)
+        case .ranges(let ranges):
+            append(UInt8(3))
+            ranges.key.withView { appendKeyName(database: ranges.database, $0) }
+            append(varint: ranges.count)
+            append(varint: ranges.wanted.count)
+            for range in ranges.wanted { append(varint: range) }
         }
     }
 }

@@ -44,6 +44,8 @@ struct PartitionLocks: PartitionLending, @unchecked Sendable {
     @inline(__always)
     func release(_ partition: Int) { lock(partition).pointee.unlock() }
 
+    func handOver(_ partition: Int) { lock(partition).pointee.handOver() }
+
     @inline(__always)
     func ticks() -> UInt64 { SystemClock.ticks }
 }

@@ -1,0 +1,142 @@
+/// Works out what two nodes compare of a partition, in slices between which clients get their turn.
+///
+/// Only partitions with equal versions are compared. So a survey gives up when a write comes in between two slices.
+import Base
+import CRDT
+
+public struct PartitionSurvey {
+    public enum Subject {
+        /// Fills `digest`.
+        case buckets
+        /// Fills `keys`.
+        case keys(bucket: Int)
+        /// Divides the cells of a key into ranges by a hash that all nodes share. Fills `ranges`, and `states` with the cells
+        /// of the wanted ranges.
+        case ranges(database: Int, key: [UInt8], count: Int, wanted: Set<Int>)
+    }
+
+    /// Its versions are zero unless the survey has come to its end.
+    public private(set) var digest = PartitionDigest()
+    public private(set) var keys: [KeyDigest] = []
+    public private(set) var ranges: [UInt32] = []
+    /// As `writeKeyStates` writes them.
+    public private(set) var states: [UInt8] = []
+
+    private let subject: Subject
+    private let milliseconds: Int64
+    private let clusterKey: (UInt64, UInt64)
+    private var versions: Versions?
+    private var cursor = CellCursor()
+    private var open = KeySum()
+    private var openModified = Stamp.zero
+    private var keyPlaces: [DatabaseKey: Int] = [:]
+    private var isTimeless = true
+
+    /// Of the keys that are there at `before`, Unix milliseconds. `key` is the cluster's.
+    public init(_ subject: Subject, before milliseconds: Int64, key: (UInt64, UInt64)) {
+        self.subject = subject
+        self.milliseconds = milliseconds
+        clusterKey = key
+        digest.buckets = Array(repeating: 0, count: Slots.perPartition)
+        if case .ranges(_, _, let count, _) = subject { ranges = Array(repeating: 0, count: count) }
+    }
+
+    /// Looks at about so many buckets and cells. Returns whether the survey is over.
+    public mutating func advance(_ partition: UnsafeMutablePointer<Partition>, stepsMax: Int) -> Bool {
+        let present = partition.pointee.versions
+        if let versions, versions != present { return true }
+        if versions == nil, case .buckets = subject,
+            let kept = partition.pointee.digestCache.digest(of: present, before: milliseconds, key: clusterKey)
+        {
+            digest = kept
+            return true
+        }
+        versions = present
+        var (cursor, left) = (cursor, stepsMax)
+        let subject = subject
+        while left > 0, !cursor.isAtEnd(partition) {
+            left -= 1
+            cursor.step(
+                partition, wants: { subject.includes($0, $1) },
+                { place, entry in
+                    left -= 1
+                    add(place, entry)
+                })
+        }
+        self.cursor = cursor
+        guard cursor.isAtEnd(partition) else { return false }
+        finish(partition, present)
+        return true
+    }
+
+    private mutating func add(_ place: CellPlace, _ entry: Entry) {
+        if entry.hasDeadline || place.part == .deadline { isTimeless = false }
+        if case .ranges(_, _, let count, let wanted) = subject {
+            let range = Int(StateExport.nameHash(place, salt: clusterKey.0) % UInt64(count))
+            if wanted.isEmpty {
+                ranges[range] &+= UInt32(
+                    truncatingIfNeeded: entry.fingerprint(place, at: milliseconds, key: clusterKey) ?? 0)
+            } else if wanted.contains(range) {
+                var bytes = ByteBuffer(capacity: 128)
+                entry.export(place, to: &bytes)
+                states += bytes.array
+            }
+            return
+        }
+        guard let fingerprint = entry.fingerprint(place, at: milliseconds, key: clusterKey) else { return }
+        if !open.goesOn(with: place) {
+            closeKey()
+            open.begin(place)
+            openModified = .zero
+        }
+        open.add(fingerprint, place, deadline: place.part == .deadline ? entry.collectionDeadline : nil)
+        openModified = max(openModified, entry.stamp)
+    }
+
+    private mutating func closeKey() {
+        guard open.isThere(at: milliseconds) else { return }
+        let bucket = open.name.withView { Partition.digestBucket(of: $0) }
+        digest.buckets[bucket] &+= open.sum
+        digest.sum &+= open.sum
+        guard case .keys = subject else { return }
+        // Several types under one name are one key.
+        let name = DatabaseKey(database: open.database, key: open.name)
+        let index = keyPlaces[name] ?? keys.count
+        keyPlaces[name] = index
+        if index == keys.count { keys.append(KeyDigest(database: open.database, name: open.name)) }
+        keys[index].fingerprint &+= open.sum
+        keys[index].modified = max(keys[index].modified, openModified)
+        keys[index].cellCount += open.cellCount
+    }
+
+    private mutating func finish(_ partition: UnsafeMutablePointer<Partition>, _ versions: Versions) {
+        closeKey()
+        if !versions.stamps.isEmpty {
+            var fingerprint = Fingerprint(key: clusterKey)
+            for stamp in versions.stamps { fingerprint.combine(stamp.rawValue) }
+            digest.versions = max(UInt64(truncatingIfNeeded: fingerprint.finish()), 1)
+        }
+        switch subject {
+        case .buckets:
+            partition.pointee.digestCache = DigestCache(
+                versions: versions, digest: digest, key: clusterKey, beforeMilliseconds: isTimeless ? nil : milliseconds
+            )
+        case .keys: break
+        case .ranges:
+            // The head comes last: its settle cut has to cover what has settled during the walk.
+            var head = ByteBuffer(capacity: 16)
+            partition.pointee.writeKeyStates([], into: &head)
+            states.insert(contentsOf: head.array, at: 0)
+        }
+    }
+}
+
+extension PartitionSurvey.Subject {
+    fileprivate func includes(_ database: Int, _ name: ByteView) -> Bool {
+        switch self {
+        case .buckets: true
+        case .keys(let bucket): Partition.digestBucket(of: name) == bucket
+        case .ranges(let wanted, let key, _, _): database == wanted && key.withView { $0 == name }
+        }
+    }
+}
