@@ -7,6 +7,22 @@ import Testing
 @Suite struct CollectionCommandsTests {
     let redis = KeyCommandsHarness()
 
+    @Test("ZADD NX INCR leaves a member alone, whatever the sum would be")
+    func noSum() {
+        #expect(redis("ZADD", "z", "inf", "m") == ":1")
+        #expect(redis("ZADD", "z", "NX", "INCR", "-inf", "m") == "$-1")
+    }
+
+    @Test("A2.META tells of one element")
+    func meta() {
+        #expect(redis("HSET", "h", "f", "four") == ":1")
+        #expect(redis("RPUSH", "l", "a", "three") == ":2")
+        #expect(redis("A2.META", "h", "f").contains("value-bytes :4 "))
+        #expect(redis("A2.META", "l", "-1").contains("value-bytes :5 "))
+        #expect(redis("A2.META", "h", "other") == "$-1")
+        #expect(redis("A2.META", "l", "2") == "$-1")
+    }
+
     @Test("No count makes a reply without end", arguments: ["-9223372036854775807", "-10000001"])
     func repeats(count: String) {
         #expect(redis("HSET", "h", "f", "v") == ":1")

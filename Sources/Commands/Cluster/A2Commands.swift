@@ -14,8 +14,9 @@ let a2Commands: [Command] = [
         complexity: "O(N) where N is the number of keys in the partition",
         conflict: "joined with any other state of the partition, nothing of either is lost", handler: export),
     Command(
-        name: "A2.META", arity: 2, flags: [.readOnly, .admin], keys: [.one("RO", at: 1)], arguments: "key",
-        summary: "Returns what is remembered of a key: type, stamp, per-replica parts, deadline and size.",
+        name: "A2.META", arity: -2, flags: [.readOnly, .admin], keys: [.one("RO", at: 1)], arguments: "key [element]",
+        summary:
+            "Returns what is remembered of a key, or of a field, a member or a list's index: type, stamp, per-replica parts, deadline and size.",
         since: "0.1.0", group: "a2", conflict: "shows the parts that concurrent writes left side by side",
         handler: meta),
     Command(
@@ -141,15 +142,29 @@ private final class VersionsWalk: Walk {
 
 // MARK: A2.META
 
+private func describedCell(_ call: borrowing Invocation) throws(CommandError) -> KeyHandle? {
+    let key = call.key(1)
+    if call.arguments.count == 2 { return key }
+    guard let collection = key.peekCollection() else {
+        if key.exists { throw .wrongType }
+        return nil
+    }
+    guard collection.type == .list else { return collection.element(call.arguments[2]) }
+    let index = try call.arguments.integer(2)
+    return Range(from: index, through: index, of: collection.count).first.map {
+        collection.element(collection.element(at: $0).name)
+    }
+}
+
 @Sendable
 private func meta(_ call: inout Invocation) throws(CommandError) {
-    let key = call.key(1)
-    guard let description = key.describe() else { return call.reply.null() }
+    guard call.arguments.count <= 3 else { throw .syntax }
+    guard let key = try describedCell(call), let description = key.describe() else { return call.reply.null() }
     let state = key.state
     let slot = Slots.slot(of: call.arguments[1])
     call.reply.map(14)
     call.reply.bulk("type")
-    call.reply.bulk(key.type?.name ?? "none")
+    call.reply.bulk(call.key(1).type?.name ?? "none")
     call.reply.bulk("form")
     call.reply.bulk(description.form)
     call.reply.bulk("stamp")
