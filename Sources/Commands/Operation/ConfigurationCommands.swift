@@ -1,5 +1,6 @@
 /// CONFIG: the settings of the running node, by the one table of options.
 import Base
+import Engine
 import Options
 import RESP
 import Synchronization
@@ -74,6 +75,8 @@ private func configSet(_ call: inout Invocation) throws(CommandError) {
     } catch {
         throw .built(error.reply)
     }
+    // Other loops follow with their next tick.
+    call.node.refresh(&call.context.pointee.access)
     call.reply.ok()
 }
 
