@@ -20,7 +20,8 @@ public enum ListName {
     static func write(
         to name: inout ByteBuffer, left: ByteView?, right: ByteView?, _ stamp: Stamp, number: UInt64
     ) {
-        var (leftDepth, rightDepth) = (0, 0)
+        let shared = sharedBytes(left, right)
+        var (leftDepth, rightDepth) = (shared, shared)
         while true {
             compose(&name, left?.slice(0, leftDepth) ?? .empty, behind, stamp, number)
             if isBetween(name.view, left, right) { return }
@@ -37,6 +38,16 @@ public enum ListName {
     /// the same list gives its elements the same names.
     public static func write(to name: inout ByteBuffer, number: UInt64) {
         compose(&name, .empty, behind, .zero, number)
+    }
+
+    /// The steps that both neighbours begin with: every name between them does so too.
+    private static func sharedBytes(_ left: ByteView?, _ right: ByteView?) -> Int {
+        guard let left, let right else { return 0 }
+        var depth = 0
+        while case let end = next(left, depth), end > depth, end <= right.count,
+            left.slice(depth, end - depth) == right.slice(depth, end - depth)
+        { depth = end }
+        return depth
     }
 
     private static func isBetween(_ name: ByteView, _ left: ByteView?, _ right: ByteView?) -> Bool {

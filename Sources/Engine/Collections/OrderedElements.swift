@@ -29,6 +29,7 @@ extension CollectionHandle {
 
     public func element(at place: Int) -> CollectionElement { shown(order.pointee.tree[place].entry) }
 
+    @inline(__always)
     private func shown(_ entry: Entry) -> CollectionElement {
         CollectionElement(
             name: entry.key, value: key.value(of: entry), id: UInt(bitPattern: entry.address),

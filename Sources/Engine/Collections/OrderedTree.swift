@@ -181,6 +181,10 @@ struct OrderedTree: ~Copyable {
 
     subscript(index: Int) -> OrderedItem {
         guard index >= 0, index < count, var node = root else { preconditionFailure("item \(index) of \(count)") }
+        if index == count - 1 {
+            while !node.isLeaf { node = node.branches[node.count - 1].node }
+            return node.items[node.count - 1]
+        }
         var left = index
         while !node.isLeaf {
             var branch = node.branches

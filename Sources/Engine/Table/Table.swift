@@ -68,6 +68,15 @@ struct Bucket {
 
     @inline(__always)
     var isEmpty: Bool { meta == 0 }
+
+    @inline(__always)
+    func prefetchNames() {
+        for slot in 0..<Self.slotCount {
+            guard let entry = UnsafeRawPointer(bitPattern: self[slot] & ~7) else { continue }
+            a2_prefetch_read(entry + 12)
+            a2_prefetch_read(entry + 40)
+        }
+    }
 }
 
 /// Where an entry's slot is.
@@ -313,6 +322,8 @@ struct Table: ~Copyable {
         while left > 0, movedCount < oldBucketCount {
             var bucket = Bucket(old + movedCount * Bucket.bytes)
             let first = bucket
+            // An entry's new place follows from its name: the misses of a later bucket overlap with this one's work.
+            if movedCount + 2 < oldBucketCount { Bucket(old + (movedCount + 2) * Bucket.bytes).prefetchNames() }
             while true {
                 for slot in 0..<(bucket.link == nil ? 7 : 6) where bucket.tag(slot) != 0 {
                     let position = SlotPosition(bucket: bucket, slot: slot)
