@@ -5,7 +5,8 @@ import Engine
 import RESP
 
 /// Of commands that store what they have found.
-let storeConflict: StaticString = "the destination is a new write of what this node saw: of two the later wins"
+let storeConflict: StaticString =
+    "the destination is a new write of what this node saw: the elements of two such writes add up"
 
 extension Invocation {
     /// The keyspace notification of the key at an argument index.

@@ -38,9 +38,19 @@ extension ReplicationPage {
                 + "HINCRBY adds up as INCR does. DEL removes the members and fields that its node had seen."
         ),
         (
+            "Sorted sets",
+            "Of two scores the later wins, and ZINCRBY adds up. Increments have 17 decimals: a node with peers rounds "
+                + "a sum below 0.1 to them, so its last digits may differ from those of Redis."
+        ),
+        (
+            "Lists",
+            "Elements that two nodes push all stay, in the order of their time. Two nodes may pop the same element. An "
+                + "element that is inserted between the two latest insertions takes up to ten bytes more than they do."
+        ),
+        (
             "Two types",
-            "A key that two nodes write as different types at the same time shows the hash before the set, and the "
-                + "set before the string. The next write to the key removes what does not show."
+            "A key that two nodes write as different types at the same time shows the first of: sorted set, list, "
+                + "hash, set, string. The next write to the key removes what does not show."
         ),
         (
             "EXPIRE and EXPIRE",
