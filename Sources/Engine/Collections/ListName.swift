@@ -18,8 +18,11 @@ public enum ListName {
     /// Writes a new name between those of two neighbours, either of which may be missing. `number` tells the elements apart
     /// that one frame puts in, and rises with each.
     static func write(
-        to name: inout ByteBuffer, left: ByteView?, right: ByteView?, _ stamp: Stamp, number: UInt64
+        to name: inout ByteBuffer, left: ByteView?, right: ByteView?, _ stamp: Stamp, number: UInt64,
+        from end: ListEnd = .right
     ) {
+        // Another region may push onto the same end of the empty list.
+        if left == nil, right == nil, end == .left { return compose(&name, .empty, before, stamp, number) }
         let shared = sharedBytes(left, right)
         var (leftDepth, rightDepth) = (shared, shared)
         while true {

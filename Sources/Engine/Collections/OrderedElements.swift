@@ -117,19 +117,19 @@ extension CollectionHandle {
     // MARK: lists
 
     /// Puts an element between those that stand before and behind a place now.
-    public func insert(_ value: NewValue, at place: Int) {
+    public func insert(_ value: NewValue, at place: Int, from end: ListEnd = .right) {
         let order = order
         let count = order.pointee.tree.count
         let stamp = key.partition.pointee.stampForWrite(&key.context.pointee)
         ListName.write(
             to: &order.pointee.text, left: place > 0 ? order.pointee.tree[place - 1].entry.key : nil,
             right: place < count ? order.pointee.tree[place].entry.key : nil, stamp,
-            number: order.pointee.elementsNamed)
+            number: order.pointee.elementsNamed, from: end)
         order.pointee.elementsNamed += 1
         elementToChange(order.pointee.text.view).set(value)
     }
 
-    public func push(_ value: NewValue, _ end: ListEnd) { insert(value, at: end == .left ? 0 : count) }
+    public func push(_ value: NewValue, _ end: ListEnd) { insert(value, at: end == .left ? 0 : count, from: end) }
 
     /// LSET.
     public func replace(at place: Int, with value: NewValue) {
