@@ -30,6 +30,7 @@ extension EndToEnd {
 
         private func plain(_ reply: Reply) -> String {
             if case .integer(let number) = reply { return "\(number)" }
+            if case .array(let elements) = reply { return elements.map(plain).joined(separator: " ") }
             return reply.string ?? "\(reply)"
         }
 

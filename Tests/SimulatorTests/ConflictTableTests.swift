@@ -39,6 +39,10 @@ import Testing
         var regions = regions(size)
         regions.run(1, "SET k b")
         regions.run(0, "SET k a", later: 0)
+        regions.run(1, "ZADD l 2.1 x")
+        regions.run(0, "ZADD l 1.1 x", later: 0)
+        regions.synchronize()
+        for node in 0..<size { #expect(text(regions.run(node, "ZSCORE l x")) == "'1.1'") }
         expect(regions, "'a'")
     }
 

@@ -12,6 +12,7 @@ import Testing
         switch reply {
         case .simple(let bytes), .error(let bytes), .bulk(let bytes): String(decoding: bytes, as: UTF8.self)
         case .integer(let number): "\(number)"
+        case .array(let elements): elements.map(plain).joined(separator: " ")
         default: "\(reply)"
         }
     }

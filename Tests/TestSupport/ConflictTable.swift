@@ -1,9 +1,9 @@
 /// The conflicts of strings, counters, expiry and whole-key commands as one table, which the simulator runs on two nodes
 /// and on three, and the end-to-end tests on real processes whose links are cut and healed.
 ///
-///     S1, C1, E1 and U1 to U11   the rules as they are numbered where the design was made; U6, U7 and U9 speak of sets,
-///                                which only the simulator's second type stands for (SimulatorTests/ConflictTableTests)
-///     tie                        needs one instant on two nodes: only there too
+///     S1, C1, E1 and U1 to U11   the rules as they are numbered where the design was made; those of
+///                                collections stand in CollectionConflicts
+///     tie, Z3                    need one instant on two nodes: only in SimulatorTests/ConflictTableTests
 ///     others                     rules that follow from those, for every command that writes
 public struct Conflict: Sendable, CustomStringConvertible {
     public let name: String
@@ -41,11 +41,12 @@ public struct Conflict: Sendable, CustomStringConvertible {
         return end - steps.startIndex + 1
     }
 
-    public static let all: [Conflict] = values + counters + patches + removals + deadlines + wholeKeys + transactions
+    public static let all: [Conflict] =
+        values + counters + patches + removals + deadlines + wholeKeys + transactions + collections
 
     // A time that no test sees, in milliseconds and in seconds; and one later still.
-    private static let soon = "4000000000000"
-    private static let late = "5000000000000"
+    static let soon = "4000000000000"
+    static let late = "5000000000000"
 
     private static let values = [
         Conflict("S1: SET ‖ SET", ["1 SET k a", "2 SET k b"], shows: ["GET k": "b"]),
