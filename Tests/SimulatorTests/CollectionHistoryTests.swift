@@ -1,6 +1,7 @@
 /// Collections whose cells have a history, because the node has peers.
 import Base
 import Commands
+import Core
 import Engine
 import Glibc
 import RESP
@@ -49,6 +50,33 @@ import Testing
         regions.synchronize()
         _ = digest(regions, 0, at: regions.now)
         #expect(digest(regions, 0, at: regions.now + 9000) == digest(regions, 1, at: regions.now + 9000))
+    }
+
+    @Test("The sweep for expired fields leaves lists and sorted sets alone")
+    func sweepOfFields() {
+        var regions = Regions(1)
+        // Where a field has its deadline, this member has the bytes of a negative number.
+        for command in ["ZADD l 1 éééé", "HSET k a 1 b 2", "HPEXPIRE k 5 FIELDS 1 a"] { regions.run(0, command) }
+        regions.run(0, "PING", later: 100)
+        sweep(regions, 0)
+        #expect(regions.run(0, "ZCARD l") == .integer(1))
+    }
+
+    @Test("A key that an expired collection had hidden is counted again")
+    func sweepOfWinner() {
+        var regions = Regions(2)
+        regions.run(1, "SADD k a")
+        for command in ["HSET k a 1", "PEXPIRE k 50"] { regions.run(0, command) }
+        regions.synchronize()
+        regions.run(0, "PING", later: 100)
+        regions.settle()
+        sweep(regions, 0)
+        #expect(regions.run(0, "DBSIZE") == .integer(1))
+    }
+
+    private func sweep(_ regions: Regions, _ node: Int) {
+        let core = regions.simulation.nodes[node]
+        _ = core.partition(Slots.partition("{a}")).pointee.sweepExpired(bucketsMax: 100, &core.executor.context.pointee)
     }
 
     private func digest(_ regions: Regions, _ node: Int, at time: Int64) -> UInt128 {
@@ -104,6 +132,7 @@ import Testing
                 trace.append(
                     "\(regions.now % 1000) \(node): \(commands.joined(separator: ", ")), then sends to \(other)")
                 if random.below(3) == 0 { regions.beat() }
+                sweep(regions, other)
                 while regions.simulation.deliver(from: node, to: other) {}
             }
             regions.synchronize()

@@ -149,7 +149,7 @@ extension Partition {
         }
     }
 
-    private mutating func forget(_ collection: UnsafeMutablePointer<Collection>) {
+    mutating func forget(_ collection: UnsafeMutablePointer<Collection>) {
         let (owner, database) = (collection.pointee.owner, collection.pointee.database)
         let hash = hash(of: owner.key)
         guard let position = tables[database].find(hash, where: { $0.address == owner.address }) else {

@@ -36,7 +36,10 @@
             var (overflowBytes, bucketBytes) = (0, 0)
             for database in 0..<databaseCount {
                 // A read may free what has expired, and that is not taken back.
-                for key in cells(of: database) { withHandle(key, &context) { _ = $0.exists } }
+                for key in cells(of: database) {
+                    withHandle(DatabaseKey(database: database, key: key.key), &context) { _ = $0.isCollection }
+                    withHandle(key, &context) { _ = $0.exists }
+                }
                 settleTouched(.zero)
                 var cells: [(DatabaseKey, SlotPosition)] = []
                 var position: UInt64? = 0

@@ -148,7 +148,7 @@ extension Partition {
         let hasExpiringHashes = collections.expiringHashes > 0
         var hashes: [UnsafeMutablePointer<Collection>] = []
         let next = tables[sweep.database].visit(sweep.position) { position in
-            if hasExpiringHashes, position.entry.kind == .collection,
+            if hasExpiringHashes, position.entry.kind == .collection, position.entry.collection.pointee.type == .hash,
                 !position.entry.hasDeadline || position.entry.deadlineMilliseconds > now
             {
                 hashes.append(position.entry.collection)
@@ -179,7 +179,11 @@ extension Partition {
             guard let position = tables[sweep.database].find(hash, where: { $0.address == address }) else { continue }
             context.expiredKeys &+= 1
             // A client that watched it alive sees that it is gone; one that watched it expired has missed nothing.
-            forget(position, changeableTable(sweep.database), hash)
+            if position.entry.kind == .collection {
+                forget(position.entry.collection)
+            } else {
+                forget(position, changeableTable(sweep.database), hash)
+            }
         }
         for collection in hashes {
             let fields = reclaimFields(of: collection, at: now)
