@@ -74,6 +74,15 @@ import Testing
         #expect(regions.run(0, "DBSIZE") == .integer(1))
     }
 
+    @Test("A walk shows only the increment that has outlived a field")
+    func outlivedField() {
+        var regions = Regions(2)
+        regions.run(0, "HSETEX k PX 5 FIELDS 1 f 10")
+        regions.run(1, "HINCRBY k f 1", later: 50)
+        regions.deliverAmongMembers()
+        for node in 0..<2 { #expect(regions.run(node, "HVALS k") == .array([.bulk([49])])) }
+    }
+
     private func sweep(_ regions: Regions, _ node: Int) {
         let core = regions.simulation.nodes[node]
         _ = core.partition(Slots.partition("{a}")).pointee.sweepExpired(bucketsMax: 100, &core.executor.context.pointee)

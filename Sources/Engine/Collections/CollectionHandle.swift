@@ -48,6 +48,14 @@ extension KeyHandle {
     @inline(__always)
     func shown(_ cell: SlotPosition) -> CollectionElement {
         let entry = cell.entry
+        let now = context.pointee.nowMilliseconds
+        if entry.kind == .counter, entry.hasDeadline, entry.deadlineMilliseconds <= now {
+            // Only increments that came after the deadline, from a region that had not heard of it, are left.
+            let left = CompactCounter(entry).state.visible(at: now)?.withView { $0.canonicalInteger }
+            return CollectionElement(
+                name: entry.key, value: .integer(left ?? 0), id: UInt(bitPattern: entry.address),
+                deadlineMilliseconds: nil)
+        }
         return CollectionElement(
             name: entry.key, value: value(of: entry), id: UInt(bitPattern: entry.address),
             deadlineMilliseconds: entry.hasDeadline ? deadline(of: cell) : nil)
