@@ -49,8 +49,8 @@ extension ReplicationPage {
         ),
         (
             "Two types",
-            "A key that two nodes write as different types at the same time shows the first of: sorted set, list, "
-                + "hash, set, string. The next write to the key removes what does not show."
+            "A key that two nodes write as different types at the same time shows the first of: stream, sorted set, "
+                + "list, hash, set, string. The next write to the key removes what does not show."
         ),
         (
             "EXPIRE and EXPIRE",

@@ -114,6 +114,7 @@ struct SnapshotSurvey {
     private var keysByType: [(name: StaticString, count: Int)] {
         let types: [(StaticString, ValueType)] = [
             ("strings", .string), ("sets", .set), ("hashes", .hash), ("lists", .list), ("zsets", .sortedSet),
+            ("streams", .stream),
         ]
         return types.map { ($0, digest.keys(of: $1)) }
     }
