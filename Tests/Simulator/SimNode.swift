@@ -98,7 +98,9 @@ public final class SimNode {
         let partitions = PartitionArray(first: memory, strideBytes: Self.strideBytes)
         for index in 0..<Slots.partitionCount {
             partitions[index].initialize(
-                to: Partition(index: index, replica: replica, databases: Self.databases, hashSeed: seed))
+                to: Partition(
+                    index: index, replica: replica,
+                    databases: StoredCode.partition == index ? Limits.storedDatabases : Self.databases, hashSeed: seed))
             if counted != [replica] { partitions[index].pointee.startCounting() }
         }
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)

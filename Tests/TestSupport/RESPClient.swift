@@ -98,6 +98,8 @@ public final class RESPClient {
 
     public func call(_ arguments: String...) throws -> Reply { try call(bytes: arguments.map { Array($0.utf8) }) }
 
+    public func call(_ arguments: [String]) throws -> Reply { try call(bytes: arguments.map { Array($0.utf8) }) }
+
     public func call(bytes arguments: [[UInt8]]) throws -> Reply {
         enqueue(arguments)
         return try receive()

@@ -56,13 +56,13 @@ let streamCommands: [Command] = [
 
 /// What XADD is given as an id.
 enum WantedID {
-    case any
+    case next
     case inMillisecond(UInt64)
     case exactly(StreamID)
 
     init(_ text: ByteView) throws(CommandError) {
         if text == ByteView("*") {
-            self = .any
+            self = .next
         } else if let dash = text.firstIndex(of: UInt8(ascii: "-")), text.dropFirst(dash + 1) == ByteView("*") {
             self = .inMillisecond(try StreamID(text: text.slice(0, dash)).milliseconds)
         } else {
@@ -79,7 +79,7 @@ enum WantedID {
             throw .fixed("ERR The stream has exhausted the last possible ID, unable to add more items")
         }
         switch self {
-        case .any:
+        case .next:
             // Never behind a fence that this node has promised: ORDERED readers go by those.
             let promised = key.partition.pointee.isSole ? 0 : key.partition.pointee.momentMilliseconds
             if let id = own(max(lowest, StreamID(UInt64(max(key.context.pointee.nowMilliseconds, promised)), 0))) {

@@ -40,7 +40,7 @@ struct StreamTrim {
     private var policy: ReferencePolicy?
     /// Of XADD.
     private(set) var makesStream = true
-    private(set) var wanted = WantedID.any
+    private(set) var wanted = WantedID.next
     /// The argument behind the options.
     private(set) var end = 2
 

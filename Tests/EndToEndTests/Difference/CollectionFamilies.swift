@@ -43,7 +43,7 @@ let hashFamilies: [CommandFamily] = [
 
 extension CommandGenerator {
     /// Few, so that sets have something in common.
-    fileprivate mutating func member() -> [UInt8] {
+    mutating func member() -> [UInt8] {
         switch random.below(20) {
         case 0: value()
         case 1..<8: number(random.below(12))

@@ -179,7 +179,7 @@ struct CommandFamilies: Sendable {
 
 private let families = CommandFamilies(
     stringFamilies + bitmapFamilies + setFamilies + hashFamilies + listFamilies + sortedSetFamilies
-        + geoFamilies + estimateFamilies + sortFamilies + keyFamilies
+        + geoFamilies + estimateFamilies + sortFamilies + streamFamilies + scriptFamilies + keyFamilies
         + connectionFamilies + serverFamilies)
 
 func words(_ text: String) -> Command { text.utf8.split(separator: 32).map { Array($0) } }

@@ -103,6 +103,28 @@ struct IntendedDifference: Sendable {
             difference: "They show the connection as it is after the transaction.",
             reason: "Other loops' connections are asked once the transaction's partitions are free again."),
         IntendedDifference(
+            commands: "EVAL, FCALL", difference: "The order of `pairs` varies, and there is no implicit `arg`.",
+            reason: "Scripts run in LuaJIT, which gets the security fixes that Debian's Lua 5.1 does not."),
+        IntendedDifference(
+            commands: "A script that takes long",
+            difference:
+                "Only PING and commands that need its keys get BUSY. SCRIPT KILL also ends one that has written, and takes back all of an EXEC around it.",
+            reason: "It runs on a thread of its own, and its writes can be taken back."),
+        IntendedDifference(
+            commands: "FCALL",
+            difference:
+                "A library's variables are each thread's own, and a function may run more than once for one call.",
+            reason: "Scripts run side by side; one that meets another's keys is taken back and run again."),
+        IntendedDifference(
+            commands: "XINFO",
+            difference:
+                "`lag` is never null, `entries-read` follows from it, and a consumer's times are exact to 50 ms.",
+            reason: "Entries from other regions come between those already read, so a2 counts what is left."),
+        IntendedDifference(
+            commands: "XADD, XTRIM with `~`",
+            difference: "`stream-node-max-entries` go at a time, whatever their size.",
+            reason: "a2 keeps no nodes."),
+        IntendedDifference(
             commands: "KEYS, SCAN, RANDOMKEY", difference: "The order is free, and cursors are opaque.",
             reason: "Redis promises neither."),
         IntendedDifference(

@@ -1,0 +1,96 @@
+/// What a server's loop does for clients that wait and listen, on a node of a scenario.
+import Base
+import Commands
+import Core
+import Engine
+import RESP
+import Replication
+
+@testable import Simulator
+
+final class SimulatedLoop {
+    private let scenario: Scenario
+    private let index: Int
+    private let standIn = StandIn()
+    /// By client.
+    var replies: [UInt64: ReplyValue] = [:]
+    var messages: [String] = []
+    var invalidated: [String] = []
+
+    init(_ scenario: Scenario, _ index: Int) {
+        self.scenario = scenario
+        self.index = index
+    }
+
+    var core: SimNode { scenario.node(index).core }
+
+    /// The reply comes to `replies`, at once or in a later turn.
+    func send(_ words: [String], as client: UInt64) {
+        act {
+            standIn.session.pointee.place = ClientAddress(loop: 0, slot: 0, client: client)
+            Transaction(words: words.map { Array($0.utf8) }).forEach {
+                _ = core.executor.dispatch($0, $1, reply: standIn.reply, session: standIn.session)
+            }
+            replies[client] = parse(standIn.reply.pointee.takeAll())
+        }
+    }
+
+    @discardableResult
+    func call(_ words: String...) -> ReplyValue {
+        send(words, as: 0)
+        return replies.removeValue(forKey: 0) ?? .null
+    }
+
+    func subscribe(_ channel: String) {
+        act { core.node.channels.count(Topic(.channel, Array(channel.utf8)), 1, onLoop: 0) }
+    }
+
+    func tick(_ key: String) { act { _ = core.executor.maintain(Slots.partition(key), bucketsMax: 1) } }
+
+    func readLetters() {
+        while core.node.post.hasLetters(for: 0) {
+            act { for letter in core.node.post.takeLetters(for: 0) { read(letter) } }
+        }
+    }
+
+    private func read(_ letter: Letter) {
+        switch letter {
+        case .served(let waiter, let reply):
+            core.executor.dequeue(waiter)
+            replies[waiter.client.client] = parse(reply)
+        case .look(let key, let partitions):
+            if core.node.shutGate == nil { core.executor.look(at: key, with: partitions) }
+        case .message(let message): messages.append(String(decoding: message.payload, as: UTF8.self))
+        case .invalidate(_, let key, _): invalidated.append(String(decoding: key, as: UTF8.self))
+        case .invalidateAll, .redirected: break
+        }
+    }
+
+    private func act(_ body: () -> Void) {
+        core.setClock(scenario.cluster.moment(index).unixMilliseconds)
+        body()
+        core.drainWindow()
+        scenario.cluster.readOwnFrames(index, scenario.node(index))
+        scenario.cluster.planTurn(index, in: 1)
+    }
+
+    private func parse(_ bytes: [UInt8]) -> ReplyValue? {
+        var buffer = ByteBuffer()
+        var parser = ReplyParser()
+        buffer.append(bytes)
+        if case .reply(let value) = parser.next(&buffer) { return value }
+        return nil
+    }
+}
+
+extension ReplyValue {
+    /// All texts and numbers in it, in their order.
+    var leaves: [String] {
+        switch self {
+        case .bulk(let bytes), .simple(let bytes), .error(let bytes): [String(decoding: bytes, as: UTF8.self)]
+        case .integer(let number): ["\(number)"]
+        case .array(let elements): elements.flatMap(\.leaves)
+        default: []
+        }
+    }
+}

@@ -1,0 +1,88 @@
+/// Streams, groups, scripts and libraries on simulated clusters.
+import Base
+import CRDT
+import RESP
+import TestSupport
+import Testing
+
+@testable import Simulator
+
+@Suite struct StreamAndScriptTests {
+    @Test("The table of conflicts holds", arguments: [2, 3]) func conflicts(nodes: Int) {
+        let scenario = Scenario.mesh(nodes)
+        let failures = GroupOrLibraryConflict.failures(nodes: nodes) { node, command in
+            let loop = SimulatedLoop(scenario, node)
+            scenario.pass(1)
+            loop.send(command, as: 0)
+            return loop.replies[0]?.leaves ?? []
+        } setLinks: { areUp in
+            for other in 1..<nodes { if areUp { scenario.join(0, other) } else { scenario.part(0, other) } }
+            if areUp { scenario.pass(1500) }
+        }
+        #expect(failures + scenario.rest() == [])
+    }
+
+    /// The node takes every tenth draft back, and stops where state, digest or memory differ from before.
+    @Test("Scripts over all types can be taken back, and their regions converge") func undo() {
+        let scenario = Scenario.mesh(2)
+        let loops = (0..<2).map { SimulatedLoop(scenario, $0) }
+        let calls = [
+            "'incr',k", "'rpush',k,'a'", "'lpop',k", "'hset',k,'f',1", "'del',k", "'rename',k,'{t}0'", "'zadd',k,1,'m'",
+            "'xadd',k,'maxlen',3,'*','f','v'", "'xadd',k,'*','f','v'", "'xgroup','create',k,'g',0,'mkstream'",
+            "'xreadgroup','group','g','c','count',2,'streams',k,'>'", "'xautoclaim',k,'g','d',0,0",
+            "'xtrim',k,'maxlen',0",
+            "'xgroup','delconsumer',k,'g','c'", "'xgroup','destroy',k,'g'",
+            "'restore','{t}1',0,redis.call('dump',k),'replace'",
+        ]
+        var random = SeededRandom(seed: 5)
+        for _ in 0..<600 {
+            let body = (0...random.below(5)).map { _ in "redis.pcall(\(calls[random.below(calls.count)]))" }
+            let reply = loops[random.below(2)].call(
+                "EVAL", "local k = KEYS[1] " + body.joined(separator: " "), "1", "{t}\(random.below(4))")
+            #expect(reply == .null)
+            scenario.pass(Int64(random.below(4)))
+        }
+        #expect(scenario.rest() == [])
+        for key in 0..<4 { #expect(scenario.shown("{t}\(key)").count == 1) }
+    }
+
+    @Test("An ordered reader waits for a region that may still add an earlier entry") func ordered() {
+        let scenario = Scenario.mesh(2)
+        scenario.part(0, 1)
+        scenario.run(1, "XADD s * f early")
+        scenario.run(0, "XADD s * f late", later: 50)
+        #expect(scenario.run(0, "XREAD STREAMS s 0").leaves.last == "late")
+        #expect(scenario.run(0, "XREAD ORDERED STREAMS s 0", later: 200) == .nullArray)
+        scenario.join(0, 1)
+        #expect(
+            scenario.run(0, "XREAD ORDERED STREAMS s 0", later: 1500).leaves.filter { ["early", "late"].contains($0) }
+                == ["early", "late"])
+    }
+
+    @Test("A pending entry that has not arrived is not taken for deleted") func deliveryAheadOfEntry() {
+        let scenario = Scenario.mesh(3)
+        scenario.run(0, "XGROUP CREATE s g 0 MKSTREAM")
+        scenario.pass(200)
+        scenario.part(0, 2)
+        scenario.run(0, "XADD s 1 f v")
+        scenario.run(1, "XREADGROUP GROUP g c STREAMS s >", later: 60)
+        #expect(scenario.run(2, "XAUTOCLAIM s g d 0 0", later: 60).leaves == ["0-0"])
+        #expect(scenario.run(2, "XPENDING s g").leaves.first == "1")
+    }
+
+    @Test("Spans hold the ids that were put in, and their gaps all others") func spans() {
+        var random = SeededRandom(seed: 3)
+        for _ in 0..<100 {
+            var (spans, model) = (StreamSpans(), Set<UInt64>())
+            for _ in 0..<12 {
+                let (low, lane) = (UInt64(random.below(40)), UInt16(random.below(3)))
+                let high = low + UInt64(random.below(8))
+                spans.insert(StreamID(0, low)...StreamID(0, high), lane: lane)
+                if lane == 1 { model.formUnion(low...high) }
+            }
+            let gaps = spans.gaps(lane: 1, above: .zero)
+            #expect(Set((0..<50).filter { spans.contains(StreamID(0, $0), lane: 1) }) == model)
+            #expect((1..<50).allSatisfy { id in gaps.contains { $0.contains(StreamID(0, id)) } != model.contains(id) })
+        }
+    }
+}
