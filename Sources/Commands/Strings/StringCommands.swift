@@ -16,7 +16,9 @@ let stringCommands: [Command] = [
         arguments:
             "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         summary: "Sets the string value of a key, ignoring its type. The key is created if it doesn't exist.",
-        since: "1.0.0", group: "string", conflict: "the later SET wins; increments that no SET has seen survive it",
+        since: "1.0.0", group: "string",
+        conflict:
+            "the later SET wins; increments that no SET has seen survive it; with NX, as for a lock, two regions may both succeed within the lag or a cut",
         handler: set),
     Command(
         name: "SETNX", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("OW INSERT")],

@@ -1,0 +1,78 @@
+/// The part of a2-replication(7) for the authors of applications: queues, messages, caches and scripts in several regions.
+import Options
+
+enum ApplicationNotes {
+    static var manual: String {
+        ".Sh APPLICATIONS\n" + topics.map { ".Ss \($0.title)\n" + Mdoc.paragraphs($0.texts) }.joined()
+            + ".Ss A job queue\n" + Mdoc.paragraphs(["With redis-py. Its arguments are the ports of two nodes."])
+            + ".Bd -literal\n\(jobQueue)\n.Ed\n"
+    }
+
+    private static let topics: [(title: String, texts: [String])] = [
+        (
+            "Queues",
+            [
+                "Where clients of several nodes wait on one key with BLPOP and its kin, or read one consumer group, the nodes take "
+                    + "turns. For its first pop-turn-ms an element belongs to the node that wrote it, if clients wait there. After "
+                    + "that it goes from node to node. A node keeps its turns for ten seconds after its last such command.",
+                "So each job is done once while the links are up. A job can be done twice while a link is cut, and when two regions "
+                    + "begin to work on a backlog within one lag of each other. Write jobs so that a second run does no harm.",
+                "LPOP, RPOPLPUSH, ZPOPMIN and scripts take no turns. Workers that fetch their jobs that way, as BullMQ's do, "
+                    + "belong on one node at a time; any node may add their jobs.",
+            ]
+        ),
+        (
+            "Streams",
+            [
+                "A consumer group is one group in all regions. It gets every entry, also one that arrives late with a lower id. When "
+                    + "a region dies, its pending entries stand in XPENDING elsewhere, and XAUTOCLAIM takes them.",
+                "XREAD passes over an entry that arrives behind one with a higher id. XREAD ORDERED, or stream-read ordered, waits "
+                    + "until no region can add an earlier one.",
+            ]
+        ),
+        (
+            "Messages, notifications and caches",
+            [
+                "PUBLISH reaches the subscribers of all nodes, at most once, and never ahead of what its node had written before. A "
+                    + "node sends a message only to peers where a client listens. What is published while a link is cut does not "
+                    + "cross it later. INFO counts messages that a link has lost as a2_publish_dropped.",
+                "Each node sends keyspace notifications to its own subscribers. It names a peer's change by its net effect, and sends "
+                    + "none for what repair brings. Keys expire on every node, so a job that the event expired starts runs once in "
+                    + "each region: listen for it in one.",
+                "With CLIENT TRACKING a write in another region invalidates when it arrives. A cache is as fresh as its node.",
+            ]
+        ),
+        (
+            "Scripts and locks",
+            [
+                "A script is atomic on its node. What it writes replicates; the script does not run again. SCRIPT LOAD and FUNCTION "
+                    + "LOAD reach all nodes.",
+                "A lock made of SET NX or of a script excludes on one node. Two regions can both get it within the lag, or while "
+                    + "their link is cut.",
+                "While a script holds keys, its node neither sends nor applies writes of its peers. That is why script-time-limit "
+                    + "ends a script after a minute.",
+            ]
+        ),
+    ]
+
+    private static let jobQueue = """
+        import sys, threading, redis
+
+        regions = [redis.Redis(port=int(port)) for port in sys.argv[1:]]
+
+        def work(node, mine):
+            while node.scard("done") < 100:
+                # The job stays in a list until it is done.
+                job = node.blmove("jobs", mine, 0.2, "RIGHT", "LEFT")
+                if job is not None:
+                    node.sadd("done", job)
+                    node.lrem(mine, 1, job)
+
+        workers = [threading.Thread(target=work, args=(node, f"busy:{n}"))
+                   for n, node in enumerate(regions)]
+        for worker in workers: worker.start()
+        for job in range(100): regions[job % 2].lpush("jobs", job)
+        for worker in workers: worker.join()
+        print(regions[0].scard("done"), "jobs done")
+        """
+}
