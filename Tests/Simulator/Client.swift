@@ -131,9 +131,15 @@ extension Simulation {
 
     /// A frame applied since names the key.
     private func wasTouched(_ watch: Watch, _ node: Int) -> Bool {
-        zip(frames(node, watch.key), watch.since).contains { frames, before in
+        let isAsSeen = nodes[node].view(watch.key, at: nodes[node].now) == watch.seen
+        return zip(frames(node, watch.key), watch.since).contains { frames, before in
             frames.dropFirst(before).contains { frame in
-                frame.keys.contains { $0.key == watch.key && $0.database == 0 }
+                // The node's own SADD or ZADD of what is there has a record, and changes nothing.
+                let mayRenew = isAsSeen && frame.header.origin == nodes[node].replica
+                return frame.keys.contains { key in
+                    key.key == watch.key && key.database == 0
+                        && !(mayRenew && key.part == .element && [.set, .sortedSet].contains(key.type))
+                }
             }
         }
     }

@@ -33,12 +33,12 @@
         @Test("The next generation is kept before it writes", arguments: [true, false])
         func generation(hasRule: Bool) {
             let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {
+                $0.durablePercent = 100
                 if !hasRule { $0.faultsOfDisk = .forgetsGeneration }
             }
             scenario.pass(1500)
             scenario.runUntilTaken(0, "SET counted 1")
-            scenario.pass(6000)
-scenario.part(0, 2)
+            scenario.part(0, 2)
             scenario.crash(0)
             scenario.cluster.slots[0].disk?.isWhole = false
             scenario.cluster.start(0, seeds: [1, 2])
@@ -51,7 +51,7 @@ scenario.part(0, 2)
             scenario.pass(8000)
             // Under its former name the node is a member that has left.
             let isRefused = if case .error = scenario.run(0, "SET counted 3") { true } else { false }
-            #expect(isRefused != hasRule, "\(scenario.cluster.failures) \(scenario.node(0).lines.map(\.text))")
+            #expect(isRefused != hasRule)
             if hasRule { #expect(scenario.rest() == []) }
         }
 
