@@ -23,6 +23,13 @@ import Testing
         #expect(redis("A2.META", "l", "2") == "$-1")
     }
 
+    @Test("HSCAN NOVALUES shows the fields alone")
+    func noValues() {
+        #expect(redis("HSET", "h", "f", "v") == ":1")
+        #expect(redis("HSCAN", "h", "0", "NOVALUES", "MATCH", "f*") == "*2 $1 0 *1 $1 f")
+        #expect(redis("SCAN", "0", "NOVALUES") == "-ERR NOVALUES option can only be used in HSCAN")
+    }
+
     @Test("No count makes a reply without end", arguments: ["-9223372036854775807", "-10000001"])
     func repeats(count: String) {
         #expect(redis("HSET", "h", "f", "v") == ":1")

@@ -8,7 +8,10 @@ import RESP
 let elementScanCommands: [Command] = [
     row("SSCAN", "Iterates over members of a set.", group: "set") { (call) throws(CommandError) in try scan(&call, .set)
     },
-    row("HSCAN", "Iterates over fields and values of a hash.", group: "hash") {
+    row(
+        "HSCAN", "Iterates over fields and values of a hash.", group: "hash",
+        arguments: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]"
+    ) {
         (call) throws(CommandError) in try scan(&call, .hash)
     },
     row("ZSCAN", "Iterates over members and scores of a sorted set.", group: "sorted-set") {
@@ -17,11 +20,12 @@ let elementScanCommands: [Command] = [
 ]
 
 private func row(
-    _ name: StaticString, _ summary: StaticString, group: StaticString, handler: @escaping Handler
+    _ name: StaticString, _ summary: StaticString, group: StaticString,
+    arguments: StaticString = "key cursor [MATCH pattern] [COUNT count]", handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: -3, flags: [.readOnly], keys: [.one("RO ACCESS")],
-        arguments: "key cursor [MATCH pattern] [COUNT count]", summary: summary, since: "2.8.0", group: group,
+        arguments: arguments, summary: summary, since: "2.8.0", group: group,
         complexity:
             "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.",
         tips: "nondeterministic_output", handler: handler)
@@ -40,7 +44,7 @@ private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandErr
         call.reply.bulk("0")
         return call.reply.array(0)
     }
-    let options = try ScanOptions(call.arguments, from: 3, hasType: false)
+    let options = try ScanOptions(call.arguments, from: 3, of: type)
     let found = BulkList()
     var score = ByteBuffer(capacity: 32)
     var seen: Int64 = 0
@@ -50,7 +54,7 @@ private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandErr
             seen += 1
             guard glob.matchesName(element.name) else { return }
             found.append(element.name)
-            if type == .hash { element.withBytes { found.append($0) } }
+            if type == .hash, options.showsValues { element.withBytes { found.append($0) } }
             if type == .sortedSet {
                 score.removeAll()
                 score.append(double: element.score)

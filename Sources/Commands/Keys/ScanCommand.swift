@@ -42,17 +42,25 @@ struct ScanOptions {
     var pattern: [UInt8] = [UInt8(ascii: "*")]
     var count: Int64 = 10
     var type: [UInt8]?
+    var showsValues = true
 
-    init(_ arguments: Arguments, from first: Int, hasType: Bool) throws(CommandError) {
+    /// `scanned`: nil for keys.
+    init(_ arguments: Arguments, from first: Int, of scanned: ValueType?) throws(CommandError) {
         var index = first
         while index < arguments.count {
+            if arguments.isWord(index, "novalues") {
+                guard scanned == .hash else { throw .fixed("ERR NOVALUES option can only be used in HSCAN") }
+                showsValues = false
+                index += 1
+                continue
+            }
             guard index + 1 < arguments.count else { throw .syntax }
             if arguments.isWord(index, "count") {
                 count = try arguments.integer(index + 1)
                 guard count >= 1 else { throw .syntax }
             } else if arguments.isWord(index, "match") {
                 pattern = arguments[index + 1].array
-            } else if hasType, arguments.isWord(index, "type") {
+            } else if scanned == nil, arguments.isWord(index, "type") {
                 type = arguments[index + 1].array
             } else {
                 throw .syntax
@@ -65,7 +73,7 @@ struct ScanOptions {
 @Sendable
 private func scan(_ call: inout Invocation) throws(CommandError) {
     guard let number = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
-    let options = try ScanOptions(call.arguments, from: 2, hasType: true)
+    let options = try ScanOptions(call.arguments, from: 2, of: nil)
     let walk = ScanWalk(database: call.session.database, options: options)
     if let cursor = ScanCursor(number) { walk.begin(at: cursor) } else { walk.partition = nil }
     call.effect = .walk(walk)
