@@ -94,7 +94,7 @@ import Testing
         let port = "\(redis.port)"
         #expect(try bench("-p", port, "-n", "10", "-t", "set", "-q").exit == .exited(4))
         #expect(try bench("-p", port, "-a", "wrong", "-n", "10", "-t", "set", "-q").exit == .exited(4))
-        #expect(try bench("-p", port, "-a", "secret", "-n", "10", "-t", "set", "-q").exit == .exited(0))
+        #expect(try bench("-p", port, "-a", "secret", "-n", "10", "-t", "set,zadd", "-q").exit == .exited(0))
         #expect(
             try bench("-p", port, "-a", "secret", "-n", "10", "-q", "--fail-if", "p50>0us", "PING").exit == .exited(1))
         #expect(try bench("-p", port, "-a", "secret", "-n", "10", "-q", "NONSENSE").exit == .exited(1))

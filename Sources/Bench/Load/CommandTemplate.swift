@@ -8,6 +8,8 @@ public struct CommandTemplate: Sendable, Equatable {
         case key
         /// The number of a key alone, in twelve digits.
         case keyNumber
+        /// The same, and zero where no keys are drawn: it has to be a number.
+        case score
         case value
         /// A number from `low` up to and with `high`.
         case number(low: Int, high: Int)

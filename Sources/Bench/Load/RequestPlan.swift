@@ -113,7 +113,7 @@ struct RequestPlan: Sendable {
             switch piece {
             case .text(let text): length += text.count
             case .key: length += shape.keyPrefix.utf8.count + Self.digits
-            case .keyNumber: length += Self.digits
+            case .keyNumber, .score: length += Self.digits
             case .value:
                 if shape.verifies || shape.valueSizes.count > 1 { return nil }
                 length += shape.valueSizes.lowerBound
@@ -130,6 +130,8 @@ struct RequestPlan: Sendable {
             add(shape.keyPrefix)
             addFixed(.keyNumber)
         case .keyNumber: if shape.keyCount > 0 { steps.append(.keyDigits) } else { add(literalKey) }
+        case .score:
+            if shape.keyCount > 0 { steps.append(.keyDigits) } else { add(String(repeating: "0", count: Self.digits)) }
         case .value: add([UInt8](repeating: UInt8(ascii: "x"), count: shape.valueSizes.lowerBound))
         case .number: preconditionFailure("a number has no fixed length")
         }
@@ -140,6 +142,7 @@ struct RequestPlan: Sendable {
         case .text(let text): return [part(text)]
         case .key: return [part(Array(shape.keyPrefix.utf8))] + parts(.keyNumber)
         case .keyNumber: return [shape.keyCount > 0 ? .keyDigits : part(literalKey)]
+        case .score: return [shape.keyCount > 0 ? .keyDigits : part([48])]
         case .value: return [.value]
         case .number(let low, let high): return [.number(low: low, span: high - low + 1)]
         }

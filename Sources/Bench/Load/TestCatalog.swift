@@ -47,7 +47,7 @@ public struct CatalogTest: Sendable {
             case "VALUE": return [.value]
             case "KEY": return [.key]
             case "SCORE", "FIELD": return [.text(Array("element:".utf8)), .keyNumber]
-            case "RANK": return [.keyNumber]
+            case "RANK": return [.score]
             case "BIT": return [.number(low: 0, high: 1023)]
             default: return [.text(Array(parts[0].utf8))]
             }
