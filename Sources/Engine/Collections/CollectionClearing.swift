@@ -43,7 +43,9 @@ extension Partition {
     }
 
     private func hasSeenAll(of collection: UnsafeMutablePointer<Collection>, _ frame: FrameContext) -> Bool {
-        if collection.pointee.latest >= frame.stamp || holdsAhead || !receiver.faults.isEmpty { return false }
+        if collection.pointee.latest >= frame.stamp || holdsAhead && showsMore || !receiver.faults.isEmpty {
+            return false
+        }
         return collection.pointee.latest <= frame.cut || versions.stamps.allSatisfy { frame.covers($0) }
     }
 
@@ -70,6 +72,12 @@ extension Entry {
 }
 
 extension UnsafeMutablePointer<Collection> {
+    /// A remove would find something here, shown or expired, and not only what earlier removes remember.
+    var hasAnythingToRemove: Bool {
+        let (count, gone) = (pointee.table.count, pointee.table.goneCount)
+        return count > gone || pointee.table.volatileCount > 0
+    }
+
     /// Removed counters wait here to settle, and no deadline hides anything. Then the last element goes, and the first
     /// comes, without a clear of the whole, which would look at all of them.
     var emptiesCellByCell: Bool {

@@ -38,7 +38,7 @@ extension KeyHandle {
         for type in ValueType.allCases where type != .string {
             guard let found = partition.pointee.findCollection(type, database, name, hash) else { continue }
             let collection = found.entry.collection
-            if collection.pointee.table.count > 0 { partition.pointee.flush(collection, &context.pointee) }
+            if collection.hasAnythingToRemove { partition.pointee.flush(collection, &context.pointee) }
         }
         return wasShown
     }
@@ -156,7 +156,9 @@ extension KeyHandle {
     private func deleteOthers(_ winner: UnsafeMutablePointer<Collection>) {
         for type in ValueType.allCases where type != .string && type != winner.pointee.type {
             guard let other = partition.pointee.findCollection(type, database, name, hash) else { continue }
-            partition.pointee.flush(other.entry.collection, &context.pointee)
+            if other.entry.collection.hasAnythingToRemove {
+                partition.pointee.flush(other.entry.collection, &context.pointee)
+            }
         }
         guard let position = slot, !position.entry.isDeletedByDraft,
             partition.pointee.state(of: position.entry).exists(at: context.pointee.nowMilliseconds)
