@@ -48,10 +48,8 @@
             scenario.crash(0)
             scenario.join(0, 2)
             scenario.cluster.start(0, seeds: [1, 2])
-            scenario.pass(8000)
-            // Under its former name the node is a member that has left.
-            let isRefused = if case .error = scenario.run(0, "SET counted 3") { true } else { false }
-            #expect(isRefused != hasRule)
+            // Under its former name the node is a member that has left, and its operator has to empty it.
+            #expect(scenario.node(0).lines.contains { $0.text.hasPrefix("this node has left") } != hasRule)
             if hasRule { #expect(scenario.rest() == []) }
         }
 
