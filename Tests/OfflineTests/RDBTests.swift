@@ -44,6 +44,7 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
     let redis = "REDIS0011"
     let id = [UInt8](repeating: 7, count: 16)
     let time = [UInt8](repeating: 1, count: 8)
+    let future: [UInt8] = [0, 0, 0, 0, 0, 4, 0, 0]
     let ziplist = blob([16, 0, 0, 0, 13, 0, 0, 0, 2, 0, 0, 1, 0x61, 3, 0xF6, 0xFF])
     let listpack = blob([12, 0, 0, 0, 2, 0, 0x81, 0x61, 2, 5, 1, 0xFF])
     let listpacks: [UInt8] = [1] + string("0123456789abcdef") + string("pack")
@@ -69,8 +70,10 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         (15, listpacks + [1, 2, 3] + group([], time), "stream", redis),
         (19, listpacks + [1, 2, 3, 1, 1, 0, 0, 9] + group([4], time), "stream", redis),
         (21, listpacks + [1, 2, 3, 1, 1, 0, 0, 9] + group([4], time + time), "stream", redis),
-        (24, time + [1, 5] + one + one, "hash", "REDIS0012"), (25, time + one, "hash", "REDIS0012"),
-        (22, [1] + one + one + time, "hash", "VALKEY080"),
+        // With deadlines of fields.
+        (24, future + [1, 5] + one + one, "hash a,a", "REDIS0012"),
+        (25, future + blob([14, 0, 0, 0, 3, 0, 0x81, 0x61, 2, 5, 1, 0, 1, 0xFF]), "hash a,5", "REDIS0012"),
+        (22, [1] + one + one + future, "hash a,a", "VALKEY080"),
     ]
 }()
 
