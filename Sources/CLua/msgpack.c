@@ -87,6 +87,7 @@ static int64_t array_length(lua_State *lua, int64_t *pairs) {
 static void pack_value(lua_State *lua, int depth);
 
 static void pack_table(lua_State *lua, int depth) {
+    a2_lua_ask_host(lua);
     int64_t pairs;
     int64_t length = array_length(lua, &pairs);
     uint64_t count = (uint64_t)pairs;

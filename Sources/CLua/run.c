@@ -24,11 +24,16 @@ void a2_lua_check_stack(lua_State *lua) {
     if (used > stack_bytes_max) luaL_error(lua, "C stack overflow");
 }
 
-void a2_lua_ask_host(lua_State *lua) {
+void a2_lua_ask_time(lua_State *lua) {
     a2_script_state *state = a2_lua_state(lua);
     if (state->run == NULL && !state->is_loading) return;
     if (state->outcome == a2_script_ended || !state->host.goes_on(state->host.context)) a2_lua_end(lua);
-    a2_lua_check_stack(lua);
+}
+
+void a2_lua_ask_host(lua_State *lua) {
+    a2_script_state *state = a2_lua_state(lua);
+    a2_lua_ask_time(lua);
+    if (state->run != NULL || state->is_loading) a2_lua_check_stack(lua);
 }
 
 static void look_up(lua_State *lua, lua_Debug *place) {

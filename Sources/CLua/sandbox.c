@@ -104,25 +104,69 @@ static int insert(lua_State *lua) {
     return 0;
 }
 
-// The function in the upvalue, for a table that scripts may change.
-static int call_if_open(lua_State *lua) {
+// MARK: loops that run no instruction, so that no hook fires
+
+// Calls the function in the upvalue.
+static int call_wrapped(lua_State *lua) {
     a2_lua_check_stack(lua);
-    check_open(lua);
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
     lua_call(lua, lua_gettop(lua) - 1, LUA_MULTRET);
     return lua_gettop(lua);
 }
 
+static int ask_and_call(lua_State *lua) {
+    a2_lua_ask_host(lua);
+    return call_wrapped(lua);
+}
+
+// Where the argument is a function of C, each call of it asks the host first.
+static void watch_callback(lua_State *lua, int index) {
+    if (!lua_iscfunction(lua, index)) return;
+    lua_pushvalue(lua, index);
+    lua_pushcclosure(lua, ask_and_call, 1);
+    lua_replace(lua, index);
+}
+
+static int visit(lua_State *lua) {
+    watch_callback(lua, 2);
+    return call_wrapped(lua);
+}
+
+static int remove_element(lua_State *lua) {
+    check_open(lua);
+    return call_wrapped(lua);
+}
+
+static int is_less(lua_State *lua) {
+    lua_pushboolean(lua, lua_lessthan(lua, 1, 2));
+    return 1;
+}
+
+// Comparing two long texts takes milliseconds, and a bad order takes the square of the count.
+static int sort(lua_State *lua) {
+    check_open(lua);
+    if (lua_isnoneornil(lua, 2)) {
+        lua_settop(lua, 1);
+        lua_pushcfunction(lua, is_less);
+    }
+    return visit(lua);
+}
+
+// LuaJIT's own jumps to __tostring, which may be tostring again.
+static int to_text(lua_State *lua) {
+    if (!lua_isstring(lua, 1)) return call_wrapped(lua);
+    lua_settop(lua, 1);
+    lua_tostring(lua, 1);
+    return 1;
+}
+
 // load and loadstring, the function in the upvalue: texts only, and no globals but the script's.
 static int load_text(lua_State *lua) {
-    a2_lua_check_stack(lua);
     lua_settop(lua, 2);
+    watch_callback(lua, 1);
     lua_pushliteral(lua, "t");
-    lua_pushvalue(lua, lua_upvalueindex(1));
-    lua_insert(lua, 1);
-    lua_call(lua, 3, LUA_MULTRET);
-    return lua_gettop(lua);
+    return ask_and_call(lua);
 }
 
 // What redis.call raises is a table; pcall shows its text, as it did before Redis 7.
@@ -168,6 +212,7 @@ static int protected_call_with_handler(lua_State *lua) {
 
 // A script must not leave the collector stopped for the next one.
 static int collect_garbage(lua_State *lua) {
+    a2_lua_ask_host(lua);
     const char *wish = luaL_optstring(lua, 1, "collect");
     if (strcmp(wish, "count") == 0) {
         lua_pushnumber(lua, lua_gc(lua, LUA_GCCOUNT, 0) + lua_gc(lua, LUA_GCCOUNTB, 0) / 1024.0);
@@ -233,8 +278,10 @@ static void rename_field(lua_State *lua, const char *name, const char *alias) {
 static void adapt_libraries(lua_State *lua) {
     lua_getglobal(lua, "table");
     replace_field(lua, "insert", insert);
-    replace_field(lua, "remove", call_if_open);
-    replace_field(lua, "sort", call_if_open);
+    replace_field(lua, "remove", remove_element);
+    replace_field(lua, "sort", sort);
+    replace_field(lua, "foreach", visit);
+    replace_field(lua, "foreachi", visit);
     lua_pushnil(lua);
     lua_setfield(lua, -2, "move");
     lua_getglobal(lua, "math");
@@ -253,6 +300,7 @@ static void adapt_libraries(lua_State *lua) {
     lua_pushvalue(lua, LUA_GLOBALSINDEX);
     replace_field(lua, "load", load_text);
     replace_field(lua, "loadstring", load_text);
+    replace_field(lua, "tostring", to_text);
     lua_pop(lua, 1);
     lua_register(lua, "pcall", protected_call);
     lua_register(lua, "xpcall", protected_call_with_handler);

@@ -101,6 +101,8 @@ int a2_lua_open_libraries(lua_State *lua);
 // Ends the run: whatever would catch that gets no further than its next instruction.
 int a2_lua_end(lua_State *lua);
 // Ends the run where the host says so: for loops of C, in which no hook fires.
+void a2_lua_ask_time(lua_State *lua);
+// That, and a2_lua_check_stack.
 void a2_lua_ask_host(lua_State *lua);
 // Raises an error where the run has used up its share of the thread's stack. LuaJIT itself sets no limit to calls through C.
 void a2_lua_check_stack(lua_State *lua);

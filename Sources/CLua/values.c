@@ -373,6 +373,8 @@ static void write_array(lua_State *lua, int protocol, int depth) {
 }
 
 static void write_table(lua_State *lua, int protocol, int depth) {
+    // A table that contains itself twice has more paths than there is time for.
+    if (depth > 1) a2_lua_ask_time(lua);
     int top = lua_gettop(lua);
     if (write_special(lua, protocol, depth)) {
         lua_settop(lua, top);

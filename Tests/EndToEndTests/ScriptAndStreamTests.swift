@@ -56,6 +56,8 @@ extension EndToEnd {
                 .init(settings: [("script-time-limit", "200"), ("script-memory-max", "16mb")]))
             let client = try server.connect()
             let scripts = [
+                "return tostring(setmetatable({}, {__tostring = tostring}))", "return assert(load(math.random))",
+                "local s, t = ('x'):rep(2e6), {} for i = 1, 2e5 do t[i] = s end table.sort(t)",
                 "local s = ('x'):rep(4e6) return cjson.encode({s, s, s, s, s})",
                 "local s = ('x'):rep(4e6) return cmsgpack.pack(s, s, s, s, s)",
                 "local t = {} while true do t[#t + 1] = {} end", "return loadstring(string.dump(function() end))()",
