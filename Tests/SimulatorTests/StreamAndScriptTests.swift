@@ -59,6 +59,17 @@ import Testing
                 == ["early", "late"])
     }
 
+    @Test("A group that is made again owes nothing to a region that still read the old one") func madeAgain() {
+        let scenario = Scenario.mesh(2)
+        for line in ["XADD s 1 f v", "XGROUP CREATE s g 0"] { scenario.run(0, line) }
+        scenario.pass(200)
+        scenario.part(0, 1)
+        for line in ["XGROUP DESTROY s g", "XGROUP CREATE s g 0"] { scenario.run(0, line) }
+        #expect(scenario.run(1, "XREADGROUP GROUP g c STREAMS s >").leaves.last == "v")
+        scenario.join(0, 1)
+        #expect(scenario.run(0, "XREADGROUP GROUP g c STREAMS s >", later: 12_000).leaves.last == "v")
+    }
+
     @Test("A pending entry that has not arrived is not taken for deleted") func deliveryAheadOfEntry() {
         let scenario = Scenario.mesh(3)
         scenario.run(0, "XGROUP CREATE s g 0 MKSTREAM")

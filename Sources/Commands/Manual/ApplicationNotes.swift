@@ -18,7 +18,8 @@ enum ApplicationNotes {
                 "So each job is done once while the links are up. A job can be done twice while a link is cut, and when two regions "
                     + "begin to work on a backlog within one lag of each other. Write jobs so that a second run does no harm.",
                 "LPOP, RPOPLPUSH, ZPOPMIN and scripts take no turns. Workers that fetch their jobs that way, as BullMQ's do, "
-                    + "belong on one node at a time; any node may add their jobs.",
+                    + "belong on one node at a time; so do BullMQ's producers, unless they give each job a jobId. "
+                    + "BullMQ numbers its jobs with INCR: two regions get the same number, and one job replaces the other.",
             ]
         ),
         (
@@ -26,6 +27,9 @@ enum ApplicationNotes {
             [
                 "A consumer group is one group in all regions. It gets every entry, also one that arrives late with a lower id. When "
                     + "a region dies, its pending entries stand in XPENDING elsewhere, and XAUTOCLAIM takes them.",
+                "Let XADD choose the ids. An id that two regions give is two entries, with one place among the pending. XREADGROUP "
+                    + "is a write: stop the consumers of all regions before DEL or SET of the key. Else an empty stream stays, and a "
+                    + "new group of the same name passes over the ids that they have read.",
                 "XREAD passes over an entry that arrives behind one with a higher id. XREAD ORDERED, or stream-read ordered, waits "
                     + "until no region can add an earlier one.",
             ]

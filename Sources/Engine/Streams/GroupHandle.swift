@@ -216,6 +216,7 @@ extension StreamHandle {
         } else {
             // What other regions wrote while a former group of the name was destroyed.
             destroyGroup(name)
+            start.epoch = ledger.nextEpoch
         }
         var progress = GroupProgress(epoch: start.epoch)
         progress.handedOut.insert(.zero...id, lane: ownLane)
@@ -225,6 +226,8 @@ extension StreamHandle {
     }
 
     public func destroyGroup(_ name: ByteView) {
+        var ledger = ledger
+        if let group = group(name) { ledger.nextEpoch = max(ledger.nextEpoch, group.start.epoch &+ 1) }
         keep(ledger)
         StreamName.group.prefix(name.array).withView { _ = removeCell($0) }
         for kind in [StreamName.progress, .consumer, .pending, .reclaimed] {
