@@ -5,9 +5,9 @@ import PackageDescription
 /// The layers, bottom up. An arrow means "may import"; Tests/TidyTests enforces it, because SwiftPM does not.
 ///
 ///     a2 → Server Bench Console Offline
-///     Server → Core Storage Options     Offline → Core Storage Client     Storage → Replication OS
-///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options
-///     OS → Base CLinux
+///     Server → Core Storage Options TLS     Offline → Core Storage Client     Storage → Replication OS
+///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options TLS
+///     OS → Base CLinux                  TLS → OS COpenSSL
 ///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
 ///     Core → Commands           Commands → Engine RESP Replication Options CLua      Engine → CRDT
 ///     Replication → CRDT        CRDT RESP Options → Base → CIntrinsics          CLua → CIntrinsics
@@ -52,25 +52,28 @@ let package = Package(
         module("Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "Commands"]),
         module("OS", ["Base", "CLinux"]),
         module("Storage", ["Base", "CIntrinsics", "Replication", "OS"]),
-        module("Client", ["Base", "RESP", "OS", "Options"]),
-        module("Bench", ["Base", "RESP", "OS", "Options", "Client"]),
+        // Linked dynamically, so that Debian's security updates reach it.
+        .target(name: "COpenSSL", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
+        module("TLS", ["Base", "OS", "COpenSSL"]),
+        module("Client", ["Base", "RESP", "OS", "Options", "TLS"]),
+        module("Bench", ["Base", "RESP", "OS", "Options", "TLS", "Client"]),
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
-        module("Console", ["Base", "RESP", "OS", "Options", "Commands", "Client", "CEdit"]),
+        module("Console", ["Base", "RESP", "OS", "Options", "Commands", "TLS", "Client", "CEdit"]),
         module(
             "Offline",
             [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "Commands", "Core", "OS", "Options", "Storage",
-                "Client",
+                "TLS", "Client",
             ]),
         module(
             "Server",
             [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "Commands", "Core", "OS", "Options", "Storage",
-                "CLinux",
+                "TLS", "CLinux",
             ]),
         .executableTarget(
             name: "a2",
-            dependencies: ["Base", "Commands", "OS", "Options", "Server", "Bench", "Console", "Offline"],
+            dependencies: ["Base", "Commands", "OS", "Options", "Client", "Server", "Bench", "Console", "Offline"],
             swiftSettings: settings),
 
         // Drives real processes; shared by every test target that does.
@@ -79,7 +82,7 @@ let package = Package(
             name: "EndToEndTests", dependencies: ["Base", "Options", "Replication", "Simulator", "TestSupport"],
             exclude: [
                 "IntendedDifferences.md", "clients.py", "crashes.py", "full_disk.c", "lossy_disk.c", "set_clock.c",
-                "moved_environment.c", "still_disk.c",
+                "moved_environment.c", "security.py", "still_disk.c",
             ],
             swiftSettings: settings),
         .target(

@@ -60,3 +60,8 @@ public struct SHA256 {
 
     private mutating func compress(_ block: ByteView) { a2_sha256_block(&state, block.start) }
 }
+
+extension [UInt8] {
+    /// Two digits a byte, in lower case.
+    public var hexadecimal: String { map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+}

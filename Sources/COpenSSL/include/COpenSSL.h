@@ -1,0 +1,14 @@
+// OpenSSL 3, and as functions those of its macros that Swift does not import.
+#pragma once
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+
+// Partial writes from a buffer that may move, no renegotiation, no session cache, no buffers while a connection idles.
+void a2_tls_configure(SSL_CTX *context, int version_min, int version_max);
+void a2_tls_send_name(SSL *session, const char *name);
+EVP_PKEY *a2_tls_new_key(void);
+// The errno behind an error of the queue; 0 where it is OpenSSL's own.
+int a2_tls_errno(unsigned long error);

@@ -1,0 +1,154 @@
+/// Certificates and their keys: read, looked at, and made.
+import Base
+import COpenSSL
+import OS
+
+public final class PrivateKey {
+    let handle: OpaquePointer
+
+    /// A new one on P-256, whose signature costs a thirtieth of RSA's.
+    public init() throws(TLSFailure) { handle = try require(a2_tls_new_key(), "a new key") }
+
+    public init(file path: String, password: String = "") throws(TLSFailure) {
+        // With a password, even an empty one, OpenSSL does not ask on the terminal.
+        var password = Array(password.utf8) + [0]
+        handle = try read(path) { PEM_read_bio_PrivateKey($0, nil, nil, &password) }
+    }
+
+    deinit { EVP_PKEY_free(handle) }
+
+    public var pem: [UInt8] { written { PEM_write_bio_PrivateKey($0, handle, nil, nil, 0, nil, nil) } }
+}
+
+public final class Certificate {
+    public enum Purpose {
+        case authority
+        /// Host names and addresses.
+        case server(names: [String])
+        case client(user: String)
+    }
+
+    let handle: OpaquePointer
+
+    init(sharing handle: OpaquePointer) {
+        X509_up_ref(handle)
+        self.handle = handle
+    }
+
+    public init(file path: String) throws(TLSFailure) {
+        handle = try read(path) { PEM_read_bio_X509($0, nil, nil, nil) }
+    }
+
+    /// Without an issuer it signs itself.
+    public init(
+        _ purpose: Purpose, for key: PrivateKey, days: Int,
+        signedBy issuer: (certificate: Certificate, key: PrivateKey)?
+    ) throws(TLSFailure) {
+        handle = try require(X509_new(), "a new certificate")
+        let signer = issuer ?? (self, key)
+        defer { withExtendedLifetime((signer, key)) {} }
+        X509_set_version(handle, Int(X509_VERSION_3))
+        ASN1_INTEGER_set_uint64(X509_get_serialNumber(handle), Entropy.seed | 1)
+        // Another machine's clock may be behind.
+        X509_gmtime_adj(X509_getm_notBefore(handle), -3600)
+        X509_gmtime_adj(X509_getm_notAfter(handle), days * 86_400)
+        X509_set_pubkey(handle, key.handle)
+        let (subject, name) = (X509_get_subject_name(handle), purpose.commonName)
+        try require(X509_NAME_add_entry_by_NID(subject, NID_commonName, MBSTRING_FLAG, name, -1, -1, 0), name)
+        X509_set_issuer_name(handle, X509_get_subject_name(signer.certificate.handle))
+        var context = X509V3_CTX()
+        X509V3_set_ctx(&context, signer.certificate.handle, handle, nil, nil, 0)
+        let identifiers = [(NID_subject_key_identifier, "hash"), (NID_authority_key_identifier, "keyid:always")]
+        for (kind, text) in purpose.extensions + identifiers {
+            let made = try require(X509V3_EXT_conf_nid(nil, &context, kind, text), text)
+            X509_add_ext(handle, made, -1)
+            X509_EXTENSION_free(made)
+        }
+        try require(X509_check_private_key(signer.certificate.handle, signer.key.handle), "the authority's key")
+        try require(X509_sign(handle, signer.key.handle, EVP_sha256()), "the signature")
+    }
+
+    deinit { X509_free(handle) }
+
+    public var pem: [UInt8] { written { PEM_write_bio_X509($0, handle) } }
+
+    public var hasRSAKey: Bool { EVP_PKEY_is_a(X509_get0_pubkey(handle), "RSA") == 1 }
+
+    public var hasBegun: Bool { X509_cmp_current_time(X509_get0_notBefore(handle)) < 0 }
+
+    /// Negative once it has expired.
+    public var secondsLeft: Int {
+        var (days, seconds): (Int32, Int32) = (0, 0)
+        ASN1_TIME_diff(&days, &seconds, nil, X509_get0_notAfter(handle))
+        return Int(days) * 86_400 + Int(seconds)
+    }
+
+    /// SHA-256, in hexadecimal digits.
+    public var fingerprint: String {
+        var digest = [UInt8](repeating: 0, count: 32)
+        X509_digest(handle, EVP_sha256(), &digest, nil)
+        return digest.hexadecimal
+    }
+
+    /// All its bytes: a zero among them does not end the name.
+    public var commonName: [UInt8]? {
+        let subject = X509_get_subject_name(handle)
+        return X509_NAME_get_entry(subject, X509_NAME_get_index_by_NID(subject, NID_commonName, -1))
+            .map { Self.bytes(X509_NAME_ENTRY_get_data($0)) }
+    }
+
+    public var uris: [[UInt8]] {
+        guard let names = OpaquePointer(X509_get_ext_d2i(handle, NID_subject_alt_name, nil, nil)) else { return [] }
+        defer { GENERAL_NAMES_free(names) }
+        return (0..<OPENSSL_sk_num(names)).compactMap { index in
+            let name = OPENSSL_sk_value(names, index).load(as: GENERAL_NAME.self)
+            return name.type == GEN_URI ? Self.bytes(name.d.uniformResourceIdentifier) : nil
+        }
+    }
+
+    private static func bytes(_ text: UnsafePointer<ASN1_STRING>?) -> [UInt8] {
+        Array(UnsafeBufferPointer(start: ASN1_STRING_get0_data(text), count: Int(ASN1_STRING_length(text))))
+    }
+}
+
+extension Certificate.Purpose {
+    fileprivate var commonName: String {
+        switch self {
+        case .authority: "a2 authority \(Entropy.bytes(4).hexadecimal)"
+        case .server(let names): String(names.first?.prefix(64) ?? "")
+        case .client(let user): user
+        }
+    }
+
+    /// The certificate of a server cannot log in, and that of a client cannot serve.
+    fileprivate var extensions: [(Int32, String)] {
+        let leaf = [(NID_basic_constraints, "critical,CA:FALSE"), (NID_key_usage, "critical,digitalSignature")]
+        switch self {
+        case .authority:
+            return [
+                (NID_basic_constraints, "critical,CA:TRUE,pathlen:0"), (NID_key_usage, "critical,keyCertSign,cRLSign"),
+            ]
+        case .server(let names):
+            let list = names.map { (isAddress($0) ? "IP:" : "DNS:") + $0 }.joined(separator: ",")
+            return leaf + [(NID_ext_key_usage, "serverAuth"), (NID_subject_alt_name, list)]
+        case .client: return leaf + [(NID_ext_key_usage, "clientAuth")]
+        }
+    }
+}
+
+func isAddress(_ name: String) -> Bool { (try? SocketAddress.resolve(name, port: 1, numbersOnly: true)) != nil }
+
+private func read(_ path: String, _ parse: (OpaquePointer) -> OpaquePointer?) throws(TLSFailure) -> OpaquePointer {
+    let file = try require(BIO_new_file(path, "re"), path)
+    defer { BIO_free(file) }
+    return try require(parse(file), path)
+}
+
+private func written(_ write: (OpaquePointer?) -> Int32) -> [UInt8] {
+    let memory = BIO_new(BIO_s_mem())
+    defer { BIO_free(memory) }
+    guard write(memory) == 1 else { preconditionFailure("no PEM was written: \(TLSFailure.takeReason() ?? "")") }
+    var bytes = [UInt8](repeating: 0, count: BIO_ctrl_pending(memory))
+    BIO_read(memory, &bytes, Int32(bytes.count))
+    return bytes
+}

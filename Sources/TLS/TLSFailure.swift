@@ -1,0 +1,27 @@
+/// What went wrong, with OpenSSL's reason.
+import COpenSSL
+import OS
+
+public struct TLSFailure: Error, Equatable, CustomStringConvertible {
+    public let description: String
+
+    public init(_ description: String) { self.description = description }
+
+    /// Empties the thread's queue of errors, so that no call has to before it begins.
+    static func takeReason() -> String? {
+        let error = ERR_get_error()
+        ERR_clear_error()
+        if a2_tls_errno(error) != 0 { return SystemError(operation: "", errno: a2_tls_errno(error)).reason }
+        return error == 0 ? nil : ERR_reason_error_string(error).map { String(cString: $0) }
+    }
+}
+
+/// OpenSSL reports success as a positive number.
+func require(_ result: Int32, _ subject: @autoclosure () -> String) throws(TLSFailure) {
+    _ = try require(result > 0 ? () : nil, subject())
+}
+
+func require<Made>(_ made: Made?, _ subject: @autoclosure () -> String) throws(TLSFailure) -> Made {
+    guard let made else { throw TLSFailure("\(subject()): \(TLSFailure.takeReason() ?? "not usable")") }
+    return made
+}

@@ -1,0 +1,143 @@
+/// TLS over one non-blocking socket, with the calls and results of `Socket`. It belongs to the socket's thread.
+///
+/// A request costs one read and one write, as without TLS: OpenSSL reads through `Transport`, which knows after a short
+/// read that the socket is drained. A short `receive` therefore means that nothing waits, here or in the socket.
+import Base
+import COpenSSL
+import Glibc
+import OS
+
+public final class TLSStream {
+    public enum Role {
+        case acceptor
+        /// With the name or address that the certificate has to bear, where it is verified.
+        case dialler(name: String?)
+    }
+
+    private let session: OpaquePointer
+    private let transport: UnsafeMutablePointer<Transport>
+    /// Why the stream broke; nil while it has not.
+    public private(set) var failure: String?
+
+    /// The caller keeps the socket, and closes it.
+    public init(_ socket: Int32, _ context: TLSContext, _ role: Role) throws(TLSFailure) {
+        session = try require(SSL_new(context.handle), "a TLS session")
+        transport = .allocate(capacity: 1)
+        transport.initialize(to: Transport(socket: socket))
+        let wire = try Transport.wrap(transport)
+        SSL_set_bio(session, wire, wire)
+        guard case .dialler(let name) = role else {
+            SSL_set_accept_state(session)
+            return
+        }
+        SSL_set_connect_state(session)
+        guard let name else { return }
+        try require(SSL_set1_host(session, name), name)
+        if !isAddress(name) { a2_tls_send_name(session, name) }
+    }
+
+    deinit {
+        SSL_free(session)
+        transport.deallocate()
+    }
+
+    /// Whether what waits in the socket begins a handshake; nil while too little has come.
+    public static func beginsHandshake(_ socket: Int32) -> Bool? {
+        var start: [UInt8] = [0, 0]
+        let count = recv(socket, &start, start.count, Int32(MSG_PEEK))
+        if count < 0 && errno == EAGAIN || count == 1 && start[0] == 0x16 { return nil }
+        return start.withView(beginsHandshake)
+    }
+
+    public static func beginsHandshake(_ bytes: ByteView) -> Bool {
+        bytes.count >= 2 && bytes[0] == 0x16 && bytes[1] == 3
+    }
+
+    public var isEstablished: Bool { SSL_is_init_finished(session) == 1 }
+
+    /// Positive once the handshake is over. `send` and `receive` go on with it, too.
+    public func shakeHands() -> Int {
+        transport.pointee.beginCall()
+        return outcome(SSL_do_handshake(session))
+    }
+
+    /// Bytes read, 0 at the end of the stream, or a negated errno.
+    public func receive(into bytes: UnsafeMutableRawPointer, count: Int) -> Int {
+        if failure != nil { return -Int(EPROTO) }
+        let transport = transport
+        transport.pointee.beginCall()
+        var total = 0
+        while total < count {
+            let got = outcome(SSL_read(session, bytes + total, Int32(clamping: count - total)))
+            if got <= 0 { return total > 0 ? total : got }
+            total += got
+            transport.pointee.noteDecrypted(bytes: got)
+            if transport.pointee.isDrained, SSL_has_pending(session) == 0 { break }
+        }
+        return total
+    }
+
+    /// What has left the socket already, so that poll does not report it.
+    public func takeBuffered(into buffer: inout ByteBuffer) {
+        transport.pointee.readsSocket = false
+        defer { transport.pointee.readsSocket = true }
+        while true {
+            buffer.reserve(16 << 10)
+            let count = receive(into: buffer.writable, count: buffer.writableCount)
+            if count <= 0 { return }
+            buffer.commit(count)
+        }
+    }
+
+    /// Bytes taken, or a negated errno. After `Errno.wouldBlock` the next call has to begin with the same bytes.
+    public func send(_ bytes: ByteView) -> Int {
+        if failure != nil { return -Int(EPROTO) }
+        transport.pointee.beginCall()
+        let sent = SSL_write(session, bytes.start, Int32(clamping: bytes.count))
+        // OpenSSL reports the other end's close_notify in place of what stopped the write.
+        if sent <= 0, transport.pointee.error < 0 {
+            ERR_clear_error()
+            return transport.pointee.error
+        }
+        let result = outcome(sent)
+        return result == 0 ? Errno.brokenPipe : result
+    }
+
+    /// Tells the other end that nothing was cut off, if the socket takes that at once.
+    public func end() {
+        if failure == nil, isEstablished, SSL_shutdown(session) < 0 { ERR_clear_error() }
+    }
+
+    /// The other end's, where it has shown one that verifies.
+    public var verifiedCertificate: Certificate? {
+        guard SSL_get_verify_result(session) == X509_V_OK else { return nil }
+        return SSL_get0_peer_certificate(session).map(Certificate.init(sharing:))
+    }
+
+    /// The same bytes at both ends of one session, and in no other: RFC 9266. Nil during the handshake.
+    public var binding: [UInt8]? {
+        let label = "EXPORTER-Channel-Binding"
+        var bytes = [UInt8](repeating: 0, count: 32)
+        let result = SSL_export_keying_material(session, &bytes, bytes.count, label, label.utf8.count, nil, 0, 0)
+        return result == 1 ? bytes : nil
+    }
+
+    @inline(__always)
+    private func outcome(_ result: Int32) -> Int { result > 0 ? Int(result) : interruption(result) }
+
+    private func interruption(_ result: Int32) -> Int {
+        switch SSL_get_error(session, result) {
+        case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return Errno.wouldBlock
+        case SSL_ERROR_ZERO_RETURN: return 0
+        case SSL_ERROR_SYSCALL:
+            ERR_clear_error()
+            return transport.pointee.error
+        default:
+            let (reason, verdict) = (TLSFailure.takeReason() ?? "protocol error", SSL_get_verify_result(session))
+            let isAboutCertificate = verdict != X509_V_OK && SSL_get_verify_mode(session) != SSL_VERIFY_NONE
+            failure =
+                reason + (isAboutCertificate ? ": " + String(cString: X509_verify_cert_error_string(verdict)) : "")
+            return -Int(EPROTO)
+        }
+    }
+}

@@ -1,0 +1,71 @@
+/// The socket as OpenSSL sees it: a BIO of our own.
+import COpenSSL
+import Glibc
+import OS
+
+struct Transport {
+    let socket: Int32
+    var readsSocket = true
+    /// The last read of this call was short.
+    private(set) var isDrained = false
+    /// Of this call, as a negated errno; 0 for none.
+    private(set) var error = 0
+    private var hasEnded = false
+    /// What this call may still read. Records without data, such as key updates, must not keep a loop for ever.
+    private var allowanceBytes = 0
+
+    init(socket: Int32) { self.socket = socket }
+
+    mutating func beginCall() { (isDrained, error, allowanceBytes) = (false, 0, 256 << 10) }
+
+    /// A record of one byte takes 30.
+    mutating func noteDecrypted(bytes: Int) { allowanceBytes += 32 * bytes }
+
+    static func wrap(_ transport: UnsafeMutablePointer<Transport>) throws(TLSFailure) -> OpaquePointer {
+        let wire = try require(BIO_new(OpaquePointer(bitPattern: methodAddress)), "a TLS session")
+        BIO_set_data(wire, transport)
+        BIO_set_init(wire, 1)
+        return wire
+    }
+
+    private mutating func read(_ wire: OpaquePointer?, _ bytes: UnsafeMutableRawPointer, _ count: Int) -> Int32 {
+        guard readsSocket else { return report(Errno.wouldBlock, wire, BIO_FLAGS_READ) }
+        let got = allowanceBytes > 0 ? Socket.receive(socket, into: bytes, count: count) : -Int(EPROTO)
+        allowanceBytes -= max(got, 0)
+        (isDrained, hasEnded) = (got < count, got == 0)
+        return report(got, wire, BIO_FLAGS_READ)
+    }
+
+    private mutating func write(_ wire: OpaquePointer?, _ bytes: UnsafeRawPointer, _ count: Int) -> Int32 {
+        report(Socket.send(socket, bytes, count: count), wire, BIO_FLAGS_WRITE)
+    }
+
+    private mutating func report(_ result: Int, _ wire: OpaquePointer?, _ direction: Int32) -> Int32 {
+        BIO_clear_flags(wire, BIO_FLAGS_READ | BIO_FLAGS_WRITE | BIO_FLAGS_SHOULD_RETRY)
+        if result >= 0 { return Int32(result) }
+        if result == Errno.wouldBlock {
+            BIO_set_flags(wire, direction | BIO_FLAGS_SHOULD_RETRY)
+        } else {
+            error = result
+        }
+        return -1
+    }
+
+    private static func of(_ wire: OpaquePointer?) -> UnsafeMutablePointer<Transport> {
+        BIO_get_data(wire).assumingMemoryBound(to: Transport.self)
+    }
+
+    private static let methodAddress: Int = {
+        let method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "a2 socket")
+        BIO_meth_set_read(method) { wire, bytes, count in
+            bytes.map { Transport.of(wire).pointee.read(wire, $0, Int(count)) } ?? 0
+        }
+        BIO_meth_set_write(method) { wire, bytes, count in
+            bytes.map { Transport.of(wire).pointee.write(wire, $0, Int(count)) } ?? 0
+        }
+        BIO_meth_set_ctrl(method) { wire, request, _, _ in
+            request == BIO_CTRL_FLUSH || request == BIO_CTRL_EOF && Transport.of(wire).pointee.hasEnded ? 1 : 0
+        }
+        return Int(bitPattern: method)
+    }()
+}
