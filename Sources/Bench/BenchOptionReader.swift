@@ -2,6 +2,7 @@
 import Base
 import Client
 import OS
+import Options
 
 struct BenchOptionReader {
     init(environment: [String: String]) {
@@ -47,7 +48,8 @@ struct BenchOptionReader {
             }
             password = answer
         case "targets": list += value.split(separator: ",").map(String.init)
-        default: return false
+        // ClientSecurity has read these.
+        default: return SharedFlags.encryption().contains { $0.name == name }
         }
         return true
     }

@@ -92,17 +92,16 @@ static int call(lua_State *lua) { return run_command(lua, true); }
 
 static int protected_call(lua_State *lua) { return run_command(lua, false); }
 
-// There is one user, who may do everything.
 static int check_permission(lua_State *lua) {
     a2_script_state *state = a2_lua_state(lua);
     if (state->run == NULL) return raise(lua, "redis.acl_check_cmd can only be called inside a script invocation");
     a2_script_call wanted;
     const char *failure = gather(lua, &wanted);
     if (failure != NULL) return raise(lua, failure);
-    if (!state->host.knows(state->host.context, &wanted)) {
-        return raise(lua, "Invalid command passed to redis.acl_check_cmd()");
-    }
-    lua_pushboolean(lua, true);
+    a2_script_permission permission = state->host.permits(state->host.context, &wanted);
+    if (permission == a2_script_permission_unknown) return raise(lua, "Invalid command passed to redis.acl_check_cmd()");
+    if (permission == a2_script_permission_malformed) return raise(lua, "Wrong number of args for redis.acl_check_cmd()");
+    lua_pushboolean(lua, permission == a2_script_permission_allowed);
     return 1;
 }
 
@@ -151,6 +150,7 @@ static int choose_protocol(lua_State *lua) {
 // MARK: the rest
 
 static int hash(lua_State *lua) {
+    a2_lua_ask_host(lua);
     if (lua_gettop(lua) != 1) return raise(lua, "wrong number of arguments");
     size_t count;
     const char *text = lua_tolstring(lua, 1, &count);

@@ -6,6 +6,7 @@
 import Base
 import OS
 import RESP
+import TLS
 
 public final class Connection {
     public enum ProtocolVersion: Sendable, Equatable {
@@ -24,6 +25,7 @@ public final class Connection {
     public internal(set) var greeting: ReplyValue?
     public private(set) var isOpen = true
     private let socket: Int32
+    private var tls: TLSStream?
     private var incoming = ByteBuffer(capacity: 16 * 1024)
     private var outgoing = ByteBuffer(capacity: 4 * 1024)
     private var parser: ReplyParser
@@ -44,6 +46,13 @@ public final class Connection {
         parser = ReplyParser(bulkBytesMax: replyBytesMax)
         let deadline = SystemClock.monotonicMilliseconds + Int64(timeoutMilliseconds)
         socket = try Self.open(endpoint, deadline: deadline, isGivenUp)
+        tls = try ClientSecurity.stream(over: socket, to: endpoint)
+        while let result = tls?.shakeHands(), result <= 0 {
+            guard result == Errno.wouldBlock else {
+                throw .connect("cannot connect to \(endpoint) with TLS: \(tls?.failure ?? "it closed the connection")")
+            }
+            try wait(until: deadline)
+        }
         let handshake = Handshake(
             wanted: protocolVersion, clientName: clientName, mayBeUnauthenticated: mayBeUnauthenticated,
             deadline: deadline)
@@ -55,6 +64,7 @@ public final class Connection {
     public func close() {
         guard isOpen else { return }
         isOpen = false
+        tls?.end()
         Socket.close(socket)
     }
 
@@ -164,7 +174,7 @@ public final class Connection {
     public func flush() throws(ClientError) -> Bool {
         guard isOpen else { throw .closed("the connection to \(endpoint) is closed") }
         while !outgoing.isEmpty {
-            let count = Socket.send(socket, outgoing.view)
+            let count = tls?.send(outgoing.view) ?? Socket.send(socket, outgoing.view)
             if count == Errno.wouldBlock { return false }
             if count < 0 {
                 // What the server said before it hung up explains why: it is still to be read.
@@ -218,10 +228,14 @@ public final class Connection {
         guard isOpen else { throw .closed("the connection to \(endpoint) is closed") }
         // A long reply is worth a long read.
         incoming.reserve(incoming.isEmpty ? 16 * 1024 : 128 * 1024)
-        let count = Socket.receive(socket, into: incoming.writable, count: incoming.writableCount)
+        let room = incoming.writableCount
+        let count =
+            tls?.receive(into: incoming.writable, count: room)
+            ?? Socket.receive(socket, into: incoming.writable, count: room)
         if count == Errno.wouldBlock { return false }
         guard count > 0 else { throw failed(count) }
         incoming.commit(count)
+        if count == room { tls?.takeBuffered(into: &incoming) }
         return true
     }
 
@@ -229,7 +243,7 @@ public final class Connection {
         close()
         if result == 0 { return .closed("\(endpoint) closed the connection") }
         let error = SystemError(operation: "talk to \(endpoint)", errno: Int32(clamping: -result))
-        return .closed("the connection to \(endpoint) broke: \(error.reason)")
+        return .closed("the connection to \(endpoint) broke: \(tls?.failure ?? error.reason)")
     }
 
     // MARK: Connecting

@@ -14,6 +14,8 @@ public struct Endpoint: Sendable, Equatable {
     public var user: String?
     public var password: String?
     public var database: Int
+    /// Its URI began with rediss.
+    public var isEncrypted = false
     /// Which addresses of a name are tried first.
     public var family = Family.any
     /// What the operator calls this node; nil when it has no name.
@@ -47,7 +49,7 @@ public struct Endpoint: Sendable, Equatable {
             try readSocket(rest)
             return
         case "rediss", "valkeys", "a2s":
-            throw .usage("'\(Self.redacted(uri))': encrypted connections are not supported")
+            isEncrypted = true
         default: throw .usage("'\(Self.redacted(uri))' is no address: write redis://host:port or host:port")
         }
         if let question = rest.firstIndex(of: "?") { rest = rest[..<question] }

@@ -1,5 +1,6 @@
 /// Dispatch: the arguments are read by Options, the work is done elsewhere.
 import Bench
+import Client
 import Console
 import OS
 import Offline
@@ -30,11 +31,13 @@ private func run(_ words: [String]) -> Int32 {
             Terminal.print(Help.text(for: arguments.invoked))
             return ExitStatus.success
         }
+        try ClientSecurity.adopt(arguments)
         switch arguments.subcommand.name {
         case "serve": return try serve(arguments)
         case "bench": return BenchMain.run(arguments)
         case "inspect": return InspectMain.run(arguments)
         case "snapshot": return SnapshotMain.run(arguments)
+        case "certificates": return CertificatesMain.run(arguments)
         case "console": return ConsoleMain.run(arguments)
         case "completions": return print(arguments, from: Completions.script(for:))
         case "man": return print(arguments, from: manualPage(_:))
@@ -83,6 +86,7 @@ private func serve(_ arguments: Arguments) throws(UsageError) -> Int32 {
         let launch = try Launch(flags: arguments.options, environment: Environment.all)
         guard arguments.has("check-config") else { return ServerMain.run(launch) }
         _ = try launch.password()
+        try launch.checkCertificatesAndUsers()
         let peers = try launch.peerOptions()
         for warning in launch.warnings + peers.warnings { Terminal.printError("a2: \(warning)\n") }
         let isJSON = arguments.has("json")

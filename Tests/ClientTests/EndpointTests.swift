@@ -23,7 +23,7 @@ import Testing
     @Test(
         "What is no address is refused, and no refusal shows a password",
         arguments: [
-            "http://joe:hunter2@h", "rediss://joe:hunter2@h", "redis://h:0", "redis://h:70000", "redis://h/x",
+            "http://joe:hunter2@h", "rediss://joe:hunter2@h:0", "redis://h:0", "redis://h:70000", "redis://h/x",
             "redis://h/-1",
             "redis://a%zz@h", "[::1]x", "unix://",
         ])

@@ -17,14 +17,14 @@ import Testing
         #expect(harness(line: line) == Self.noCluster)
     }
 
-    @Test("ACL knows one user, who cannot be changed or removed")
+    @Test("ACL begins with one user, and without a file")
     func access() {
         let harness = NodeHarness()
         #expect(harness("ACL", "USERS") == "*1 $7 default")
         #expect(harness("ACL", "LIST") == "*1 $34 user default on nopass ~* &* +@all")
         #expect(harness("ACL", "GETUSER", "nobody") == "$-1")
         #expect(harness("ACL", "GETUSER", "default").hasPrefix("*12 $5 flags *2 $2 on $6 nopass"))
-        #expect(harness("ACL", "SETUSER", "x").hasPrefix("-ERR This server has one user"))
+        #expect(harness("ACL", "SETUSER", "x", "WORM").contains("WORM is not supported"))
         #expect(harness("ACL", "DELUSER", "x") == ":0")
         for line in ["ACL LOAD", "ACL SAVE"] {
             #expect(harness(line: line).hasPrefix("-ERR This Redis instance is not configured to use an ACL file."))

@@ -21,7 +21,7 @@ extension EndToEnd {
             directory = try TemporaryDirectory()
             let secret = "0123456789abcdef0123456789abcdef"
             let path = try directory.write(secret + "\n", to: "secret")
-            mesh = try Mesh(2, settings: [(name: "peer-secret-file", value: path)])
+            mesh = try Mesh(2, settings: [(name: "peer-secret-file", value: path), ("peer-plaintext", "yes")])
             key = PeerSecret.key(Array(secret.utf8), cluster: "a2")
             listener = try LoopbackSocket(backlog: 16)
         }

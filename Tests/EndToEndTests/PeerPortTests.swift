@@ -20,7 +20,6 @@ extension EndToEnd {
                 #expect(result.exit == .exited(6))
                 #expect(result.output.contains("peer 10.1.2.3:16379 is another machine"), "\(result.output)")
                 #expect(result.output.contains("--peer-secret-file FILE"))
-                #expect(result.output.contains("--peer-plaintext"))
             }
         }
 

@@ -44,15 +44,9 @@ import Testing
         #expect(options.addresses == ["127.0.0.1", "-::1"])
     }
 
-    @Test("Another machine needs a secret and a word about plaintext; the refusal says what is missing")
+    @Test("Another machine needs a secret; the refusal says what is missing")
     func outside() throws {
-        let both =
-            "--peer: peer 10.0.0.2:16379 is another machine: add --peer-secret-file FILE (a secret that all nodes "
-            + "share) and --peer-plaintext (links are not encrypted, so the network must be trusted)"
-        #expect(refusal("--peer", "10.0.0.2") == both)
-        #expect(
-            refusal("--peer", "127.0.0.1", "--peer", "10.0.0.2", "--peer-secret-file", secret)
-                == both.replacing("--peer-secret-file FILE (a secret that all nodes share) and ", with: ""))
+        #expect(try options("--peer", "10.0.0.2", "--peer-secret-file", secret).encrypts)
         #expect(
             refusal("--peer", "db.example:1", "--peer-plaintext")
                 == "--peer: peer db.example:1 is another machine: add --peer-secret-file FILE (a secret that all nodes share)"
@@ -62,7 +56,7 @@ import Testing
         // A name that only looks like a number of this machine.
         #expect(refusal("--peer", "127.example.org").contains("is another machine"))
         let allowed = try options("--peer", "10.0.0.2", "--peer-secret-file", secret, "--peer-plaintext")
-        #expect(allowed.allowsOutside && allowed.secret == Array("0123456789abcdef".utf8))
+        #expect(allowed.allowsOutside && !allowed.encrypts && allowed.secret == Array("0123456789abcdef".utf8))
     }
 
     @Test("A secret must be readable, not empty, and long enough; one that everybody reads is warned of")

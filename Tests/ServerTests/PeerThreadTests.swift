@@ -87,7 +87,7 @@ import Testing
         node.script.want(.dial(target: 4, address: try PeerAddress(host: "no-such-host.invalid", port: 1)))
         node.waitFor("failed 4: cannot resolve no-such-host.invalid: ")
         node.script.want(.dial(target: 5, address: try PeerAddress(host: "192.0.2.1", port: 1)))
-        node.waitFor("failed 5: 192.0.2.1:1 is another machine: add --peer-secret-file FILE and --peer-plaintext")
+        node.waitFor("failed 5: 192.0.2.1:1 is another machine: add --peer-secret-file FILE")
     }
 
     @Test("A dial that nobody answers is given up after five seconds")

@@ -168,7 +168,7 @@ public final class SimNode {
             side: list.sideStart, blocks: UnsafePointer(noBlocks))
         let found = CommandTable.shared.find(call[0])
         if plainly, let found, found.pointee.hasSingleKey, found.pointee.accepts(argumentCount: call.count),
-            executor.admitsPlainly(found, session)
+            executor.admitsPlainly(found, call, session)
         {
             let key = call[found.pointee.firstKey]
             let partition = Slots.partition(of: key)

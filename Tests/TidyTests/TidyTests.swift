@@ -64,6 +64,7 @@ import Testing
             "Sources/OS/Lock.swift": "a pthread mutex behind a pointer that never changes",
             "Sources/Replication/Window/LogBuffer.swift": "bytes that nobody changes any more",
             "Sources/Replication/Window/Window.swift": "positions are atomic, bytes belong to who reserved them",
+            "Sources/TLS/TLSContext.swift": "nothing changes it once it is made",
             "Sources/Server/Log/IdentityKeeper.swift": "guarded by its lock",
             "Sources/Server/Log/LogPump.swift": "guarded by its lock",
             "Sources/Server/Process/PartitionLocks.swift": "the locks themselves",

@@ -1,6 +1,7 @@
 /// One connection of a load: what it has still to send, what it waits for, where in a reply it is.
 import Base
 import OS
+import TLS
 
 /// A request that has been sent.
 struct PendingRequest {
@@ -77,6 +78,7 @@ struct LoadConnection: ~Copyable {
     /// The client's connection for its next batch: itself, or the one to the next node.
     let successor: Int
     var socket: Int32 = -1
+    var tls: TLSStream?
     var state = State.closed
     /// In the queue of those that may send.
     var isQueued = false

@@ -2,6 +2,7 @@
 import Base
 import Client
 import OS
+import TLS
 
 extension LoadWorker {
     private static let greetingMilliseconds: Int64 = 10_000
@@ -38,7 +39,12 @@ extension LoadWorker {
     /// The connection is there: says what it has to say first.
     private func greet(_ index: Int) {
         let target = plan.targets[connections[index].node]
-        let prologue = target.prologue
+        do {
+            connections[index].tls = try ClientSecurity.stream(over: connections[index].socket, to: target.endpoint)
+        } catch { return board.fail(BenchFailure(error)) }
+        var prologue = target.prologue
+        // The handshake is over before the first request is timed.
+        if connections[index].tls != nil, prologue.replies == 0 { prologue = (Array("PING\r\n".utf8), 1) }
         connections[index].database = target.endpoint.database
         connections[index].prologueLeft = prologue.replies
         connections[index].state = .greeting
@@ -79,6 +85,10 @@ extension LoadWorker {
 
     /// The other end is gone, and with it what was sent and not answered.
     func lose(_ index: Int) {
+        if startAt == 0, let failure = connections[index].tls?.failure {
+            board.fail(
+                BenchFailure(description: "\(plan.targets[connections[index].node].name): \(failure)", exitStatus: 3))
+        }
         abandonPending(index, as: "CONNECTION")
         drop(index)
         connections[index].retryAt = SystemClock.monotonicNanoseconds + Self.retryNanoseconds
@@ -94,6 +104,7 @@ extension LoadWorker {
         if connections[index].state == .open { openCount -= 1 }
         if connections[index].socket >= 0 { Socket.close(connections[index].socket) }
         connections[index].socket = -1
+        connections[index].tls = nil
         connections[index].state = .closed
         connections[index].output.removeAll()
         connections[index].carry.removeAll()

@@ -1,6 +1,7 @@
 /// What a worker sends, and when.
 import Base
 import OS
+import TLS
 
 extension LoadWorker {
     /// Puts a connection where it may send from.
@@ -208,7 +209,9 @@ extension LoadWorker {
     @inline(__always)
     func send(_ index: Int) {
         while !connections[index].output.isEmpty {
-            let count = Socket.send(connections[index].socket, connections[index].output.view)
+            let count =
+                connections[index].tls?.send(connections[index].output.view)
+                ?? Socket.send(connections[index].socket, connections[index].output.view)
             if count == Errno.wouldBlock { return }
             if count <= 0 { return lose(index) }
             connections[index].output.consume(count)

@@ -6,6 +6,7 @@
 /// go to whatever connection is free at their time, and wait for one if none is.
 import Base
 import OS
+import TLS
 
 final class LoadWorker {
     let plan: LoadPlan
@@ -228,8 +229,10 @@ final class LoadWorker {
         while true {
             let kept = connections[index].carry.count
             if kept > 0 { receiveBuffer.update(from: connections[index].carry.view.start, count: kept) }
-            let count = Socket.receive(
-                connections[index].socket, into: receiveBuffer + kept, count: Self.receiveBytes)
+            let count =
+                connections[index].tls?.receive(into: receiveBuffer + kept, count: Self.receiveBytes)
+                ?? Socket.receive(
+                    connections[index].socket, into: receiveBuffer + kept, count: Self.receiveBytes)
             if count == Errno.wouldBlock { return }
             if count <= 0 { return lose(index) }
             connections[index].carry.removeAll()

@@ -30,6 +30,13 @@ typedef struct {
     int32_t protocol;
 } a2_script_call;
 
+typedef enum __attribute__((enum_extensibility(closed))) {
+    a2_script_permission_allowed,
+    a2_script_permission_denied,
+    a2_script_permission_unknown,
+    a2_script_permission_malformed,
+} a2_script_permission;
+
 // What redis.register_function was called with.
 typedef struct {
     int32_t function;
@@ -49,8 +56,8 @@ typedef struct {
     bool (*_Nonnull goes_on)(void *_Nullable context);
     // redis.log with Redis' levels, 0 to 3.
     void (*_Nonnull log)(void *_Nullable context, int32_t level, a2_script_bytes text);
-    // Whether the command that `call` names exists.
-    bool (*_Nonnull knows)(void *_Nullable context, const a2_script_call *_Nonnull call);
+    // Whether the script's user may run `call`.
+    a2_script_permission (*_Nonnull permits)(void *_Nullable context, const a2_script_call *_Nonnull call);
     // A library that loads registers a function. Nil, and the host owns the function; or why the host refuses it.
     const char *_Nullable (*_Nonnull registers)(void *_Nullable context, const a2_script_function *_Nonnull function);
 } a2_script_host;

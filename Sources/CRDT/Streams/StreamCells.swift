@@ -110,6 +110,8 @@ public struct StreamLedger: StreamCellValue {
     public var highestDeleted = StreamID.zero
     /// What XSETID or an import has added to the lanes' numbers, modulo 2^64.
     public var extraAdded: UInt64 = 0
+    /// Above the epoch of every group that was destroyed, whose progress other regions may still write.
+    public var nextEpoch: UInt64 = 0
     /// Of each lane the highest number among its removed entries.
     public private(set) var numbers: [(lane: UInt16, number: UInt64)] = []
 
@@ -117,6 +119,7 @@ public struct StreamLedger: StreamCellValue {
 
     public init(_ reader: inout ByteReader) {
         (top, highestDeleted, extraAdded) = (reader.streamID(), reader.streamID(), reader.varint())
+        nextEpoch = reader.varint()
         while reader.isValid, !reader.isAtEnd {
             raise(lane: UInt16(truncatingIfNeeded: reader.varint()), to: reader.varint())
         }
@@ -126,6 +129,7 @@ public struct StreamLedger: StreamCellValue {
         value.append(top)
         value.append(highestDeleted)
         value.append(varint: extraAdded)
+        value.append(varint: nextEpoch)
         for (lane, number) in numbers {
             value.append(varint: UInt64(lane))
             value.append(varint: number)
@@ -146,6 +150,7 @@ public struct StreamLedger: StreamCellValue {
         top = max(top, other.top)
         highestDeleted = max(highestDeleted, other.highestDeleted)
         extraAdded = max(extraAdded, other.extraAdded)
+        nextEpoch = max(nextEpoch, other.nextEpoch)
         for (lane, number) in other.numbers { raise(lane: lane, to: number) }
     }
 

@@ -1,9 +1,11 @@
-/// ACL, as far as it is true of a server with one user who may do everything.
+/// ACL: users, what they may do, and what they were refused.
 import Base
+import Engine
 import Options
 import RESP
 
 private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
+private let edits: CommandFlags = [flags, .managesUsers, .mayReplicate]
 
 private func row(
     _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ arguments: StaticString = "",
@@ -23,15 +25,25 @@ let accessCommands: [Command] = [
                 "CAT", -2, [.noScript, .loading, .stale], "[category]",
                 "Lists the ACL categories, or the commands inside a category.", aclCategories),
             row(
-                "DELUSER", -3, flags, "username [username ...]", "Deletes ACL users, and terminates their connections.",
+                "DELUSER", -3, edits, "username [username ...]", "Deletes ACL users, and terminates their connections.",
                 aclDeleteUser),
+            row(
+                "DRYRUN", -4, flags, "username command [arg [arg ...]]",
+                "Simulates the execution of a command by a user, without executing the command.", aclDryRun),
+            row(
+                "GENPASS", -2, [.noScript, .loading, .stale], "[bits]",
+                "Generates a pseudorandom, secure password that can be used to identify ACL users.", aclNewPassword),
             row("GETUSER", 3, flags, "username", "Lists the ACL rules of a user.", aclGetUser),
             row("HELP", 2, [.loading, .stale], "", "Returns helpful text about the different subcommands.", aclHelp),
             row("LIST", 2, flags, "", "Dumps the effective rules in ACL file format.", aclList),
-            row("LOAD", 2, flags, "", "Reloads the rules from the configured ACL file.", aclFile),
-            row("SAVE", 2, flags, "", "Saves the effective ACL rules in the configured ACL file.", aclFile),
+            row("LOAD", 2, flags.union(.managesUsers), "", "Reloads the rules from the configured ACL file.", aclLoad),
             row(
-                "SETUSER", -3, flags, "username [rule [rule ...]]", "Creates and modifies an ACL user and its rules.",
+                "LOG", -2, flags, "[count | RESET]", "Lists recent security events generated due to ACL rules.", aclLog),
+            row(
+                "SAVE", 2, flags.union(.managesUsers), "", "Saves the effective ACL rules in the configured ACL file.",
+                aclSave),
+            row(
+                "SETUSER", -3, edits, "username [rule [rule ...]]", "Creates and modifies an ACL user and its rules.",
                 aclSetUser),
             row("USERS", 2, flags, "", "Lists all ACL users.", aclUsers),
             row(
@@ -42,13 +54,14 @@ let accessCommands: [Command] = [
 
 @Sendable
 private func aclWhoAmI(_ call: inout Invocation) throws(CommandError) {
-    call.reply.bulk("default")
+    call.reply.bulk(bytes: call.session.user.name)
 }
 
 @Sendable
 private func aclUsers(_ call: inout Invocation) throws(CommandError) {
-    call.reply.array(1)
-    call.reply.bulk("default")
+    let users = call.node.users.all
+    call.reply.array(users.count)
+    for user in users { call.reply.bulk(bytes: user.name) }
 }
 
 @Sendable
@@ -73,56 +86,128 @@ private func aclCategories(_ call: inout Invocation) throws(CommandError) {
     call.reply.endDeferred(reply, count: count)
 }
 
-extension Invocation {
-    fileprivate var isPasswordSet: Bool { !node.settings.text(.requirepass).isEmpty }
-}
-
 @Sendable
 private func aclList(_ call: inout Invocation) throws(CommandError) {
-    call.reply.array(1)
-    // The password stays out of sight, even as a hash.
-    call.reply.bulk(call.isPasswordSet ? "user default on ~* &* +@all" : "user default on nopass ~* &* +@all")
+    let users = call.node.users.all
+    call.reply.array(users.count)
+    for user in users { call.reply.bulk(bytes: user.line) }
 }
 
 @Sendable
 private func aclGetUser(_ call: inout Invocation) throws(CommandError) {
-    guard call.arguments[2] == ByteView("default") else { return call.reply.null() }
+    let name = call.arguments[2].array
+    guard let rules = call.node.users[name]?.rules else { return call.reply.null() }
+    let flags = rules.flags + (UserDirectory.hasConflict(call.node.users.facts(of: name)) ? ["conflict"] : [])
     call.reply.map(6)
     call.reply.bulk("flags")
-    call.reply.set(call.isPasswordSet ? 1 : 2)
-    call.reply.bulk("on")
-    if !call.isPasswordSet { call.reply.bulk("nopass") }
+    call.reply.set(flags.count)
+    for flag in flags { call.reply.bulk(flag) }
     call.reply.bulk("passwords")
-    call.reply.array(0)
-    call.reply.bulk("commands")
-    call.reply.bulk("+@all")
-    call.reply.bulk("keys")
-    call.reply.bulk("~*")
-    call.reply.bulk("channels")
-    call.reply.bulk("&*")
+    call.reply.array(rules.passwords.count)
+    for hash in rules.passwords { call.reply.bulk(bytes: hash) }
+    describe(rules.root, &call.reply)
     call.reply.bulk("selectors")
-    call.reply.array(0)
+    call.reply.array(rules.selectors.count)
+    for selector in rules.selectors {
+        call.reply.map(3)
+        describe(selector, &call.reply)
+    }
+}
+
+private func describe(_ selector: Selector, _ reply: inout ReplyWriter) {
+    for word in ["commands", selector.commands.text, "keys"] { reply.bulk(word) }
+    reply.bulk(bytes: selector.keys.map(\.text).spaced)
+    reply.bulk("channels")
+    reply.bulk(bytes: selector.channelRules.spaced)
 }
 
 @Sendable
 private func aclSetUser(_ call: inout Invocation) throws(CommandError) {
-    throw .fixed(
-        "ERR This server has one user, 'default', who may do everything. Its password is CONFIG SET requirepass.")
+    let (name, words) = (call.arguments[2].array, Array(call.arguments.words[3...]))
+    guard name.isOneWord, !name.isEmpty else { throw .fixed("ERR Usernames can't contain spaces or null characters") }
+    let rules = try call.node.users.edited(name, by: words)
+    // Each fact repeats the name, and each node reads all facts at each edit.
+    guard name.count <= 1024, rules.text.count <= 1 << 20 else {
+        throw .fixed("ERR A user's name may take 1 KB, and its rules 1 MB")
+    }
+    let births = call.node.users[name]?.births ?? [Array(String(call.context.pointee.random.next(), radix: 16).utf8)]
+    try call.store(
+        rules.facts + births.map { UserFact(.birth, $0) },
+        renewing: UserRules.joiningSelectors(words).flatMap(UserFact.fields(namedBy:)), of: name)
+    call.reply.ok()
 }
 
 @Sendable
 private func aclDeleteUser(_ call: inout Invocation) throws(CommandError) {
-    for index in 2..<call.arguments.count where call.arguments[index] == ByteView("default") {
-        throw .fixed("ERR The 'default' user cannot be removed")
+    let names = call.arguments.words[2...]
+    if names.contains(User.standardName) { throw .fixed("ERR The 'default' user cannot be removed") }
+    if call.node.users.file == nil, let gate = call.node.shutGate { throw .built(gate.text) }
+    var count = 0
+    for name in names where !call.node.users.facts(of: name).isEmpty {
+        if call.node.users[name] != nil { count += 1 }
+        try call.store([.deleted], renewing: [.state], of: name)
     }
-    call.reply.integer(0)
+    call.reply.integer(count)
 }
 
 @Sendable
-private func aclFile(_ call: inout Invocation) throws(CommandError) {
-    throw .fixed(
-        "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store users in the Redis configuration."
-    )
+private func aclDryRun(_ call: inout Invocation) throws(CommandError) {
+    guard let user = call.node.users[call.arguments[2].array] else {
+        throw .quoting("ERR User '", call.arguments[2], "' not found")
+    }
+    let arguments = call.arguments.dropFirst(3)
+    guard let command = CommandTable.shared.row(of: arguments) else {
+        throw .quoting("ERR Command '", arguments[0], "' not found")
+    }
+    guard command.pointee.accepts(argumentCount: arguments.count) else { throw .wrongArity(command.pointee.fullName) }
+    guard let denial = user.access?.denial(command, arguments) else { return call.reply.ok() }
+    call.reply.bulk(denial.explanation(user, command, arguments))
+}
+
+@Sendable
+private func aclNewPassword(_ call: inout Invocation) throws(CommandError) {
+    guard call.arguments.count <= 3 else { throw .badSubcommand(call) }
+    let bits = call.arguments.count == 3 ? Int(try call.arguments.integer(2)) : 256
+    guard 1...4096 ~= bits else {
+        throw .fixed(
+            "ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096")
+    }
+    call.reply.bulk(String(call.node.process.secretBytes((bits + 7) / 8).hexadecimal.prefix((bits + 3) / 4)))
+}
+
+@Sendable
+private func aclLog(_ call: inout Invocation) throws(CommandError) {
+    guard call.arguments.count <= 3 else { throw .badSubcommand(call) }
+    if call.arguments.count == 3, call.arguments.isWord(2, "reset") {
+        call.node.users.log.withLock { $0.removeAll() }
+        return call.reply.ok()
+    }
+    let count = call.arguments.count == 3 ? max(Int(try call.arguments.integer(2)), 0) : 10
+    let (log, now) = (call.node.users.log.withLock { $0 }, call.nowMilliseconds)
+    log.write(latest: count, to: &call.reply, nowMilliseconds: now)
+}
+
+private let noFile = CommandError.fixed(
+    "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store users in the Redis configuration."
+)
+
+@Sendable
+private func aclLoad(_ call: inout Invocation) throws(CommandError) {
+    guard let path = call.node.users.file else { throw noFile }
+    do { try call.node.users.load(call.node.process.readFile(path), named: path) } catch {
+        throw .built(
+            "ERR \(error) WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
+    }
+    call.reply.ok()
+}
+
+@Sendable
+private func aclSave(_ call: inout Invocation) throws(CommandError) {
+    guard let path = call.node.users.file else { throw noFile }
+    do { try call.node.process.replaceFile(path, call.node.users.fileContents) } catch {
+        throw .built("ERR There was an error trying to save the ACLs: \(error)")
+    }
+    call.reply.ok()
 }
 
 @Sendable
@@ -131,10 +216,24 @@ private func aclHelp(_ call: inout Invocation) throws(CommandError) {
         "CAT [<category>]",
         "    List all commands that belong to <category>, or all command categories",
         "    when no category is specified.",
+        "DELUSER <username> [<username> ...]",
+        "    Delete users, and close their connections.",
+        "DRYRUN <username> <command> [<arg> ...]",
+        "    Tell whether the user may run the command.",
+        "GENPASS [<bits>]",
+        "    Make a random password, of 256 bits by default.",
         "GETUSER <username>",
         "    Get the user's details.",
         "LIST",
         "    Show users details in config file format.",
+        "LOAD",
+        "    Read the users from aclfile again.",
+        "LOG [<count> | RESET]",
+        "    Show or forget what this node has refused.",
+        "SAVE",
+        "    Write the users to aclfile.",
+        "SETUSER <username> <rule> [<rule> ...]",
+        "    Make or change a user: on all nodes, unless this one has an aclfile.",
         "USERS",
         "    List all the registered usernames.",
         "WHOAMI",

@@ -225,7 +225,7 @@ private func readKillOption(
     } else if call.arguments.isWord(index, "laddr") {
         filter.localAddress = value.array
     } else if call.arguments.isWord(index, "user") {
-        guard value == ByteView("default") else { throw .quoting("ERR No such user '", value) }
+        guard call.node.users[value.array] != nil else { throw .quoting("ERR No such user '", value) }
         filter.user = value.array
     } else if call.arguments.isWord(index, "skipme") {
         guard value.equalsIgnoringCase("yes") || value.equalsIgnoringCase("no") else { throw .syntax }

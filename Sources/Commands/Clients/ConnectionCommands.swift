@@ -66,36 +66,29 @@ private func select(_ call: inout Invocation) throws(CommandError) {
 // MARK: Passwords
 
 extension Invocation {
-    private var password: [UInt8] { Array(node.settings.text(.requirepass).utf8) }
-
-    /// Checks the one user there is; takes the same time wherever a wrong password begins to differ.
-    fileprivate func admits(user: ByteView, password given: ByteView) -> Bool {
-        let expected = password
-        let isRight = expected.isEmpty || expected.withView { Self.equalsInConstantTime($0, given) }
-        return user == ByteView("default") && isRight
-    }
-
-    fileprivate var hasPassword: Bool { !password.isEmpty }
-
-    private static func equalsInConstantTime(_ expected: ByteView, _ given: ByteView) -> Bool {
-        var difference = UInt8(expected.count == given.count ? 0 : 1)
-        for index in 0..<given.count { difference |= given[index] ^ expected[index % expected.count] }
-        return difference == 0
+    fileprivate mutating func logIn(_ name: ByteView, password: ByteView) throws(CommandError) {
+        guard let user = node.users.user(name, password: password) else {
+            let event = AccessLog.Event(
+                reason: .auth, place: isInTransaction ? .exec : .topLevel, object: Array("AUTH".utf8),
+                user: Array(name.raw.prefix(AccessLog.textBytesMax)))
+            node.users.log.withLock { $0.add(event, session, command, nowMilliseconds: nowMilliseconds) }
+            throw .wrongPassword
+        }
+        let node = node
+        session.logIn(as: user, on: node)
     }
 }
 
 @Sendable
 private func authenticate(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count <= 3 else { throw .syntax }
-    if call.arguments.count == 2, !call.hasPassword {
+    if call.arguments.count == 2, call.node.users.standard.rules.takesEveryPassword {
         throw .fixed(
             "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
         )
     }
     let user = call.arguments.count == 2 ? ByteView("default") : call.arguments[1]
-    guard call.admits(user: user, password: call.arguments[call.arguments.count - 1]) else { throw .wrongPassword }
-    call.session.isAuthenticated = true
-    call.session.refreshNeedsCare()
+    try call.logIn(user, password: call.arguments[call.arguments.count - 1])
     call.reply.ok()
 }
 
@@ -125,11 +118,7 @@ private func hello(_ call: inout Invocation) throws(CommandError) {
             throw .quoting("ERR Syntax error in HELLO option '", call.arguments[index])
         }
     }
-    if let credentials {
-        guard call.admits(user: credentials.user, password: credentials.password) else { throw .wrongPassword }
-        call.session.isAuthenticated = true
-        call.session.refreshNeedsCare()
-    }
+    if let credentials { try call.logIn(credentials.user, password: credentials.password) }
     guard call.session.isAuthenticated else {
         throw .fixed(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
@@ -166,7 +155,7 @@ private func reset(_ call: inout Invocation) throws(CommandError) {
     call.session.replyMode = .on
     call.session.isNoEvict = false
     call.session.isNoTouch = false
-    call.session.isAuthenticated = !call.hasPassword
+    call.sessionPointer.pointee.begin(on: call.node)
     call.reply.protocolVersion = 2
     call.effect = call.session.isMonitor || call.session.isSubscribed ? .host(.stopListening) : .unwatch
     call.node.tracking.set(nil, of: call.sessionPointer)

@@ -45,6 +45,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let managesScripts = CommandFlags(rawValue: 1 << 24)
     /// SUBSCRIBE, UNSUBSCRIBE and their kin: they answer with pushes.
     public static let subscribes = CommandFlags(rawValue: 1 << 25)
+    /// ACL SETUSER and DELUSER: the handler has the partition of the stored users.
+    public static let managesUsers = CommandFlags(rawValue: 1 << 26)
 
     /// Whether a frame may come of it.
     public var mayWrite: Bool { !isDisjoint(with: [.write, .mayReplicate]) }
@@ -74,45 +76,30 @@ public struct KeySpec: Sendable {
     public let step: Int
     /// Redis' flags, such as "RW ACCESS UPDATE".
     public let flags: StaticString
+    /// Nil where it depends on the call.
+    let use: KeyUse?
+
+    private init(by search: Search, _ first: Int, _ last: Int, step: Int = 1, _ flags: StaticString) {
+        (self.search, self.first, self.last, self.step, self.flags) = (search, first, last, step, flags)
+        use = KeyUse(flags: flags)
+    }
 
     public init(_ first: Int, _ last: Int, step: Int = 1, _ flags: StaticString) {
-        self.first = first
-        self.last = last
-        self.step = step
-        self.flags = flags
-        search = .range
+        self.init(by: .range, first, last, step: step, flags)
     }
 
     /// Keys behind their number, which stands at `index`.
-    public init(countedAt index: Int, _ flags: StaticString) {
-        first = index + 1
-        last = 0
-        step = 1
-        self.flags = flags
-        search = .number
-    }
+    public init(countedAt index: Int, _ flags: StaticString) { self.init(by: .number, index + 1, 0, flags) }
 
     /// The key behind a word.
     public init(behind word: StaticString, from index: Int, _ flags: StaticString) {
-        first = index
-        last = 0
-        step = 1
-        self.flags = flags
-        search = .word(word)
+        self.init(by: .word(word), index, 0, flags)
     }
 
-    init(streamsFrom index: Int, _ flags: StaticString) {
-        (first, last, step, self.flags, search) = (index, -1, 1, flags, .streams)
-    }
+    init(streamsFrom index: Int, _ flags: StaticString) { self.init(by: .streams, index, -1, flags) }
 
     /// Keys of patterns, from an argument on.
-    public init(patternsFrom index: Int, _ flags: StaticString) {
-        first = index
-        last = 0
-        step = 1
-        self.flags = flags
-        search = .patterns
-    }
+    public init(patternsFrom index: Int, _ flags: StaticString) { self.init(by: .patterns, index, 0, flags) }
 
     /// Where the keys of a call stand. Where their number is none, or more than there are, no argument is a key: the handler
     /// refuses the call.
@@ -136,25 +123,27 @@ public struct KeySpec: Sendable {
             var index = first
             while index < arguments.count - 1 {
                 if arguments[index].equalsIgnoringCase(word) { found = index + 1 }
-                index += 1
+                // A key or a pattern may be called "store".
+                index += Self.wordsBeforeNames.contains { arguments.isWord(index, $0) } ? 2 : 1
             }
             return found..<(found > first ? found + 1 : found)
         }
     }
 
-    /// Whether a call has a pattern to fill in.
-    fileprivate func hasPattern(_ arguments: Arguments) -> Bool {
-        guard case .patterns = search else { return false }
+    private static let wordsBeforeNames: [StaticString] = ["store", "storedist", "by", "get"]
+
+    fileprivate func firstPattern(in arguments: Arguments) -> Int? {
+        guard case .patterns = search else { return nil }
         var index = first
         while index < arguments.count - 1 {
             if arguments.isWord(index, "by") || arguments.isWord(index, "get"),
                 arguments[index + 1].firstIndex(of: UInt8(ascii: "*")) != nil
             {
-                return true
+                return index + 1
             }
             index += 1
         }
-        return false
+        return nil
     }
 
     private func countedEnd(in arguments: Arguments) -> Int {
@@ -275,10 +264,15 @@ public struct Command: Sendable {
         }
     }
 
+    /// Where a call has a pattern that values fill in, so that it may read every key.
+    func firstPattern(in arguments: Arguments) -> Int? {
+        flags.contains(.movableKeys) ? keys.lazy.compactMap { $0.firstPattern(in: arguments) }.first : nil
+    }
+
     /// The partitions that a call looks at.
     public func partitions(of arguments: Arguments) -> PartitionSet {
-        if flags.contains(.managesScripts) { return PartitionSet(StoredCode.partition) }
-        if flags.contains(.movableKeys), keys.contains(where: { $0.hasPattern(arguments) }) { return .all }
+        if !flags.isDisjoint(with: [.managesScripts, .managesUsers]) { return PartitionSet(StoredCode.partition) }
+        if firstPattern(in: arguments) != nil { return .all }
         var named = PartitionSet()
         forEachKey(arguments) { index, _ in named.insert(Slots.partition(of: arguments[index])) }
         return named

@@ -41,7 +41,7 @@ extension Command {
         case "generic": .keyspace
         case "sorted-set": .sortedset
         case "transactions": .transaction
-        case "server", "cluster", "a2": nil
+        case "server", "cluster", "a2", "pubsub": nil
         case let name: CommandCategory(rawValue: name)
         }
     }

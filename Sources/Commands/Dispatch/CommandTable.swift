@@ -87,6 +87,21 @@ public struct CommandTable: @unchecked Sendable {
         }
     }
 
+    /// Nil for an unknown command or subcommand.
+    @inline(__always)
+    public func row(of arguments: Arguments) -> Command.Reference? {
+        guard let found = find(arguments[0]) else { return nil }
+        return found.pointee.isContainer && arguments.count > 1 ? found.pointee.subcommand(named: arguments[1]) : found
+    }
+
+    /// In the order of `Command.index`.
+    public var allRows: [Command.Reference] {
+        commands.flatMap { row in
+            [find(ByteView(row.name))] + row.subcommands.map { row.subcommand(named: ByteView($0.name)) }
+        }
+        .compactMap { $0 }
+    }
+
     /// The row of the subcommand a call names, or its command's own row.
     public func resolve(_ row: Command.Reference, _ arguments: Arguments) -> Command.Reference {
         guard !row.pointee.subcommands.isEmpty, arguments.count > 1 else { return row }

@@ -187,29 +187,9 @@ private func namedCall(_ call: inout Invocation) throws(CommandError) -> (row: C
 extension Command {
     /// Where the access depends on the options, the access this call asks for.
     fileprivate func flags(of spec: KeySpec, in arguments: Arguments) -> [String] {
-        let flags = spec.flagNames
-        guard flags.contains("variable_flags") else { return flags }
-        if name.description == "SET" {
-            let reads = (3..<max(arguments.count, 3)).contains { arguments.isWord($0, "get") }
-            return reads ? ["RW", "access", "update"] : ["OW", "update"]
-        }
-        return onlyReadsBits(arguments) ? ["RO", "access"] : ["RW", "access", "update"]
-    }
-
-    /// Whether a BITFIELD is made of GETs. One that makes no sense may write for all anybody knows.
-    private func onlyReadsBits(_ arguments: Arguments) -> Bool {
-        var index = 2
-        while index < arguments.count {
-            let following = arguments.count - index - 1
-            if arguments.isWord(index, "get"), following >= 2 {
-                index += 3
-            } else if arguments.isWord(index, "overflow"), following >= 1 {
-                index += 2
-            } else {
-                return false
-            }
-        }
-        return true
+        guard spec.use == nil else { return spec.flagNames }
+        let use = use(of: spec, in: arguments)
+        return use == .both ? ["RW", "access", "update"] : use == .read ? ["RO", "access"] : ["OW", "update"]
     }
 }
 

@@ -14,6 +14,11 @@ public struct Session: ~Copyable {
     }
     /// It has never given the password that the server wants.
     public private(set) var isStranger: Bool
+    public var user = User.unrestricted { didSet { access = user.access } }
+    /// That of the user, where the short path finds it with one load.
+    public private(set) var access: Access?
+    /// It came in without a password while the node had not heard of the cluster's users yet.
+    public private(set) var isOnProbation = false
     public var name: [UInt8] = []
     public var libraryName: [UInt8] = []
     public var libraryVersion: [UInt8] = []
@@ -45,6 +50,26 @@ public struct Session: ~Copyable {
         isStranger = !isAuthenticated
         needsCare = !isAuthenticated
     }
+
+    /// For a new connection, and after RESET.
+    public mutating func begin(on node: Node) {
+        // Before the user: a node that no longer loads has the cluster's.
+        let isLoading = node.isLoading
+        user = node.users.standard
+        isAuthenticated = user.admitsAll
+        isOnProbation = isLoading && isAuthenticated
+        refreshNeedsCare()
+    }
+
+    public mutating func logIn(as user: User, on node: Node) {
+        self.user = user
+        isAuthenticated = true
+        isOnProbation = user.admitsAll && (isOnProbation || node.isLoading)
+        refreshNeedsCare()
+    }
+
+    /// The address without its port.
+    var host: ArraySlice<UInt8> { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? 0)] }
 
     /// To be called after any change of the fields it reads.
     public mutating func refreshNeedsCare() {

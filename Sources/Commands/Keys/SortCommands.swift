@@ -35,10 +35,10 @@ private struct SortRequest {
     private(set) var offset: Int64 = 0
     /// Negative for all.
     private(set) var limit: Int64 = -1
-    private(set) var by: KeyPattern?
+    private(set) var by: SortPattern?
     /// BY without an asterisk: the elements stay as they are.
     private(set) var keepsOrder = false
-    private(set) var gets: [KeyPattern] = []
+    private(set) var gets: [SortPattern] = []
     /// The argument that names the key to store in.
     private(set) var destination: Int?
 
@@ -60,12 +60,12 @@ private struct SortRequest {
                 destination = index + 1
                 index += 1
             } else if arguments.isWord(index, "by"), following >= 1 {
-                let pattern = KeyPattern(arguments[index + 1])
+                let pattern = SortPattern(arguments[index + 1])
                 by = pattern
                 keepsOrder = keepsOrder || pattern.isConstant
                 index += 1
             } else if arguments.isWord(index, "get"), following >= 1 {
-                gets.append(KeyPattern(arguments[index + 1]))
+                gets.append(SortPattern(arguments[index + 1]))
                 index += 1
             } else {
                 throw .syntax
@@ -90,7 +90,7 @@ private struct SortRequest {
 }
 
 /// `weight_*`, `user:*->name`: the element takes the place of the asterisk. `#` is the element itself.
-private struct KeyPattern {
+private struct SortPattern {
     private let text: ByteView
     private let asterisk: Int?
     /// Where the name of a hash's field begins.

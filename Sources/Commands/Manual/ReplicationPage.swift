@@ -14,7 +14,7 @@ public enum ReplicationPage {
         text += ".Sh OPERATION\n"
         for (title, texts) in operation { text += ".Ss \(title)\n" + Mdoc.paragraphs(texts) }
         text += ".Sh CONFLICTS\n" + Mdoc.paragraphs(conflictIntroduction) + Mdoc.list(conflicts)
-        text += ApplicationNotes.manual
+        text += ApplicationNotes.manual + SecurityNotes.manual
         text += ".Sh MONITORING\n" + Mdoc.list(monitoring)
         text += ".Sh DIFFERENCES FROM REDIS\n" + Mdoc.list(differences)
         text += ".Sh EXAMPLES\n" + Mdoc.paragraphs(["Three nodes on one machine:"])
@@ -109,11 +109,7 @@ public enum ReplicationPage {
                 "A single node opens no peer port. One option makes it the first of a cluster: --peer-secret-file, or "
                     + "on one machine --peer-port. A node whose clients need a password links with no other unless "
                     + "there is a --peer-secret-file too, because a linked node reads and changes everything.",
-                "Links are not encrypted. Between machines they are refused unless all nodes have the same "
-                    + "--peer-secret-file, which keeps strangers from linking, and --peer-plaintext, which says that "
-                    + "no attacker listens on the network between them. The secret is never sent: both sides prove that "
-                    + "they know it, before either says a name, and every byte after that carries a check that only "
-                    + "they can make. Clients' passwords are another matter, and each node's own.",
+                "Links between machines are refused unless all nodes have the same --peer-secret-file: see SECURITY.",
             ]
         ),
         (

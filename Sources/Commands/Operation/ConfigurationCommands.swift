@@ -109,6 +109,7 @@ extension Node {
     func resetStatistics() {
         for loop in statistics { loop.reset() }
         rates.reset()
+        users.log.withLock { $0.counts = [:] }
         let readings = process.readings()
         baseline.withLock { $0 = readings }
     }

@@ -124,7 +124,12 @@ struct InfoReport {
             ("configured_hz", "\(settings.integer(.hz))"), ("lru_clock", "\(nowMilliseconds / 1000 & 0xFF_FFFF)"),
             ("executable", identity.executable), ("config_file", identity.configurationFile),
             ("io_threads_active", identity.loopCount > 1 ? "1" : "0"),
-        ]
+        ] + certificate
+    }
+
+    private var certificate: Fields {
+        guard let (fingerprint, secondsLeft) = readings.certificate else { return [] }
+        return [("tls_server_cert_sha256", fingerprint), ("tls_server_cert_expires_in_seconds", "\(secondsLeft)")]
     }
 
     private var port: Int { readings.port > 0 ? readings.port : settings.integer(.port) }
@@ -224,7 +229,15 @@ struct InfoReport {
             ("total_reads_processed", since(\.reads)), ("total_writes_processed", since(\.writes)),
             ("io_threaded_reads_processed", "0"), ("io_threaded_writes_processed", "0"),
             ("reply_buffer_shrinks", "0"), ("reply_buffer_expands", "0"),
-        ]
+            ("a2_tls_handshakes_failed", since(\.handshakesFailed)),
+        ] + denials
+    }
+
+    private var denials: Fields {
+        let counts = node.users.log.withLock { $0.counts }
+        return AccessLog.Reason.allCases.map {
+            ("acl_access_denied_\($0 == .command ? "cmd" : $0.rawValue)", "\(counts[$0] ?? 0)")
+        }
     }
 
     private var processor: Fields {

@@ -21,6 +21,7 @@ public final class Node: Sendable {
     public let latency = LatencyMonitor()
     public let rates = RateMeter()
     public let scripts = ScriptStore()
+    public let users = UserDirectory()
     public let audience = Audience()
     public let interest = PeerInterest()
     public let post: PostOffice
@@ -271,7 +272,10 @@ public final class Node: Sendable {
     /// CONFIG SET: all changes or none.
     func change(_ changes: [(name: String, value: String)]) throws(ChangeError) {
         let result = try settingsBox.withLock { (settings) throws(ChangeError) in
-            let result = try settings.changed(changes)
+            var result = try settings.changed(changes)
+            // The same path again means that the file has changed.
+            let files = changes.compactMap { OptionTable.row(named: $0.name) }.filter { $0.kind == .path }.map(\.option)
+            result.options += files.filter { !result.options.contains($0) }
             if let objection = process.objection(result.settings, result.options) { throw objection }
             settings = result.settings
             adopt(result.settings)
@@ -298,6 +302,7 @@ public final class Node: Sendable {
 
     /// Takes over what commands look at without a lock.
     private func adopt(_ settings: Settings) {
+        users.adopt(settings)
         memoryLimitBytes.store(settings.integer(.maxmemory), ordering: .relaxed)
         evictionSamplesNumber.store(settings.integer(.maxmemorySamples), ordering: .relaxed)
         policyNumber.store(Self.policy(named: settings.text(.maxmemoryPolicy)).rawValue, ordering: .relaxed)

@@ -39,6 +39,9 @@ public struct ProcessReadings: Sendable {
     public var blockedClients = 0
     public var connectionsReceived: UInt64 = 0
     public var connectionsRejected: UInt64 = 0
+    public var handshakesFailed: UInt64 = 0
+    /// Nil where there is no TLS port.
+    public var certificate: (fingerprint: String, secondsLeft: Int)?
     public var inputBytes: UInt64 = 0
     public var outputBytes: UInt64 = 0
     public var reads: UInt64 = 0
@@ -68,6 +71,11 @@ public struct ProcessInterface: Sendable {
     public var log: @Sendable (_ level: Int, _ text: String) -> Void = { _, _ in }
     /// MEMORY PURGE: gives free memory back to the system.
     public var releaseMemory: @Sendable () -> Void = {}
+    /// So many bytes that cannot be guessed.
+    public var secretBytes: @Sendable (Int) -> [UInt8] = { [UInt8](repeating: 0, count: $0) }
+    /// For ACL LOAD and ACL SAVE.
+    public var readFile: @Sendable (String) throws(ValueError) -> [UInt8] = { _ in [] }
+    public var replaceFile: @Sendable (String, [UInt8]) throws(ValueError) -> Void = { _, _ in }
     /// How long a tick of the executor's counter takes.
     public var nanosecondsPerTick = 1.0
 

@@ -1,5 +1,6 @@
 /// SLOWLOG's memory: the latest commands that took longer than the threshold.
 import Base
+import Options
 
 public final class SlowLog: Sendable {
     public struct Entry: Sendable {
@@ -45,7 +46,7 @@ public final class SlowLog: Sendable {
         var result: [[UInt8]] = []
         for index in 0..<shown {
             let argument = call.arguments[index]
-            if call.hidesArgument(index) {
+            if call.command.pointee.hides(index, of: call.arguments) {
                 result.append(Array("(redacted)".utf8))
             } else if argument.count > argumentBytesMax {
                 let left = argument.count - argumentBytesMax
@@ -76,15 +77,16 @@ public final class SlowLog: Sendable {
     public func removeAll() { state.withLock { $0.entries.removeAll() } }
 }
 
-extension Invocation {
-    /// Whether an argument is a password, which no log may show.
-    func hidesArgument(_ index: Int) -> Bool {
-        switch command.pointee.name.description {
+extension Command {
+    /// Whether an argument may be a password, which neither a log nor a monitor shows.
+    public func hides(_ index: Int, of arguments: Arguments) -> Bool {
+        switch name.description {
         case "AUTH": return index > 0
         case "HELLO":
             return (1...2).contains { index > $0 && arguments.isWord(index - $0, "auth") }
-        case "SET" where command.pointee.parent?.description == "CONFIG":
-            return index > 2 && arguments.isWord(index - 1, "requirepass")
+        case "SET" where parent?.description == "CONFIG":
+            return index > 2 && OptionTable.row(named: arguments[index - 1].string)?.isSecret == true
+        case "SETUSER", "GETUSER", "DELUSER": return index > 1
         default: return false
         }
     }

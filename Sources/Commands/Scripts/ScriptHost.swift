@@ -12,6 +12,8 @@ open class ScriptHost {
 
     /// Runs a command. The reply is valid until the next call; nil ends the script.
     open func run(_ call: a2_script_call) -> ByteView? { nil }
+    /// `redis.acl_check_cmd`.
+    open func permits(_ call: a2_script_call) -> a2_script_permission { .denied }
     /// Asked during a long run. False ends the script.
     open func goesOn() -> Bool { true }
     /// The text of a library is about to run, which has its own time limit.
@@ -29,10 +31,7 @@ open class ScriptHost {
             },
             goes_on: { ScriptHost.of($0).goesOn() },
             log: { context, level, text in ScriptHost.of(context).log(level, ByteView(text)) },
-            knows: { _, call in
-                let name = ByteView(start: call.pointee.bytes, count: Int(call.pointee.arguments.pointee.count))
-                return CommandTable.shared.find(name) != nil
-            },
+            permits: { ScriptHost.of($0).permits($1.pointee) },
             registers: { context, function in
                 ScriptHost.of(context).register(function.pointee).map {
                     UnsafeRawPointer($0.utf8Start).assumingMemoryBound(to: CChar.self)

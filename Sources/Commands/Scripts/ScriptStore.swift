@@ -14,7 +14,7 @@ public enum StoredCode {
     public static let database = Limits.databasesMax
     public static let partition = Slots.partition(of: scripts.key)
 
-    public var key: ByteView { self == .scripts ? ByteView("{lua}scripts") : ByteView("{lua}libraries") }
+    public var key: ByteView { self == .scripts ? ByteView("{a2}scripts") : ByteView("{a2}libraries") }
 }
 
 extension Invocation {

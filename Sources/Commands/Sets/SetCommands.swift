@@ -31,7 +31,7 @@ let setCommands: [Command] = [
         name: "SISMEMBER", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key member",
         summary: "Determines whether a member belongs to a set.", since: "1.0.0", group: "set", handler: isMember),
     Command(
-        name: "SMISMEMBER", arity: -3, flags: [.readOnly, .fast], keys: [.one("RO")],
+        name: "SMISMEMBER", arity: -3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
         arguments: "key member [member ...]", summary: "Determines whether multiple members belong to a set.",
         since: "6.2.0", group: "set",
         complexity: "O(N) where N is the number of elements being checked for membership", handler: areMembers),

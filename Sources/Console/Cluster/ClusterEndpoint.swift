@@ -10,6 +10,7 @@ struct ClusterEndpoint: Equatable {
     var password = ""
     /// A socket in the file system; host and port are not looked at then.
     var socketPath: String?
+    var isEncrypted = false
 
     init(host: String, port: UInt16, username: String = "", password: String = "") {
         self.host = host
@@ -26,8 +27,9 @@ struct ClusterEndpoint: Equatable {
     func sibling(_ address: String) -> ClusterEndpoint? {
         guard !address.isEmpty, let parsed = try? Endpoint(uri: address) else { return nil }
         let isBeside = Self.isLoopback(parsed.host) && !Self.isLoopback(host) && socketPath == nil
-        return ClusterEndpoint(
-            host: isBeside ? host : parsed.host, port: parsed.port, username: username, password: password)
+        var sibling = self
+        (sibling.host, sibling.port, sibling.socketPath) = (isBeside ? host : parsed.host, parsed.port, nil)
+        return sibling
     }
 
     private static func isLoopback(_ host: String) -> Bool {

@@ -4,9 +4,11 @@
 /// in one piece and collects the replies; a node that does not connect, or falls silent for too long, is a failure with
 /// its reason, and the connection is closed, so that no late reply is taken for another's.
 import Base
+import Client
 import Glibc
 import OS
 import RESP
+import TLS
 
 final class ClusterLink {
     enum Outcome {
@@ -26,6 +28,7 @@ final class ClusterLink {
 
     let endpoint: ClusterEndpoint
     private var state = State.closed
+    private var tls: TLSStream?
     private var input = ByteBuffer(capacity: 16_384)
     private var output = ByteBuffer(capacity: 4096)
     private var parser = ReplyParser()
@@ -58,7 +61,7 @@ final class ClusterLink {
         case .resolving(let lookup): return pollfd(fd: lookup.descriptor, events: Int16(POLLIN), revents: 0)
         case .connecting(let socket, _): return pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)
         case .greeting(let socket), .ready(let socket):
-            let events = output.isEmpty ? POLLIN : POLLIN | POLLOUT
+            let events = output.isEmpty || tls?.isEstablished == false ? POLLIN : POLLIN | POLLOUT
             return pollfd(fd: socket, events: Int16(events), revents: 0)
         }
     }
@@ -88,6 +91,7 @@ final class ClusterLink {
     }
 
     func close() {
+        tls.take()?.end()
         switch state {
         case .connecting(let socket, _), .greeting(let socket), .ready(let socket): Socket.close(socket)
         case .closed, .resolving: break
@@ -164,6 +168,7 @@ final class ClusterLink {
             return fail("cannot connect: \(SystemError(operation: "", errno: -error).reason)")
         }
         state = .greeting(socket)
+        do { tls = try ClientSecurity.stream(over: socket, to: Endpoint(endpoint)) } catch { return fail("\(error)") }
         limitText = "connected, but no answer within \(ViewNumber.duration(milliseconds: connectMilliseconds))"
         append(endpoint.greeting)
     }
@@ -198,9 +203,9 @@ final class ClusterLink {
 
     private func flush() {
         while let socket, !output.isEmpty {
-            let count = Socket.send(socket, output.view)
+            let count = tls?.send(output.view) ?? Socket.send(socket, output.view)
             if count == Errno.wouldBlock { return }
-            guard count > 0 else { return fail("connection lost: \(Self.reason(count))") }
+            guard count > 0 else { return fail("connection lost: \(tls?.failure ?? Self.reason(count))") }
             output.consume(count)
         }
     }
@@ -208,9 +213,13 @@ final class ClusterLink {
     private func receive(_ now: Int64) {
         while let socket, isBusy {
             input.reserve(65_536)
-            let count = Socket.receive(socket, into: input.writable, count: input.writableCount)
+            let count =
+                tls?.receive(into: input.writable, count: input.writableCount)
+                ?? Socket.receive(socket, into: input.writable, count: input.writableCount)
             if count == Errno.wouldBlock { return }
-            guard count > 0 else { return fail(count == 0 ? closedText : "connection lost: \(Self.reason(count))") }
+            guard count > 0 else {
+                return fail(count == 0 ? closedText : "connection lost: \(tls?.failure ?? Self.reason(count))")
+            }
             input.commit(count)
             if case .ready = state { deadline = now + silenceMilliseconds }
             parse(now)

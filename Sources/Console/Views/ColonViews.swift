@@ -71,6 +71,7 @@ extension ClusterEndpoint {
         self.init(
             host: endpoint.host, port: endpoint.port, username: endpoint.user ?? "", password: endpoint.password ?? "")
         socketPath = endpoint.socketPath
+        isEncrypted = endpoint.isEncrypted
     }
 }
 
@@ -79,5 +80,6 @@ extension Endpoint {
         self.init(
             host: node.host, port: node.port, socketPath: node.socketPath,
             user: node.username.isEmpty ? nil : node.username, password: node.password.isEmpty ? nil : node.password)
+        isEncrypted = node.isEncrypted
     }
 }

@@ -27,6 +27,11 @@ extension Executor {
         guard session.pointee.isAuthenticated || command.pointee.flags.contains(.noAuth) else {
             return reject(.authenticationRequired, command, reply, session)
         }
+        if let refusal = refusal(
+            of: command, arguments, session, in: session.pointee.transaction == nil ? .topLevel : .queue)
+        {
+            return reject(refusal, command, reply, session)
+        }
         if command.pointee.flags.contains(.protected), !node.allowsDebugging(session.pointee) {
             return reject(.debuggingRefused, command, reply, session)
         }
@@ -89,7 +94,7 @@ extension Executor {
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
-        if !command.pointee.flags.isDisjoint(with: [.runsScript, .managesScripts]) {
+        if !command.pointee.flags.isDisjoint(with: [.runsScript, .managesScripts, .managesUsers]) {
             return runScript(command, arguments, reply: reply, session: session)
         }
         let effect = runKeyed(command, arguments, reply: reply, session: session)
@@ -151,8 +156,11 @@ extension Executor {
 
     /// Whether a plain command with one key may take the short path now.
     @inline(__always)
-    public func admitsPlainly(_ command: Command.Reference, _ session: UnsafeMutablePointer<Session>) -> Bool {
+    public func admitsPlainly(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>
+    ) -> Bool {
         !session.pointee.needsCare && node.admitsPlainly(command.pointee.flags)
+            && session.pointee.access?.denial(command, arguments) == nil
     }
 }
 

@@ -26,6 +26,8 @@ extension Executor {
         _ body: (inout Self) -> Void
     ) -> PartitionSet? {
         let (mark, database, version) = (reply.pointee.mark, session.pointee.database, reply.pointee.protocolVersion)
+        // EXEC may have run an AUTH.
+        let user = session.pointee.user
         held = named
         for round in 1... {
             if held.intersects(reserved) { return held }
@@ -35,6 +37,7 @@ extension Executor {
             guard let interruption = interruption.take() else { break }
             undo(held, reply, to: mark)
             session.pointee.database = database
+            session.pointee.user = user
             reply.pointee.protocolVersion = version
             held.forEach { lending.release($0) }
             switch interruption {

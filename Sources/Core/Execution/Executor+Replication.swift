@@ -115,6 +115,7 @@ extension Executor {
         if isFirst {
             let outcome = partitions[partition].pointee.adoptState(state, limit: limit, &context.pointee)
             if case .joined = outcome { enterWhole(partition) }
+            if partition == StoredCode.partition { rereadSystemDatabases() }
             node.report(partitions[partition])
             return outcome
         }

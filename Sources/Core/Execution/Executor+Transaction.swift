@@ -27,6 +27,9 @@ extension Executor {
             defer { if executor.interruption != nil { effects.removeAll() } }
             reply.pointee.array(transaction.queue.count)
             transaction.forEach { command, arguments in
+                if let refusal = executor.refusal(of: command, arguments, session, in: .exec) {
+                    return executor.refuse(refusal, reply)
+                }
                 guard executor.interruption == nil,
                     let request = executor.call(command, arguments, reply: reply, session: session)
                 else { return }

@@ -15,8 +15,8 @@ extension Executor {
         monitoredCalls?.removeAll()
         context.pointee.announcements.removeAll { !$0.outlastsUndo }
         tellListeners()
-        // This thread may have compiled a library that is gone now.
-        if named.contains(StoredCode.partition) { node.scripts.noteChange() }
+        // This thread may have compiled a library or a user that is gone now.
+        if named.contains(StoredCode.partition) { rereadSystemDatabases() }
     }
 
     #if DEBUG

@@ -17,7 +17,8 @@ extension Executor {
         // Caches first: a subscriber that reads on a message must not find the old value in its own.
         for announcement in context.pointee.announcements {
             switch announcement {
-            case .written(Limits.databasesMax..., _): node.scripts.noteChange()
+            case .written(StoredUsers.database, _): readUsers()
+            case .written(StoredCode.database, _): node.scripts.noteChange()
             case .written(let database, let key): tell(WaitedKey(database: database, name: key), hasServed)
             case .flushed(let partition):
                 let listeners = node.listeners[partition]

@@ -37,6 +37,12 @@ final class SealedConnection {
         if case .open = state { true } else { false }
     }
 
+    func bind(to binding: [UInt8]) {
+        guard case .opening(var opening) = state else { return }
+        opening.binding = binding
+        state = .opening(opening)
+    }
+
     /// The dialler begins.
     func start() {
         guard case .opening(var opening) = state, let greeting = opening.start() else { return }

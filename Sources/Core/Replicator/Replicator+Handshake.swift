@@ -22,7 +22,14 @@ extension Replicator {
     /// Nil where the cluster has no secret.
     func sealedConnection(_ role: HandshakeRole, _ place: LinkPlace) -> SealedConnection? {
         if settings.linkKey.isEmpty { return nil }
-        return SealedConnection(LinkOpening(role, key: settings.linkKey, nonce: newNonce(), place: place))
+        var opening = LinkOpening(role, key: settings.linkKey, nonce: newNonce(), place: place)
+        opening.otherKeys = settings.otherLinkKeys
+        opening.demandsEncryption = settings.demandsEncryption
+        return SealedConnection(opening)
+    }
+
+    public func encrypted(link number: Int, binding: [UInt8]) {
+        links.first { $0.number == number }?.sealed?.bind(to: binding)
     }
 
     /// Takes what comes before both ends have proved that they know the secret.

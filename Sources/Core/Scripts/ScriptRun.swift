@@ -57,10 +57,7 @@ final class ScriptRun<Lending: PartitionLending>: ScriptHost {
         let reply = reply
         reply.pointee.buffer.removeAll()
         reply.pointee.protocolVersion = UInt8(call.protocol)
-        // The two are laid out alike: see CLua.h.
-        let ranges = UnsafeRawPointer(call.arguments).assumingMemoryBound(to: ArgumentRange.self)
-        let arguments = Arguments(
-            ranges: ranges, count: call.count, buffer: call.bytes, side: call.bytes, blocks: noBlocks)
+        let arguments = arguments(of: call)
         let executor = caller.executor
         guard executor.pointee.callFromScript(arguments, &caller, reply) else { return nil }
         self.caller = caller
@@ -69,6 +66,20 @@ final class ScriptRun<Lending: PartitionLending>: ScriptHost {
             reply.pointee.buffer.append(whole)
         }
         return reply.pointee.buffer.view
+    }
+
+    override func permits(_ call: a2_script_call) -> a2_script_permission {
+        let arguments = arguments(of: call)
+        guard let command = CommandTable.shared.row(of: arguments) else { return .unknown }
+        guard command.pointee.accepts(argumentCount: arguments.count) else { return .malformed }
+        return caller?.session.pointee.access?.denial(command, arguments) == nil ? .allowed : .denied
+    }
+
+    @inline(__always)
+    private func arguments(of call: a2_script_call) -> Arguments {
+        // The two are laid out alike: see CLua.h.
+        let ranges = UnsafeRawPointer(call.arguments).assumingMemoryBound(to: ArgumentRange.self)
+        return Arguments(ranges: ranges, count: call.count, buffer: call.bytes, side: call.bytes, blocks: noBlocks)
     }
 
     func shrinkReply() {
@@ -96,9 +107,7 @@ extension Executor {
         _ arguments: Arguments, _ caller: inout ScriptCaller<Lending>, _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> Bool {
         guard scriptGoesOn(afterTicks: ticksAtStart &- caller.ticksAtStart) else { return false }
-        guard let command = CommandTable.shared.find(arguments[0]).map({ CommandTable.shared.resolve($0, arguments) }),
-            !command.pointee.isContainer || arguments.count == 1
-        else {
+        guard let command = CommandTable.shared.row(of: arguments) else {
             refuse(.fixed("ERR Unknown Redis command called from script"), reply)
             return true
         }
@@ -129,6 +138,7 @@ extension Executor {
         let flags = command.pointee.flags
         if flags.contains(.readOnly) { caller.hasRead = true }
         if !flags.isDisjoint(with: [.noScript, .protected]) { throw Self.notFromScript }
+        if let refusal = refusal(of: command, arguments, caller.session, in: .script) { throw refusal }
         if caller.isReadOnly, flags.mayWrite {
             throw .fixed("ERR Write commands are not allowed from read-only scripts.")
         }

@@ -183,6 +183,8 @@ enum WriteCommands {
 
     /// `keepsExisting`: the key stays as it is where there is one.
     static func of(_ key: VisibleKey, selecting database: Int?, keepsExisting: Bool = false) -> [[[UInt8]]] {
+        // Users stay with their cluster.
+        if key.database == StoredUsers.database { return [] }
         if key.isOfSystem {
             let load =
                 key.name == StoredCode.scripts.key

@@ -8,7 +8,7 @@ public enum ManualPages {
     public static let rendered =
         ["a2.1"] + tools.filter { !$0.isHidden }.map { "a2-\($0.name).1" } + ["a2-serve.8", "a2.toml.5"]
 
-    private static let tools = [Subcommand.console, .bench, .snapshot, .inspect]
+    private static let tools = [Subcommand.console, .bench, .snapshot, .inspect, .certificates]
 
     /// Nil for a page that does not exist.
     public static func page(_ name: String) -> String? {
@@ -43,8 +43,6 @@ public enum ManualPages {
         let pages = names.compactMap { $0.split(separator: ".").count < 2 ? nil : $0 }.filter { $0 != "a2.1" }
         return text
             + Mdoc.seeAlso(pages.map { "\($0.dropLast(2))(\($0.suffix(1)))" })
-            + ".Sh CAVEATS\nLinks between nodes are not encrypted, and strings, counters and bitmaps are all the types there\n"
-            + "are.\n"
     }
 
     private static var serve: String {

@@ -112,24 +112,11 @@ extension Subcommand {
         examples: [("redis-cli MONITOR > day.txt; a2 bench replay day.txt", "send it again, at its own pace")])
 }
 
-private let benchConnection: [CommandFlag] = [
-    CommandFlag("host", letter: "h", value: "HOST", section: "Connection", "Server to talk to. Default: 127.0.0.1."),
-    CommandFlag("port", letter: "p", value: "PORT", section: "Connection", "Its TCP port. Default: 6379."),
-    CommandFlag(
-        "socket", letter: "s", value: "FILE", section: "Connection", "Its Unix socket, instead of host and port."),
-    CommandFlag(
-        "uri", letter: "u", value: "URI", section: "Connection",
-        "All of it as redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]."),
-    CommandFlag("user", value: "NAME", section: "Connection", "User to authenticate as. Default: default."),
-    CommandFlag(
-        "password", letter: "a", value: "PASSWORD", aliases: ["pass"], section: "Connection",
-        "Password, visible to every user who sees this machine's processes: prefer --askpass, --password-file or the "
-            + "variable REDISCLI_AUTH."),
-    CommandFlag("askpass", section: "Connection", "Ask for the password on the terminal."),
-    CommandFlag("password-file", value: "FILE", section: "Connection", "File whose first line is the password."),
-    CommandFlag("dbnum", value: "N", section: "Connection", "Database to select. Default: 0."),
-    CommandFlag("resp3", letter: "3", section: "Connection", "Speak RESP3."),
-]
+private let benchConnection: [CommandFlag] =
+    SharedFlags.connection + [
+        CommandFlag("dbnum", value: "N", section: "Connection", "Database to select. Default: 0."),
+        CommandFlag("resp3", letter: "3", section: "Connection", "Speak RESP3."),
+    ]
 
 private let benchNodes: [CommandFlag] = [
     CommandFlag(

@@ -8,7 +8,9 @@ public enum Option: Int, CaseIterable, Sendable {
     case config, nodeID, name, region, cluster, ephemeral
     case bind, port, tcpBacklog, tcpKeepalive, timeout, maxclients, threads
     case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
-    case protectedMode, requirepass, passwordFile, enableDebugCommand
+    case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
+    case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
+    case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
     case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, windowBytes
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, logSegmentBytes, repairFromPeers
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
@@ -28,6 +30,9 @@ public enum Option: Int, CaseIterable, Sendable {
         "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
         "stability-timeout", "repair-interval",
         "protected-mode", "requirepass", "password-file", "enable-debug-command",
+        "aclfile", "acllog-max-len", "acl-pubsub-default",
+        "tls-port", "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
+        "tls-auth-clients", "tls-auth-clients-user", "tls-protocols", "tls-ciphers", "tls-ciphersuites",
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "log-segment-bytes", "repair-from-peers",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
@@ -45,10 +50,10 @@ public enum OptionTable {
 
     /// In the order of `Option`, which is also the order of help and of the generated file.
     public static let rows: [OptionRow] =
-        identityRows + networkRows + peerRows + securityRows + memoryRows + persistenceRows + otherRows
+        identityRows + networkRows + peerRows + securityRows + tlsRows + memoryRows + persistenceRows + otherRows
 
     public static let sections = [
-        "identity", "network", "peers", "security", "memory", "persistence", "server", "monitoring", "logging",
+        "identity", "network", "peers", "security", "tls", "memory", "persistence", "server", "monitoring", "logging",
     ]
 
     /// The row a flag, key or parameter names: by its name or Redis' name for it, whatever the case.
@@ -78,7 +83,8 @@ public enum OptionTable {
             .bind, section: "network", .list, "127.0.0.1 -::1",
             "Addresses to listen on for clients; * is all of IPv4, ::* all of IPv6. One after a '-' may be missing."),
         OptionRow(
-            .port, section: "network", .integer(0...65535), "6379", "TCP port for clients; 0 lets the system choose."),
+            .port, section: "network", .integer(0...65535), "6379",
+            "TCP port for clients; 0 lets the system choose, or opens none where there is a tls-port."),
         OptionRow(
             .tcpBacklog, section: "network", .integer(natural), "511", "Connections that may wait to be accepted."),
         OptionRow(
@@ -106,10 +112,11 @@ public enum OptionTable {
             "Address under which other nodes reach this one, as host:port; where it listens for them when empty."),
         OptionRow(
             .peerSecretFile, section: "peers", .path, "",
-            "File whose first line, of 16 bytes or more, is the secret all nodes of the cluster share."),
+            "File whose first line, of 16 bytes or more, is the secret all nodes of the cluster share. Further lines are "
+                + "secrets that this node accepts as well."),
         OptionRow(
             .peerPlaintext, section: "peers", .flag, "no",
-            "Link with other machines without encryption, knowingly: on trusted networks."),
+            "Dial other nodes without encryption, and accept their links with or without it."),
         OptionRow(
             .peerBufferBytes, section: "peers", .bytes(1 << 20...Int.max), "64mb",
             "Bytes that may wait for one peer; one that is slower repairs later what it missed."),
@@ -134,6 +141,40 @@ public enum OptionTable {
         OptionRow(
             .enableDebugCommand, section: "security", .choice(["no", "yes", "local"]), "no",
             "Allow DEBUG and its like: never, always, or from this machine."),
+        OptionRow(
+            .aclfile, section: "security", .path, "",
+            "File of this node's own users. Without it, users belong to the cluster."),
+        OptionRow(
+            .acllogMaxLen, section: "security", .integer(0...Int.max), "128", changeable: true,
+            "Entries that ACL LOG keeps."),
+        OptionRow(
+            .aclPubsubDefault, section: "security", .choice(["allchannels", "resetchannels"]), "resetchannels",
+            changeable: true, "The channels of a new user: all or none."),
+    ]
+
+    private static let tlsRows = [
+        OptionRow(.tlsPort, section: "tls", .integer(0...65535), "0", "TCP port for clients with TLS; 0 opens none."),
+        OptionRow(
+            .tlsCertFile, section: "tls", .path, "", changeable: true,
+            "This node's certificate and its chain. The node takes changed files within 10 seconds."),
+        OptionRow(.tlsKeyFile, section: "tls", .path, "", changeable: true, "The certificate's private key."),
+        OptionRow(.tlsKeyFilePass, section: "tls", .text, "", changeable: true, secret: true, "Password of that key."),
+        OptionRow(
+            .tlsCACertFile, section: "tls", .path, "", changeable: true, "Authorities that sign clients' certificates."),
+        OptionRow(.tlsCACertDir, section: "tls", .path, "", changeable: true, "Directory of such authorities."),
+        OptionRow(
+            .tlsAuthClients, section: "tls", .choice(["auto", "yes", "no", "optional"]), "auto", changeable: true,
+            "Whether clients need a certificate; auto is yes where an authority is given."),
+        OptionRow(
+            .tlsAuthClientsUser, section: "tls", .choice(["off", "cn", "uri"]), "off", changeable: true,
+            "Log a client in as the user that this field of its certificate names."),
+        OptionRow(.tlsProtocols, section: "tls", .text, "", changeable: true, "TLSv1.2 or TLSv1.3; both when empty."),
+        OptionRow(
+            .tlsCiphers, section: "tls", .text, "", changeable: true,
+            "Ciphers of TLS 1.2; those with ECDHE and AEAD when empty."),
+        OptionRow(
+            .tlsCiphersuites, section: "tls", .text, "", changeable: true,
+            "Cipher suites of TLS 1.3; OpenSSL's when empty."),
     ]
 
     private static let memoryRows = [

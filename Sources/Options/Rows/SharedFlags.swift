@@ -13,10 +13,12 @@ public enum SharedFlags {
             CommandFlag(
                 "uri", letter: "u", value: "URI", section: "Connection",
                 "All of it as redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]."),
-        ] + credentials
+        ] + login + encryption(keyAliases: ["key"])
 
-    /// As whom.
-    public static let credentials: [CommandFlag] = [
+    /// As whom, for tools whose --key is a key of the database.
+    public static let credentials = login + encryption()
+
+    private static let login: [CommandFlag] = [
         CommandFlag("user", value: "NAME", section: "Connection", "User to authenticate as. Default: default."),
         CommandFlag(
             "password", letter: "a", value: "PASSWORD", aliases: ["pass"], section: "Connection",
@@ -26,6 +28,22 @@ public enum SharedFlags {
         CommandFlag(
             "password-file", value: "FILE", section: "Connection", "File whose first line is the password."),
     ]
+
+    /// Each of them implies the first.
+    public static func encryption(keyAliases: [String] = []) -> [CommandFlag] {
+        [
+            CommandFlag("tls", section: "TLS", "Speak TLS, as to a rediss:// URI. The other flags of TLS imply it."),
+            CommandFlag(
+                "sni", value: "NAME", section: "TLS", "Name that the server's certificate must bear. Default: the host."
+            ),
+            CommandFlag(
+                "cacert", value: "FILE", section: "TLS", "Authority to verify the server with. Default: the system's."),
+            CommandFlag("cacertdir", value: "DIR", section: "TLS", "Directory of such authorities."),
+            CommandFlag("cert", value: "FILE", section: "TLS", "Certificate to show the server."),
+            CommandFlag("cert-key", value: "FILE", aliases: keyAliases, section: "TLS", "Its private key."),
+            CommandFlag("insecure", section: "TLS", "Do not verify the server's certificate."),
+        ]
+    }
 
     /// Which nodes, for what concerns several at once.
     public static let nodes: [CommandFlag] = [

@@ -11,6 +11,8 @@
 /// code covers the address that it dialled: a stranger who answers at the address of one node and passes everything on to
 /// another is found out there. The codes are made under a label of the role and over both nonces, so neither a recording
 /// nor one's own proof sent back is worth anything. Refusals in here name no node.
+///
+/// Over TLS the codes cover the session's binding. A middleman has one session with each node, so a proof that it passes on fails.
 import Base
 
 /// Where the acceptor's end of a connection is.
@@ -58,7 +60,12 @@ public struct LinkOpening: Sendable {
     private static let version: UInt8 = 1
 
     private let role: HandshakeRole
-    private let key: [UInt8]
+    private var key: [UInt8]
+    /// What the acceptor takes in place of its own key.
+    public var otherKeys: [[UInt8]] = []
+    public var demandsEncryption = false
+    /// Of the TLS session, set before the first message is received; empty without one.
+    public var binding: [UInt8] = []
     private let nonce: UInt128
     private let place: LinkPlace
     private var state = State.start
@@ -126,6 +133,10 @@ public struct LinkOpening: Sendable {
     }
 
     private mutating func answer(_ proof: LinkProof, _ theirNonce: UInt128) throws(Refusal) -> Step {
+        for other in otherKeys
+        where !HMAC.areEqual(proof.code, code("dialler proves", [proof.place], theirNonce, nonce)) {
+            key = other
+        }
         try check(proof, code("dialler proves", [proof.place], theirNonce, nonce))
         guard proof.place.isThat(of: place) else {
             throw Refusal(
@@ -140,6 +151,10 @@ public struct LinkOpening: Sendable {
     }
 
     private func check(_ version: UInt8) throws(Refusal) {
+        if demandsEncryption, binding.isEmpty {
+            throw Refusal(
+                .protocolVersion, "the node that dials does not encrypt its links: start it without --peer-plaintext")
+        }
         guard version != Self.version else { return }
         throw Refusal(.protocolVersion, "the two nodes open links in different ways: upgrade the older one")
     }
@@ -149,7 +164,8 @@ public struct LinkOpening: Sendable {
         throw Refusal(
             .secretWrong,
             "the two nodes have different peer secrets, or belong to different clusters: start both with the same "
-                + "--peer-secret-file and the same --cluster")
+                + "--peer-secret-file and the same --cluster"
+                + (binding.isEmpty ? "" : "; or a proxy between them opens their TLS"))
     }
 
     private func seal(_ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128) -> LinkSeal {
@@ -172,6 +188,7 @@ public struct LinkOpening: Sendable {
         transcript.append(Self.version)
         transcript.append(littleEndian: diallers)
         transcript.append(littleEndian: acceptors)
+        transcript.append(binding)
         return HMAC.code(key: key, message: transcript.view)
     }
 }

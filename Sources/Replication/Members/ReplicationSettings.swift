@@ -15,6 +15,9 @@ public struct ReplicationSettings: Sendable {
     public var clientPort: UInt16 = 0
     /// Dialled without being asked; the rest of the cluster is learned from them.
     public var seeds: [PeerAddress]
+    /// Keys that a node which dials may prove in place of `linkKey`.
+    public var otherLinkKeys: [[UInt8]] = []
+    public var demandsEncryption = false
     /// What the cluster's secret was made into, see `PeerSecret`; empty: there is none.
     public var linkKey: [UInt8]
 

@@ -176,7 +176,7 @@ struct Batch: ~Copyable {
                 buffer: connection.pointee.query.view.start, side: connection.pointee.arguments.sideStart,
                 blocks: UnsafePointer(connection.pointee.blocks.start))
             if let command = item.command, item.partition >= 0, !isWatched,
-                loop.executor.admitsPlainly(command, session)
+                loop.executor.admitsPlainly(command, arguments, session)
             {
                 connection.pointee.lastCommand = command
                 let effect = loop.executor.runSingleKey(

@@ -4,9 +4,13 @@ import Commands
 import Engine
 import OS
 import RESP
+import TLS
 
 struct Connection: ~Copyable {
     let descriptor: Int32
+    var tls: TLSStream?
+    /// Nil on the plain port, and once the handshake is over.
+    var handshake: HandshakeStage?
     let address: String
     let localAddress: String
     let createdMilliseconds: Int64
@@ -113,8 +117,17 @@ struct Connection: ~Copyable {
         reply.pointee.removeAll { ReplyWriter.release($0) }
         reply.deinitialize(count: 1)
         reply.deallocate()
+        tls?.end()
         Socket.close(descriptor)
     }
+
+    @inline(__always)
+    func receive(into bytes: UnsafeMutableRawPointer, count: Int) -> Int {
+        tls?.receive(into: bytes, count: count) ?? Socket.receive(descriptor, into: bytes, count: count)
+    }
+
+    @inline(__always)
+    func send(_ bytes: ByteView) -> Int { tls?.send(bytes) ?? Socket.send(descriptor, bytes) }
 
     var isHeld: Bool {
         if case .none = hold { return false }

@@ -73,7 +73,7 @@ extension EventLoop {
         if shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax {
             return ("-ERR max number of clients reached\r\n", "maxclients are connected")
         }
-        if limits.isProtected, limits.password.isEmpty, !Socket.peerIsLoopback(descriptor) {
+        if limits.isProtected, node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor) {
             return (protectedText, "protected mode, and no password is set")
         }
         return nil
@@ -95,7 +95,8 @@ extension EventLoop {
         if Socket.peerIsLoopback(descriptor) { Socket.expectNoCongestion(descriptor) }
         if limits.keepAliveSeconds > 0 { Socket.setKeepAlive(descriptor, seconds: limits.keepAliveSeconds) }
         let address = Socket.peerAddress(descriptor)
-        var session = Session(id: client, isAuthenticated: limits.password.isEmpty)
+        var session = Session(id: client, isAuthenticated: false)
+        session.begin(on: node)
         session.address = Array(address.utf8)
         let slot = connections.insert(
             Connection(
@@ -104,6 +105,10 @@ extension EventLoop {
                 nowMilliseconds: steadyMilliseconds))
         let place = ClientAddress(loop: index, slot: slot, client: client)
         connections[slot]?.session.pointee.place = place
+        if limits.tlsPort != 0, Socket.localPort(descriptor) == limits.tlsPort {
+            connections[slot]?.pointee.handshake = .awaitsFirstBytes
+            handshakes.begun.append(place)
+        }
         node.tracking.addresses.withLock { $0[client] = place }
         counters.clients.store(connections.count, ordering: .relaxed)
         do {

@@ -31,7 +31,7 @@ extension EventLoop {
                 // PING is how an operator's checks learn of a script that does not end.
                 if meetsScript || row.pointee.name.isWord("ping") { refusal = busyRefusal }
             }
-            if refusal == nil, meetsScript || isHeldBack(row, session) {
+            if refusal == nil, meetsScript || isHeldBack(row, session) || brakes(row, arguments, connection) {
                 hold(slot, connection, .paused)
                 return false
             }
@@ -41,7 +41,7 @@ extension EventLoop {
         // A listener hears of its own command behind the reply, and before the next.
         let listens = subscribes || session.pointee.isSubscribed || session.pointee.tracking != nil
         if listens { readLetters() }
-        defer { if listens { readLetters() } }
+        defer { if listens { readLetters() } else { followUsers() } }
         executor.monitoredCalls = shared.monitorCount.load(ordering: .relaxed) > 0 ? [] : nil
         // EXEC takes the queue away; monitors see its commands when they run, as in Redis.
         let transaction = session.pointee.transaction

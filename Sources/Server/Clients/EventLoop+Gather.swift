@@ -104,12 +104,14 @@ extension EventLoop {
         _ connection: UnsafeMutablePointer<Connection>, _ filter: ClientFilter, asker: UInt64
     ) -> Bool {
         let session = connection.session
+        // It is closed at the end of this turn.
+        if connection.pointee.closesAfterReply, !connection.reply.pointee.hasOutput { return false }
         if let ids = filter.ids, !ids.contains(session.pointee.id) { return false }
         if filter.skipsCaller, session.pointee.id == asker { return false }
         if let type = filter.type, type != (session.pointee.isSubscribed ? .pubsub : .normal) { return false }
         if let address = filter.address, address != Array(connection.pointee.address.utf8) { return false }
         if let local = filter.localAddress, local != Array(connection.pointee.localAddress.utf8) { return false }
-        if let user = filter.user, user != Array("default".utf8) { return false }
+        if let user = filter.user, user != session.pointee.user.name { return false }
         if let age = filter.ageSecondsMin {
             let milliseconds = steadyMilliseconds - connection.pointee.createdMilliseconds
             if milliseconds / 1000 < age { return false }
@@ -148,7 +150,8 @@ extension EventLoop {
             + " multi=\(queued) qbuf=\(query) qbuf-free=\(queryFree) argv-mem=0"
             + " multi-mem=\(session.pointee.transaction?.queuedBytes ?? 0)"
             + " rbs=\(connection.reply.pointee.buffer.capacity) rbp=0 obl=\(output) oll=0 omem=\(output > 16384 ? output : 0)"
-            + " tot-mem=\(connection.pointee.memoryBytes) events=\(output > 0 ? "rw" : "r") cmd=\(command) user=default redir=\(session.pointee.redirection)"
+            + " tot-mem=\(connection.pointee.memoryBytes) events=\(output > 0 ? "rw" : "r") cmd=\(command)"
+            + " user=\(String(decoding: session.pointee.user.name, as: UTF8.self)) redir=\(session.pointee.redirection)"
             + " resp=\(connection.reply.pointee.protocolVersion)"
             + " lib-name=\(String(decoding: session.pointee.libraryName, as: UTF8.self))"
             + " lib-ver=\(String(decoding: session.pointee.libraryVersion, as: UTF8.self))" + waitedKeys(connection)

@@ -92,7 +92,9 @@ extension EventLoop {
         for message in shared.mailboxes[index].takeAll() {
             switch message {
             case .adopt(let descriptor, let client): adopt(descriptor, client)
-            case .gather(let gathering): answer(gathering)
+            case .gather(let gathering):
+                followUsers()
+                answer(gathering)
             case .gathered(let gathering): conclude(gathering)
             case .monitorLine(let line): deliver(line)
             case .resumePaused: resumePaused()

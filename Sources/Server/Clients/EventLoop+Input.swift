@@ -14,6 +14,7 @@ extension EventLoop {
     /// Reads until the socket is drained or the connection's share of the turn is used up.
     @inline(__always)
     func receive(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        if connection.pointee.handshake != nil { return }
         // Input of a client that waits stays in the socket; it is the sender's to keep.
         let waits =
             connection.pointee.isWithheld
@@ -41,6 +42,7 @@ extension EventLoop {
             }
         }
         if total > 0 {
+            if connection.pointee.lastCommand == nil { refuseHandshake(connection) }
             connection.pointee.lastActiveMilliseconds = steadyMilliseconds
             LoopCounters.bump(counters.inputBytes, total)
             LoopCounters.bump(counters.reads, 1)
@@ -52,8 +54,7 @@ extension EventLoop {
     private func receiveIntoQuery(_ connection: UnsafeMutablePointer<Connection>) -> (got: Int, wanted: Int) {
         connection.pointee.query.reserve(Self.receiveBytesMin)
         let wanted = min(connection.pointee.query.writableCount, Self.turnBytesMax)
-        let got = Socket.receive(
-            connection.pointee.descriptor, into: connection.pointee.query.writable, count: wanted)
+        let got = connection.pointee.receive(into: connection.pointee.query.writable, count: wanted)
         if got > 0 { connection.pointee.query.commit(got) }
         return (got, wanted)
     }

@@ -48,7 +48,7 @@ extension EventLoop {
         let place = isRefused ? connection.pointee.query.writable : block.bytes + block.count
         let room = isRefused ? connection.pointee.query.writableCount : block.capacity - block.count
         let wanted = min(connection.pointee.blockBytesMissing, room, Self.receiveBytesMax)
-        let got = Socket.receive(connection.pointee.descriptor, into: place, count: wanted)
+        let got = connection.pointee.receive(into: place, count: wanted)
         guard got > 0 else { return (got, wanted) }
         if !isRefused { block.count += got }
         connection.pointee.blockBytesMissing -= got

@@ -7,6 +7,7 @@ import OS
 import RESP
 import Replication
 import Synchronization
+import TLS
 
 #if canImport(Glibc)
     import Glibc
@@ -99,8 +100,7 @@ extension EventLoop {
         while reply.pointee.hasOutput {
             let sent =
                 reply.pointee.isContiguous
-                ? Socket.send(connection.pointee.descriptor, reply.pointee.buffer.view)
-                : sendPieces(connection.pointee.descriptor, reply)
+                ? connection.pointee.send(reply.pointee.buffer.view) : sendPieces(connection, reply)
             guard sent > 0 else {
                 if sent == -11 { return holdBack(slot, connection) }
                 return doom(slot)
@@ -139,13 +139,18 @@ extension EventLoop {
         doomed.append(slot)
     }
 
-    private func sendPieces(_ descriptor: Int32, _ reply: UnsafeMutablePointer<ReplyWriter>) -> Int {
+    private func sendPieces(_ connection: UnsafeMutablePointer<Connection>, _ reply: UnsafeMutablePointer<ReplyWriter>)
+        -> Int
+    {
         withUnsafeTemporaryAllocation(of: OutputPiece.self, capacity: 4) { pieces in
             let count = reply.pointee.gather(into: pieces)
             guard let start = pieces.baseAddress else { return 0 }
+            if let tls = connection.pointee.tls, let bytes = start.pointee.start {
+                return tls.send(ByteView(start: bytes.assumingMemoryBound(to: UInt8.self), count: start.pointee.count))
+            }
             // An output piece is laid out as an iovec.
             return start.withMemoryRebound(to: iovec.self, capacity: count) {
-                Socket.send(descriptor, parts: UnsafePointer($0), count: count)
+                Socket.send(connection.pointee.descriptor, parts: UnsafePointer($0), count: count)
             }
         }
     }

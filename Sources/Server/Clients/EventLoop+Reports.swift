@@ -11,6 +11,8 @@ struct LoopReports {
     var refusals = LogLimiter(intervalMilliseconds: 10_000)
     var failures = LogLimiter(intervalMilliseconds: 10_000)
     var closed = LogLimiter(intervalMilliseconds: 10_000)
+    var handshakes = LogLimiter(intervalMilliseconds: 1000)
+    var plainPasswords = LogLimiter(intervalMilliseconds: 86_400_000)
     var fullMemory = LogLimiter(intervalMilliseconds: 60_000)
     var writesRefused: UInt64 = 0
 }

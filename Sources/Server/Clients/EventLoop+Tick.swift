@@ -38,6 +38,7 @@ extension EventLoop {
         if hasPausedAccepting { resumeAccepting() }
         if limits.idleSecondsMax > 0 { closeIdle(now) }
         closeUnread()
+        closeSlowHandshakes()
         census.step(connections, counters)
         let times = ProcessFacts.threadCPUTimes
         counters.userCPUMicroseconds.store(times.userMicroseconds, ordering: .relaxed)

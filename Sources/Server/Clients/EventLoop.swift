@@ -70,6 +70,9 @@ final class EventLoop {
     var upkeep = Upkeep()
     var census = ClientCensus()
     var reports = LoopReports()
+    var handshakes = Handshakes()
+    /// Of the users, when the loop last gave its sessions their rights.
+    var usersGeneration: UInt64 = 0
 
     /// For how long sockets are left alone at most.
     private static let disregardMillisecondsMax = 2
@@ -97,6 +100,7 @@ final class EventLoop {
     /// Turns until told to stop and everything owed has been sent.
     func run() {
         readClock()
+        if index == 0 { executor.loadUsers() }
         while true {
             let count = awaitEvents()
             readClock()
@@ -125,6 +129,7 @@ final class EventLoop {
             shared.peers.bell.ringIfAsleep(node.window)
             if withheld.isEmpty { shared.log?.ringIfAsleep(node.window) } else { seeToWithheld() }
             if !doomed.isEmpty { closeDoomed() }
+            if !handshakes.due.isEmpty { shakeHands() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
             if upkeep.isBehind { continueUpkeep() }
             ringForListeners()
@@ -160,7 +165,7 @@ final class EventLoop {
     private var waitMilliseconds: Int {
         let hasWork =
             !ready.isEmpty || !rested.isEmpty || !unread.isEmpty || !unsent.isEmpty || !walking.isEmpty && !walksWait
-            || upkeep.isBehind || !pushed.isEmpty || node.post.hasLetters(for: index)
+            || upkeep.isBehind || !pushed.isEmpty || !handshakes.due.isEmpty || node.post.hasLetters(for: index)
         if hasWork { return 0 }
         let next = min(upkeep.nextTickMilliseconds, nextDeadlineMilliseconds, blocked.nextDeadlineMilliseconds)
         return max(Int(next - steadyMilliseconds), 0)
@@ -185,6 +190,7 @@ final class EventLoop {
             connection.pointee.peerHasClosed = true
             abandonWait(slot, connection)
         }
+        if connection.pointee.handshake != nil { return handshakes.due.append(connection.session.pointee.place) }
         if event.isReadable { receive(slot, connection) }
         if event.isWritable, connection.reply.pointee.hasOutput { schedule(slot, connection) }
     }

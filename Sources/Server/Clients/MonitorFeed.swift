@@ -24,9 +24,12 @@ extension EventLoop {
     private func feed(
         _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
     ) {
-        let flags = command.pointee.flags
+        let flags = CommandTable.shared.resolve(command, arguments).pointee.flags
         if flags.contains(.skipMonitor) && !flags.contains(.runsScript) || flags.contains(.admin) { return }
-        var lines = monitorLine(arguments.words, connection.session.pointee.database, connection.pointee.address)
+        let words = (0..<arguments.count).map {
+            command.pointee.hides($0, of: arguments) ? Array("(redacted)".utf8) : arguments[$0].array
+        }
+        var lines = monitorLine(words, connection.session.pointee.database, connection.pointee.address)
         if flags.contains(.runsScript) {
             for call in executor.monitoredCalls.take() ?? [] { lines += monitorLine(call.words, call.database, "lua") }
         }

@@ -18,7 +18,11 @@ extension EventLoop {
     /// Only between two commands.
     @inline(__always)
     func readLetters() {
-        if node.post.hasLetters(for: index) { read(node.post.takeLetters(for: index)) }
+        guard node.post.hasLetters(for: index) else { return followUsers() }
+        let letters = node.post.takeLetters(for: index)
+        // A message that was published after a revocation must not arrive.
+        followUsers()
+        read(letters)
     }
 
     private func read(_ letters: [Letter]) {
@@ -30,6 +34,9 @@ extension EventLoop {
             case .look(let key, let partitions): if takesWrites { executor.look(at: key, with: partitions) }
             case .message(let publication): deliver(publication)
             case .invalidate(let client, let key, let prefix?):
+                if let access = connections[client]?.session.pointee.access, !key.withView(access.mayRead(key:)) {
+                    continue
+                }
                 broadcasts[Broadcast(client: client, prefix: prefix), default: []].insert(key)
             case .invalidate(let client, let key, nil):
                 if connections[client]?.session.pointee.tracking?.mode != .broadcast { invalidate([key], for: client) }

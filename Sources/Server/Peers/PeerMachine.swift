@@ -14,6 +14,8 @@ protocol PeerMachine: ~Copyable {
     mutating func dialFailed(target: Int, reason: String, _ now: Moment)
     /// `socket` is this end, "ip:port".
     mutating func accepted(link: Int, from: String, socket: String, _ now: Moment)
+    /// The link runs over a TLS session. Called before the first `receive`.
+    func encrypted(link: Int, binding: [UInt8])
     /// Consumes whole messages and leaves the rest.
     mutating func receive(link: Int, _ bytes: inout ByteBuffer, _ now: Moment)
     mutating func closed(link: Int, reason: String, _ now: Moment)
@@ -45,6 +47,7 @@ extension PeerMachine where Self: ~Copyable {
     func noteSent(link: Int, byteCount: Int, _ now: Moment) {}
     func waitingByteCount(link: Int) -> Int { output(link: link)?.pointee.count ?? 0 }
     var knowsOwnPast: Bool { true }
+    func encrypted(link: Int, binding: [UInt8]) {}
     var logEntriesWritten: UInt64 { 0 }
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment) {}
 }

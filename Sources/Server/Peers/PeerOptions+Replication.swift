@@ -12,6 +12,8 @@ extension PeerOptions {
             cluster: settings.text(.cluster), incarnation: words.reduce(UInt128(0)) { $0 << 8 | UInt128($1) },
             advertise: advertise, seeds: seeds,
             linkKey: PeerSecret.key(secret, cluster: settings.text(.cluster)))
+        result.otherLinkKeys = otherSecrets.map { PeerSecret.key($0, cluster: settings.text(.cluster)) }
+        result.demandsEncryption = encrypts
         result.timing.antiEntropyMilliseconds = Int64(repairIntervalSeconds) * 1000
         result.timing.stabilityMilliseconds = Int64(stabilityTimeoutSeconds) * 1000
         // Frames take half of it, so that a link full of them is still read: see PeerThread+Transfer.

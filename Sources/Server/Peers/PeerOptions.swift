@@ -1,7 +1,7 @@
 /// What the settings say about links between nodes, checked before anything is opened.
 ///
-/// Links are not encrypted and a peer that may link reads and writes everything. So nothing leaves this machine, and
-/// nothing from outside is let in, unless a secret is given and --peer-plaintext says that the network is trusted. And
+/// A peer that may link reads and writes everything. So nothing leaves this machine, and nothing from outside is let in,
+/// unless a secret is given; with one, links are encrypted. And
 /// no node is let in at all where the settings speak of none, or where only clients need a password.
 import OS
 import Options
@@ -32,6 +32,10 @@ public struct PeerOptions: Sendable {
     public internal(set) var advertise: PeerAddress?
     /// Empty: none.
     public internal(set) var secret: [UInt8] = []
+    /// Accepted, and never offered: while the cluster changes its secret.
+    public internal(set) var otherSecrets: [[UInt8]] = []
+    /// The node dials with TLS, and accepts nothing else.
+    public internal(set) var encrypts = false
     /// Links with other machines are allowed, in both directions.
     public internal(set) var allowsOutside = false
     /// What to listen on, as the bind option has it; empty where this node links with no other.
@@ -57,7 +61,8 @@ public struct PeerOptions: Sendable {
         if !advertised.isEmpty { advertise = try Self.address(advertised, .advertise, settings) }
         let secretPath = settings.text(.peerSecretFile)
         if !secretPath.isEmpty { try readSecret(secretPath) }
-        allowsOutside = !secret.isEmpty && settings.flag(.peerPlaintext)
+        allowsOutside = !secret.isEmpty
+        encrypts = !secret.isEmpty && !settings.flag(.peerPlaintext)
         if !allowsOutside { try refuseOutside(settings) }
         access = try Self.access(settings, seeds)
         addresses = access == .open ? listening(bind: settings.list(.bind)) : []
@@ -66,7 +71,9 @@ public struct PeerOptions: Sendable {
     /// One option that speaks of peers opens the port: --peer-secret-file, --peer, --peer-port or --advertise.
     private static func access(_ settings: Settings, _ seeds: [PeerAddress]) throws(SettingsError) -> Access {
         if !settings.text(.peerSecretFile).isEmpty { return .open }
-        if !settings.text(.requirepass).isEmpty || !settings.text(.passwordFile).isEmpty {
+        if [.requirepass, .passwordFile, .aclfile, .tlsCACertFile, .tlsCACertDir].contains(where: {
+            !settings.text($0).isEmpty
+        }) {
             if seeds.isEmpty { return .unguarded }
             throw unguarded(settings.source(of: .peer).description, "this node is to link with \(seeds[0])")
         }
@@ -109,11 +116,21 @@ public struct PeerOptions: Sendable {
         do throws(SystemError) { contents = try Files.read(path) } catch {
             throw SettingsError(place: path, message: "the peer secret cannot be read: \(error.reason)")
         }
-        secret = Array(contents.prefix { $0 != UInt8(ascii: "\n") })
-        if secret.last == UInt8(ascii: "\r") { secret.removeLast() }
+        let lines = contents.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+            .map { Array($0.last == UInt8(ascii: "\r") ? $0.dropLast() : $0) }
+        secret = lines.first ?? []
+        // A comment is no secret.
+        otherSecrets = lines.dropFirst().filter { !$0.isEmpty && $0.first != UInt8(ascii: "#") }
         if secret.isEmpty {
             throw SettingsError(place: path, message: "its first line must be the secret that all nodes share")
         }
+        for secret in [secret] + otherSecrets { try Self.checkStrength(secret, path) }
+        if let permissions = Files.permissions(path), permissions & 0o004 != 0 {
+            warnings.append("\(path), the peer secret, can be read by every user on this machine: chmod 600 it")
+        }
+    }
+
+    private static func checkStrength(_ secret: [UInt8], _ path: String) throws(SettingsError) {
         let remedy = "make one with: openssl rand -hex 32"
         guard secret.count >= PeerSecret.bytesMin else {
             throw SettingsError(
@@ -124,9 +141,6 @@ public struct PeerOptions: Sendable {
         guard Set(secret).count >= PeerSecret.differentBytesMin else {
             throw SettingsError(place: path, message: "the peer secret repeats a few characters; \(remedy)")
         }
-        if let permissions = Files.permissions(path), permissions & 0o004 != 0 {
-            warnings.append("\(path), the peer secret, can be read by every user on this machine: chmod 600 it")
-        }
     }
 
     /// Says exactly what is missing.
@@ -136,14 +150,11 @@ public struct PeerOptions: Sendable {
             !Self.isLoopback($0.1.host)
         }
         guard let (option, address) = outside else { return }
-        var missing: [String] = []
-        if secret.isEmpty { missing.append("--peer-secret-file FILE (a secret that all nodes share)") }
-        if !settings.flag(.peerPlaintext) {
-            missing.append("--peer-plaintext (links are not encrypted, so the network must be trusted)")
-        }
         throw SettingsError(
             place: settings.source(of: option).description,
-            message: "\(option.name) \(address) is another machine: add " + missing.joined(separator: " and "))
+            message:
+                "\(option.name) \(address) is another machine: add --peer-secret-file FILE (a secret that all nodes share)"
+        )
     }
 
     /// Peers are listened for where clients are, as far as that is allowed. Clients being served on the loopback

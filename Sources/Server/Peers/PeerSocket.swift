@@ -2,6 +2,7 @@
 import Base
 import OS
 import Replication
+import TLS
 
 final class PeerSocket {
     enum State {
@@ -26,6 +27,9 @@ final class PeerSocket {
 
     let link: Int
     var descriptor: Int32
+    var tls: TLSStream?
+    /// Nil once it is known that the link is plain, or its TLS session stands.
+    var handshake: HandshakeStage?
     var state: State
     /// "ip:port" of the other end.
     var address: String

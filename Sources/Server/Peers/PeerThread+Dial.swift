@@ -4,6 +4,7 @@ import Core
 import OS
 import Replication
 import Synchronization
+import TLS
 
 extension PeerThread where Machine: ~Copyable {
     private static var dialMillisecondsMax: Int64 { 5000 }
@@ -59,7 +60,7 @@ extension PeerThread where Machine: ~Copyable {
             let candidate = dial.candidates.removeFirst()
             // A name may lead elsewhere today than when the settings were checked, and members name others.
             guard options.allowsOutside || candidate.isLoopback else {
-                dial.failure = "\(candidate) is another machine: add --peer-secret-file FILE and --peer-plaintext"
+                dial.failure = "\(candidate) is another machine: add --peer-secret-file FILE"
                 continue
             }
             do throws(SystemError) {
@@ -100,6 +101,7 @@ extension PeerThread where Machine: ~Copyable {
         }
         socket.address = address
         open(socket)
+        if options.encrypts { encrypt(socket, as: .dialler(name: nil)) }
         machine.dialled(target: dial.target, link: socket.link, socket: address, now)
     }
 
@@ -115,6 +117,31 @@ extension PeerThread where Machine: ~Copyable {
         socket.mayHaveInput = true
         post.linkCount.add(1, ordering: .relaxed)
         needsTurn = true
+    }
+
+    // MARK: TLS
+
+    private func encrypt(_ socket: PeerSocket, as role: TLSStream.Role) {
+        socket.handshake = .underWay
+        do {
+            let context = if let tlsContext { tlsContext } else { try TLSContext.withThrowawayKey() }
+            tlsContext = context
+            socket.tls = try TLSStream(socket.descriptor, context, role)
+        } catch { socket.endReason = error.description }
+    }
+
+    /// The first bytes tell whether a node that dials speaks TLS. The machine refuses a plain link, so that both logs say why.
+    func shakeHands(_ socket: PeerSocket) {
+        if socket.handshake == .awaitsFirstBytes, let speaksTLS = TLSStream.beginsHandshake(socket.descriptor) {
+            if speaksTLS { encrypt(socket, as: .acceptor) } else { socket.handshake = nil }
+        }
+        guard let tls = socket.tls, case let result = tls.shakeHands(), result != Errno.wouldBlock else { return }
+        guard result > 0, let binding = tls.binding else {
+            socket.endReason = "no TLS handshake (\(tls.failure ?? "closed by the peer")): is this the peer port of a2?"
+            return
+        }
+        machine.encrypted(link: socket.link, binding: binding)
+        socket.handshake = nil
     }
 
     // MARK: Accepting
@@ -133,7 +160,7 @@ extension PeerThread where Machine: ~Copyable {
                 if !isOrdinary { rest(SystemError(operation: "accept", errno: -descriptor)) }
                 return
             }
-            if options.secret.isEmpty, !shared.limits.password.isEmpty {
+            if options.secret.isEmpty, shared.limits.hasPassword {
                 refuse(Socket.peerAddress(descriptor), PeerOptions.Access.unguarded.text)
                 Socket.close(descriptor)
                 continue
@@ -148,6 +175,7 @@ extension PeerThread where Machine: ~Copyable {
             makeRoomForStranger()
             sockets[link] = socket
             socket.isStranger = true
+            socket.handshake = .awaitsFirstBytes
             strangers.add(link, from: socket.address)
             open(socket)
             machine.accepted(

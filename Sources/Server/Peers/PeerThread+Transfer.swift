@@ -6,6 +6,7 @@ import Core
 import OS
 import Replication
 import Synchronization
+import TLS
 
 extension PeerThread where Machine: ~Copyable {
     /// What one link may bring, and take, in one turn.
@@ -31,6 +32,10 @@ extension PeerThread where Machine: ~Copyable {
 
     private func receive(_ socket: PeerSocket) {
         updatePause(socket)
+        if socket.handshake != nil, socket.mayHaveInput {
+            shakeHands(socket)
+            socket.mayHaveInput = socket.handshake == nil
+        }
         let delay = Int64(machine.deliveryDelayMilliseconds(link: socket.link))
         if socket.mayHaveInput, !socket.isPaused {
             socket.mayHaveInput = false
@@ -66,9 +71,11 @@ extension PeerThread where Machine: ~Copyable {
         while total < Self.turnBytesMax {
             buffer.reserve(Self.receiveBytesMin)
             let wanted = min(buffer.writableCount, Self.turnBytesMax - total)
-            let got = Socket.receive(socket.descriptor, into: buffer.writable, count: wanted)
+            let got =
+                socket.tls?.receive(into: buffer.writable, count: wanted)
+                ?? Socket.receive(socket.descriptor, into: buffer.writable, count: wanted)
             if got <= 0 {
-                if got != Errno.wouldBlock { socket.endReason = Self.reason(got, "receive") }
+                if got != Errno.wouldBlock { socket.endReason = socket.tls?.failure ?? Self.reason(got, "receive") }
                 break
             }
             buffer.commit(got)
@@ -112,10 +119,12 @@ extension PeerThread where Machine: ~Copyable {
     }
 
     private func flush(_ socket: PeerSocket) {
-        guard socket.hasRoom, let output = machine.output(link: socket.link), !output.pointee.isEmpty else { return }
+        guard socket.hasRoom, socket.handshake != .underWay, let output = machine.output(link: socket.link),
+            !output.pointee.isEmpty
+        else { return }
         var total = 0
         while !output.pointee.isEmpty, total < Self.turnBytesMax {
-            let sent = Socket.send(socket.descriptor, output.pointee.view)
+            let sent = socket.tls?.send(output.pointee.view) ?? Socket.send(socket.descriptor, output.pointee.view)
             if sent <= 0 {
                 if sent == Errno.wouldBlock { socket.hasRoom = false } else { broken(socket, sent) }
                 break

@@ -10,6 +10,7 @@ import Core
 import OS
 import Replication
 import Synchronization
+import TLS
 
 /// How often new frames may get the thread out of bed: under load they travel in company instead.
 struct FramePace {
@@ -44,6 +45,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     var machine: Machine
     var sockets: [Int: PeerSocket] = [:]
     var strangers = Strangers()
+    /// Made for the first link that needs it.
+    var tlsContext: TLSContext?
     var nextLink = 1
     var now: Moment
     /// Something has happened since the machine's last turn.

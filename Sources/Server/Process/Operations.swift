@@ -20,6 +20,7 @@ final class Operations {
     private let startMilliseconds = SystemClock.monotonicMilliseconds
     private var watch: LoopWatch
     private var nextBeatMilliseconds: Int64
+    private var nextCertificateLookMilliseconds: Int64 = 0
 
     init(
         _ launch: Launch, loaded: Settings, shared: ProcessState, addresses: [String], peerAddresses: [String],
@@ -56,6 +57,7 @@ final class Operations {
     }
 
     private func warnIfExposed() {
+        guard shared.node.users.standard.admitsAll else { return }
         if let warning = Exposure(addresses: addresses, settings: shared.node.settings).warning {
             logger.warning(warning.text, ["addresses": .text(warning.addresses.joined(separator: " "))])
         }
@@ -86,6 +88,7 @@ final class Operations {
     func reload() {
         notify.send(.reloading(monotonicMicroseconds: SystemClock.monotonicNanoseconds / 1000))
         defer { notify.send(.ready) }
+        nextCertificateLookMilliseconds = 0
         do {
             let fresh = try launch.reloaded()
             let settings = try fresh.effectiveSettings()
@@ -150,6 +153,17 @@ final class Operations {
         }
         logger.notice("configuration file rewritten", ["config": .text(path)])
         return nil
+    }
+
+    /// Returns when to be called again, nil for never.
+    func watchCertificates() -> Int64? {
+        guard shared.limits.tlsPort != 0 else { return nil }
+        let now = SystemClock.monotonicMilliseconds
+        if now >= nextCertificateLookMilliseconds {
+            shared.certificates.look(shared.node.settings)
+            nextCertificateLookMilliseconds = now + CertificateWatch.intervalMilliseconds
+        }
+        return nextCertificateLookMilliseconds
     }
 
     // MARK: The log, the watchdog

@@ -4,6 +4,7 @@ import Commands
 import OS
 import Options
 import Synchronization
+import TLS
 
 /// What all loops share, which comes to be after the node that asks for it.
 final class SharedBox: Sendable {
@@ -16,6 +17,8 @@ final class SharedBox: Sendable {
     var peers: PeerPost? { box.withLock { $0?.peers } }
 
     var logger: Logger? { box.withLock { $0?.logger } }
+
+    var certificate: Certificate? { box.withLock { $0 }?.certificates.context?.certificate }
 
     /// Other nodes are members of this one's cluster.
     var hasPeers: Bool {
@@ -32,6 +35,7 @@ extension ProcessInterface {
         readings = {
             var readings = ProcessReadings(box.counters, port: port)
             readings.peerPort = peerPort
+            readings.certificate = box.certificate.map { ($0.fingerprint, $0.secondsLeft) }
             readings.peerInputBytes = box.peers?.inputBytes.load(ordering: .relaxed) ?? 0
             readings.peerOutputBytes = box.peers?.outputBytes.load(ordering: .relaxed) ?? 0
             return readings
@@ -48,12 +52,26 @@ extension ProcessInterface {
         onConfigurationChange = { _, changed in box.adoptSettings(changed) }
         let budget = DescriptorBudget(loopCount: loopCount)
         objection = { settings, changed in
+            if settings.integer(.tlsPort) != 0, let option = changed.first(where: \.isOfTLS) {
+                do throws(TLSFailure) { _ = try TLSContext(serving: settings) } catch {
+                    return .refused(option.name, reason: "Unable to update TLS configuration: \(error)")
+                }
+            }
             if changed.contains(.requirepass), let objection = box.objectionToPassword(settings) { return objection }
             return changed.contains(.maxclients) ? budget.objection(settings.integer(.maxclients)) : nil
         }
         let ticks: UInt64 = 1 << 30
         nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
         releaseMemory = { ProcessFacts.trimHeap() }
+        secretBytes = { Entropy.bytes($0) }
+        readFile = { (path) throws(ValueError) in
+            do throws(SystemError) { return try Files.read(path) } catch { throw ValueError(error.description) }
+        }
+        replaceFile = { (path, contents) throws(ValueError) in
+            do throws(SystemError) { try Files.replace(path, with: contents, permissions: 0o600) } catch {
+                throw ValueError(error.description)
+            }
+        }
         log = { level, text in
             let levels: [LogLevel] = [.debug, .info, .notice, .warning]
             box.logger?.log(levels[level], text)
@@ -102,6 +120,7 @@ extension ProcessReadings {
             blockedClients += loop.blockedClients.load(ordering: .relaxed)
             connectionsReceived &+= loop.connectionsReceived.load(ordering: .relaxed)
             connectionsRejected &+= loop.connectionsRejected.load(ordering: .relaxed)
+            handshakesFailed &+= loop.handshakesFailed.load(ordering: .relaxed)
             inputBytes &+= loop.inputBytes.load(ordering: .relaxed)
             outputBytes &+= loop.outputBytes.load(ordering: .relaxed)
             reads &+= loop.reads.load(ordering: .relaxed)

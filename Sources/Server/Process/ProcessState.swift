@@ -14,8 +14,9 @@ struct ConnectionLimits: Sendable {
     var bulkBytesMax = Limits.bulkBytesMax
     var queryBufferBytesMax = Limits.queryBufferBytesMax
     var output = OutputLimits.standard
-    /// SHA-free on purpose: compared in constant time, kept in memory only. Empty: no password.
-    var password: [UInt8] = []
+    var hasPassword = false
+    /// 0: none.
+    var tlsPort = 0
     var isProtected = true
     var ticksPerSecond = 10
     var busyMilliseconds = 5000
@@ -38,6 +39,7 @@ final class ProcessState: Sendable {
     let loopsRunning: Atomic<Int>
     let peers: PeerPost
     let scripts: ScriptPost
+    let certificates: CertificateWatch
     /// Nil where nothing is kept on disk.
     let log: LogPost?
     private let limitsBox: Guarded<ConnectionLimits>
@@ -51,6 +53,8 @@ final class ProcessState: Sendable {
         logger: Logger
     ) throws(SystemError) {
         scripts = try ScriptPost()
+        certificates = CertificateWatch(logger)
+        certificates.look(node.settings)
         self.node = node
         self.locks = locks
         self.mailboxes = mailboxes
@@ -81,6 +85,7 @@ final class ProcessState: Sendable {
             $0 = ConnectionLimits(settings)
             log?.follow(FsyncPolicy(settings))
         }
+        if changed.contains(where: \.isOfTLS) { certificates.look(node.settings) }
         if let level = LogLevel(named: node.settings.text(.logLevel)) { logger.level = level }
         for mailbox in mailboxes { mailbox.post(.reloadLimits) }
         logger.info("settings changed", ["options": .text(changed.map(\.name).joined(separator: ", "))])
@@ -120,6 +125,7 @@ final class LoopCounters: Sendable {
     let isAtDisk = Atomic<Bool>(false)
     let connectionsReceived = Atomic<UInt64>(0)
     let connectionsRejected = Atomic<UInt64>(0)
+    let handshakesFailed = Atomic<UInt64>(0)
     let inputBytes = Atomic<UInt64>(0)
     let outputBytes = Atomic<UInt64>(0)
     let reads = Atomic<UInt64>(0)

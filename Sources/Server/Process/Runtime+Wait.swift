@@ -30,7 +30,7 @@ extension Runtime {
         var drain: Drain?
         while true {
             let beat = operations.beat(nowMilliseconds: SystemClock.monotonicMilliseconds)
-            wait(until: [beat, drain?.untilMilliseconds].compactMap { $0 }.min())
+            wait(until: [beat, operations.watchCertificates(), drain?.untilMilliseconds].compactMap { $0 }.min())
             stop.wakeUp.clear()
             let second = answerSignals(operations, isDraining: drain != nil)
             operations.rewriteConfiguration()

@@ -47,7 +47,12 @@ final class Runtime {
         signals = try Signals()
         stop = try Stop()
         poller = try Poller(capacity: 8)
-        listeners = try Self.listen(settings.addresses, settings.port, settings.backlog)
+        let tlsPort = UInt16(settings.options.integer(.tlsPort))
+        var listeners = tlsPort == 0 ? [] : try Self.listen(settings.addresses, tlsPort, settings.backlog)
+        if tlsPort == 0 || settings.port != 0 {
+            listeners = try Self.listen(settings.addresses, settings.port, settings.backlog) + listeners
+        }
+        self.listeners = listeners
         peerOptions = settings.peers
         store = settings.store
         peerListeners = try Self.listenForPeers(settings)

@@ -1,4 +1,5 @@
 /// Where a node starts: settings become a running process, and its end an exit status.
+import Commands
 import OS
 import Options
 
@@ -14,6 +15,7 @@ public enum ServerMain {
         }
         do {
             let peers = try launch.peerOptions()
+            try launch.checkCertificatesAndUsers()
             for warning in launch.warnings + peers.warnings { logger.warning(warning) }
             return try serve(launch, peers, logger)
         } catch {
@@ -52,6 +54,7 @@ public enum ServerMain {
         chosen.peers = peers
         let runtime = try Runtime(chosen, logger)
         try runtime.recover()
+        try launch.loadUsers(into: runtime.shared.node.users)
         let operations = Operations(
             launch, loaded: loaded, shared: runtime.shared, addresses: runtime.addresses,
             peerAddresses: peers.access == .open ? runtime.peerAddresses : [peers.access.text], notify: SystemNotify())
@@ -94,7 +97,8 @@ extension ConnectionLimits {
         bulkBytesMax = settings.integer(.protoMaxBulkLen)
         queryBufferBytesMax = settings.integer(.clientQueryBufferLimit)
         output = settings.outputLimits
-        password = Array(settings.text(.requirepass).utf8)
+        hasPassword = !settings.text(.requirepass).isEmpty
+        tlsPort = settings.integer(.tlsPort)
         isProtected = settings.flag(.protectedMode)
         ticksPerSecond = settings.integer(.hz)
     }

@@ -14,6 +14,7 @@ extension EventLoop {
         // What the loop looks at while the session is away.
         let (own, standIn) = (connection.session, job.standIn.session)
         standIn.pointee.name = own.pointee.name
+        standIn.pointee.user = own.pointee.user
         standIn.pointee.database = own.pointee.database
         standIn.pointee.replyMode = own.pointee.replyMode
         standIn.pointee.isMonitor = own.pointee.isMonitor
@@ -27,7 +28,10 @@ extension EventLoop {
     }
 
     func conclude(_ job: ScriptJob) {
-        guard let connection = connections[job.client] else { return }
+        guard let connection = connections[job.client] else {
+            executor.unwatch(job.standIn.session)
+            return node.tracking.set(nil, of: job.standIn.session)
+        }
         let (session, reply) = (connection.session, connection.reply)
         job.standIn.session.pointee.replyMode = session.pointee.replyMode
         swap(&session.pointee, &job.standIn.session.pointee)
@@ -35,6 +39,7 @@ extension EventLoop {
         reply.pointee.protocolVersion = job.standIn.reply.pointee.protocolVersion
         connection.pointee.replyPosition = node.window.end
         if case .hostList(let requests) = job.effect { connection.pointee.owed = requests }
+        renewUser(connection)
         letGo(job.client.slot, connection)
     }
 

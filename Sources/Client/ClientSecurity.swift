@@ -1,0 +1,45 @@
+/// What --tls and its flags say. They hold for every connection of the process, also to nodes that a tool only hears of: so no
+/// password that was meant for TLS leaves without it.
+import Base
+import Options
+import TLS
+
+public enum ClientSecurity {
+    private struct State {
+        var encryptsAll = false
+        var serverName: String?
+        var context: TLSContext?
+    }
+
+    private static let state = Guarded(State())
+
+    /// Once, before the first connection.
+    public static func adopt(_ arguments: Arguments) throws(UsageError) {
+        guard arguments.invoked.allFlags.contains(where: { $0.name == "tls" }),
+            SharedFlags.encryption().contains(where: { arguments.has($0.name) })
+        else { return }
+        var profile = TLSProfile()
+        profile.verification = arguments.has("insecure") ? .none : .always
+        profile.authorityFile = arguments.value("cacert") ?? ""
+        profile.authorityDirectory = arguments.value("cacertdir") ?? ""
+        profile.certificateFile = arguments.value("cert") ?? ""
+        profile.keyFile = arguments.value("cert-key") ?? ""
+        do {
+            let adopted = State(encryptsAll: true, serverName: arguments.value("sni"), context: try TLSContext(profile))
+            state.withLock { $0 = adopted }
+        } catch { throw UsageError(error.description) }
+    }
+
+    /// For a socket that has connected; nil where it is to stay plain.
+    public static func stream(over socket: Int32, to endpoint: Endpoint) throws(ClientError) -> TLSStream? {
+        let known = state.withLock { $0 }
+        guard endpoint.socketPath == nil, known.encryptsAll || endpoint.isEncrypted else { return nil }
+        do {
+            var profile = TLSProfile()
+            profile.verification = .always
+            let context = if let made = known.context { made } else { try TLSContext(profile) }
+            state.withLock { $0.context = context }
+            return try TLSStream(socket, context, .dialler(name: known.serverName ?? endpoint.host))
+        } catch { throw .connect("cannot connect to \(endpoint): \(error)") }
+    }
+}

@@ -1,0 +1,165 @@
+/// The users that this node knows, from the cluster or from its `aclfile`. All threads share it.
+import Base
+import Options
+import Synchronization
+
+public final class UserDirectory: Sendable {
+    private struct State {
+        var facts: [[UInt8]: Set<UserFact>] = [:]
+        var users = [User.standardName: User.unrestricted]
+        /// The hash of `requirepass`: a password of the default user on this node only.
+        var ownPassword: [UInt8]?
+        var file: String?
+        var allChannels = false
+        var mapsCertificates = false
+    }
+
+    private let state = Guarded(State())
+    private let changes = Atomic<UInt64>(0)
+    public let log = Guarded(AccessLog())
+
+    public init() {}
+
+    /// While it stays the same, the sessions' users are those of the directory.
+    @inline(__always)
+    public var generation: UInt64 { changes.load(ordering: .acquiring) }
+
+    public subscript(name: [UInt8]) -> User? { state.withLock { $0.users[name] } }
+
+    public var standard: User {
+        guard let user = self[User.standardName] else { preconditionFailure("the default user is gone") }
+        return user
+    }
+
+    var all: [User] { state.withLock { $0.users.values }.sorted { $0.name.lexicographicallyPrecedes($1.name) } }
+
+    /// Nil where the users belong to the cluster.
+    var file: String? { state.withLock { $0.file } }
+
+    func facts(of name: [UInt8]) -> Set<UserFact> { state.withLock { $0.facts[name] ?? [] } }
+
+    /// Without `requirepass`.
+    func storedRules(of name: [UInt8]) -> UserRules? { Self.rules(name, facts(of: name)) }
+
+    /// Nil for a wrong name or password.
+    func user(_ name: ByteView, password: ByteView) -> User? {
+        let (hash, mapsCertificates) = (UserRules.hash(password), state.withLock { $0.mapsCertificates })
+        guard let user = self[name.array], user.isOn else { return nil }
+        // A user without a password is meant for certificates there, also where another node has made it.
+        if user.rules.takesEveryPassword { return mapsCertificates && user.name != User.standardName ? nil : user }
+        return user.rules.passwords.contains { HMAC.areEqual($0, hash) } ? user : nil
+    }
+
+    /// What ACL SETUSER makes of a user.
+    func edited(_ name: [UInt8], by words: [[UInt8]]) throws(CommandError) -> UserRules {
+        let known = state.withLock { $0 }
+        if name == User.standardName, let own = known.ownPassword {
+            var shown = standard.rules
+            try shown.apply(all: words, allChannels: known.allChannels)
+            if shown.isOn, !shown.passwords.contains(own) {
+                throw .fixed("ERR requirepass gives the default user a password on this node: CONFIG SET changes that")
+            }
+        }
+        var rules = storedRules(of: name) ?? UserRules(allChannels: known.allChannels)
+        try rules.apply(all: words, allChannels: known.allChannels)
+        if known.mapsCertificates, rules.takesEveryPassword, rules.isOn, name != User.standardName {
+            throw .fixed(
+                "ERR nopass is refused while tls-auth-clients-user is on: use resetpass for a user with a certificate")
+        }
+        return rules
+    }
+
+    // MARK: changes
+
+    public func adopt(_ settings: Settings) {
+        log.withLock { $0.lengthMax = settings.integer(.acllogMaxLen) }
+        let (password, file) = (settings.text(.requirepass), settings.text(.aclfile))
+        let hash = password.isEmpty ? nil : password.withBytes(UserRules.hash)
+        state.withLock { state in
+            state.file = file.isEmpty ? nil : file
+            state.allChannels = settings.text(.aclPubsubDefault) == "allchannels"
+            state.mapsCertificates = settings.text(.tlsAuthClientsUser) != "off"
+            if exchange(&state.ownPassword, with: hash) != hash { compile(User.standardName, &state) }
+        }
+    }
+
+    func set(_ facts: Set<UserFact>, of name: [UInt8]) {
+        state.withLock { state in
+            state.facts[name] = facts
+            compile(name, &state)
+        }
+    }
+
+    /// These are all users. Returns a line for the log about each new conflict.
+    func adopt(_ facts: [[UInt8]: Set<UserFact>]) -> [String] {
+        state.withLock { state in
+            let former = exchange(&state.facts, with: facts)
+            return Set(former.keys).union(facts.keys).filter { former[$0] != facts[$0] }.compactMap { name in
+                compile(name, &state)
+                guard state.users[name] != nil, Self.hasConflict(facts[name] ?? []) else { return nil }
+                return "user \(name.text) was edited on several nodes at once, and may do only what each edit allows"
+            }
+        }
+    }
+
+    static func hasConflict(_ facts: Set<UserFact>) -> Bool {
+        [.state, .commands, .selectors].contains { field in facts.count { $0.field == field } > 1 }
+    }
+
+    private func compile(_ name: [UInt8], _ state: inout State) {
+        let facts = state.facts[name] ?? []
+        var rules = Self.rules(name, facts)
+        if name == User.standardName, let own = state.ownPassword { rules?.add(password: own) }
+        state.users[name] = rules.map { User(name, $0, births: Set(facts.filter { $0.field == .birth }.map(\.value))) }
+        changes.add(1, ordering: .releasing)
+    }
+
+    private static func rules(_ name: [UInt8], _ facts: Set<UserFact>) -> UserRules? {
+        if name == User.standardName { return facts.isEmpty ? .unrestricted : UserRules(facts: facts) }
+        return facts.contains(.deleted) || !facts.contains { $0.field == .birth } ? nil : UserRules(facts: facts)
+    }
+
+    // MARK: the file
+
+    /// All of an ACL file or nothing. Clients of a user that is still there stay connected.
+    public func load(_ contents: [UInt8], named path: String) throws(ValueError) {
+        let allChannels = state.withLock { $0.allChannels }
+        var loaded: [[UInt8]: Set<UserFact>] = [:]
+        for (number, line) in contents.split(separator: 10, omittingEmptySubsequences: false).enumerated() {
+            let (words, place) = (Array(line).words, "\(path):\(number + 1)")
+            guard let first = words.first, first.first != UInt8(ascii: "#") else { continue }
+            guard first.text == "user", words.count >= 2 else {
+                throw ValueError("\(place) should start with user keyword followed by the username.")
+            }
+            guard loaded[words[1]] == nil else {
+                throw ValueError("\(place): Duplicate user '\(words[1].text)' found.")
+            }
+            var rules = UserRules(allChannels: allChannels)
+            do { try rules.apply(all: Array(words[2...]), allChannels: allChannels) } catch {
+                throw ValueError("\(place): \(error.text.text.dropFirst(4)).")
+            }
+            let births = self[words[1]]?.births ?? [Array("\(generation)".utf8)]
+            loaded[words[1]] = Set(rules.facts + births.map { UserFact(.birth, $0) })
+        }
+        _ = adopt(loaded)
+    }
+
+    var fileContents: [UInt8] {
+        all.flatMap { User($0.name, storedRules(of: $0.name) ?? $0.rules, births: []).line + [10] }
+    }
+}
+
+extension Node {
+    /// Why the session's user may not run this call, noted in ACL LOG; nil where it may.
+    public func refusal(
+        of command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
+        in place: AccessLog.Place, nowMilliseconds: Int64
+    ) -> CommandError? {
+        guard let denial = session.pointee.access?.denial(command, arguments) else { return nil }
+        let user = session.pointee.user
+        let event = AccessLog.Event(
+            reason: denial.reason, place: place, object: denial.object(command, arguments), user: user.name)
+        users.log.withLock { $0.add(event, session.pointee, command, nowMilliseconds: nowMilliseconds) }
+        return denial.error(user, command, arguments, place)
+    }
+}

@@ -1,0 +1,60 @@
+/// `a2 certificates`: an authority, and what it signs for nodes and users.
+import OS
+import Options
+import TLS
+
+public enum CertificatesMain {
+    public static func run(_ arguments: Arguments) -> Int32 {
+        Tool.run(arguments) { tool in
+            let names = arguments.operands
+            if let bad = names.first(where: { $0.isEmpty || $0.contains { "/, ".contains($0) } }) {
+                throw ToolFailure.usage("'\(bad)' is no name")
+            }
+            do {
+                switch tool.verb {
+                case "authority": try make(.authority, "ca", tool)
+                case "server": try make(.server(names: names), names[0], tool)
+                case "client": try make(.client(user: names[0]), "client.\(names[0])", tool)
+                default: throw UsageError("certificates needs a verb: authority, server or client")
+                }
+            } catch let failure as TLSFailure { throw ToolFailure.refused(failure.description) }
+            return ExitStatus.success
+        }
+    }
+
+    private static func make(_ purpose: Certificate.Purpose, _ stem: String, _ tool: Tool) throws {
+        let directory = tool.value("dir") ?? "./certificates"
+        let (certificatePath, keyPath) = ("\(directory)/\(stem).crt", "\(directory)/\(stem).key")
+        if let taken = [certificatePath, keyPath].first(where: { Files.permissions($0) != nil }) {
+            throw ToolFailure.refused("\(taken) is there already: move it away first")
+        }
+        var issuer: (Certificate, PrivateKey)?
+        if case .authority = purpose {
+            _ = RawFile.makeDirectory(directory, permissions: 0o755)
+        } else if Files.permissions("\(directory)/ca.key") == nil {
+            throw ToolFailure.refused("\(directory) has no ca.key: run 'a2 certificates authority' first")
+        } else {
+            issuer = try (Certificate(file: "\(directory)/ca.crt"), PrivateKey(file: "\(directory)/ca.key"))
+        }
+        let days = try tool.arguments.integer("days", in: 1...36_500) ?? (issuer == nil ? 3650 : 365)
+        let key = try PrivateKey()
+        let certificate = try Certificate(purpose, for: key, days: days, signedBy: issuer)
+        try create(keyPath, key.pem, permissions: 0o600)
+        try create(certificatePath, certificate.pem, permissions: 0o644)
+        let facts: [(StaticString, String)] = [
+            ("certificate", certificatePath), ("key", keyPath), ("sha256", certificate.fingerprint),
+        ]
+        if tool.isJSON {
+            tool.printJSON { json in for (name, value) in facts { json.field(name, value) } }
+        } else if !tool.isQuiet {
+            tool.print(facts.map { ("\($0)", $1) })
+        }
+    }
+
+    private static func create(_ path: String, _ contents: [UInt8], permissions: UInt32) throws(SystemError) {
+        let file = RawFile.open(path, for: .creating, permissions: permissions)
+        guard file >= 0 else { throw SystemError(operation: "create \(path)", errno: -file) }
+        defer { RawFile.close(file) }
+        try Files.write(contents, to: file, named: path)
+    }
+}

@@ -1,0 +1,111 @@
+/// The TLS context for new clients, replaced when its files change. Connections keep the context that they began with.
+import Base
+import OS
+import Options
+import TLS
+
+final class CertificateWatch: Sendable {
+    private struct Source: Equatable {
+        let profile: TLSProfile
+        let digests: [[UInt8]?]
+    }
+
+    private struct Memory {
+        /// Of the context in use.
+        var source: Source?
+        var warnedDays = Int.max
+    }
+
+    private let current = Guarded<TLSContext?>(nil)
+    private let memory = Guarded(Memory())
+    private let logger: Logger
+
+    static let intervalMilliseconds: Int64 = 10_000
+
+    init(_ logger: Logger) { self.logger = logger }
+
+    /// Nil where there is no TLS port.
+    var context: TLSContext? { current.withLock { $0 } }
+
+    /// Files that do not fit change nothing: key and certificate are often replaced one after the other.
+    func look(_ settings: @autoclosure () -> Settings) {
+        memory.withLock { memory in
+            let settings = settings()
+            guard settings.integer(.tlsPort) != 0, let profile = try? TLSProfile(settings) else { return }
+            let files = [profile.certificateFile, profile.keyFile, profile.authorityFile]
+            let source = Source(profile: profile, digests: files.map { try? Files.read($0).withView(SHA256.digest) })
+            if source != memory.source {
+                do throws(TLSFailure) {
+                    adopt(try TLSContext(serving: settings))
+                    memory = Memory(source: source)
+                } catch {
+                    logger.error(
+                        "the TLS files were not loaded, the old ones stay", ["reason": .text(error.description)])
+                }
+            }
+            guard let left = context?.certificate?.secondsLeft,
+                let days = [0, 1, 7, 30].first(where: { left <= $0 * 86_400 }),
+                days < memory.warnedDays
+            else { return }
+            memory.warnedDays = days
+            logger.warning(
+                days == 0 ? "the TLS certificate has expired" : "the TLS certificate expires soon",
+                ["file": .text(profile.certificateFile), "hours-left": .number(left / 3600)])
+        }
+    }
+
+    private func adopt(_ context: TLSContext) {
+        current.withLock { $0 = context }
+        guard let certificate = context.certificate else { return }
+        logger.notice(
+            "TLS certificate loaded",
+            ["sha256": .text(certificate.fingerprint), "days-left": .number(certificate.secondsLeft / 86_400)])
+        if certificate.hasRSAKey { logger.notice("the TLS key is RSA: a handshake costs less than half with P-256") }
+    }
+}
+
+extension TLSContext {
+    convenience init(serving settings: Settings) throws(TLSFailure) {
+        let profile = try TLSProfile(settings)
+        try self.init(profile)
+        guard let certificate else {
+            throw TLSFailure("tls-cert-file and tls-key-file are missing: 'a2 certificates' makes them")
+        }
+        if certificate.secondsLeft < 0 { throw TLSFailure("\(profile.certificateFile) has expired") }
+        if !certificate.hasBegun { throw TLSFailure("\(profile.certificateFile) is not valid yet") }
+    }
+}
+
+extension TLSProfile {
+    fileprivate init(_ settings: Settings) throws(TLSFailure) {
+        self.init()
+        certificateFile = settings.text(.tlsCertFile)
+        keyFile = settings.text(.tlsKeyFile)
+        keyPassword = settings.text(.tlsKeyFilePass)
+        authorityFile = settings.text(.tlsCACertFile)
+        authorityDirectory = settings.text(.tlsCACertDir)
+        ciphers = settings.text(.tlsCiphers)
+        cipherSuites = settings.text(.tlsCiphersuites)
+        verification =
+            switch settings.text(.tlsAuthClients) {
+            case "no": .none
+            case "optional": .whereGiven
+            case "yes": .always
+            default: hasAuthority ? .always : .none
+            }
+        // The system's authorities sign for the whole world.
+        if verification != .none, !hasAuthority {
+            throw TLSFailure("tls-auth-clients needs tls-ca-cert-file or tls-ca-cert-dir")
+        }
+        switch Set(settings.text(.tlsProtocols).lowercased().split(separator: " ")) {
+        case [], ["tlsv1.2", "tlsv1.3"]: break
+        case ["tlsv1.2"]: minorVersions = 2...2
+        case ["tlsv1.3"]: minorVersions = 3...3
+        default: throw TLSFailure("tls-protocols may name TLSv1.2 and TLSv1.3")
+        }
+    }
+}
+
+extension Option {
+    var isOfTLS: Bool { row.section == "tls" }
+}

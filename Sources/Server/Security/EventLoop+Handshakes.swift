@@ -1,0 +1,91 @@
+/// TLS handshakes, in the time that connected clients leave.
+///
+/// One costs as much as fifty requests. When thousands of clients reconnect at once, the newest go first: the oldest may have
+/// given up already.
+import Base
+import Commands
+import OS
+import Synchronization
+import TLS
+
+struct Handshakes {
+    /// Their sockets have something new.
+    var due: [ClientAddress] = []
+    /// Oldest first; those that are over leave at the next tick.
+    var begun: [ClientAddress] = []
+}
+
+/// How far a connection of the TLS port is.
+enum HandshakeStage {
+    case awaitsFirstBytes, underWay
+}
+
+extension EventLoop {
+    private static var handshakeMicrosecondsPerTurn: Int64 { 500 }
+    private static var handshakeMillisecondsMax: Int64 { 10_000 }
+
+    func shakeHands() {
+        let end = monotonicMicroseconds + Self.handshakeMicrosecondsPerTurn
+        while monotonicMicroseconds < end, let client = handshakes.due.popLast() {
+            guard let connection = connections[client], connection.pointee.handshake != nil else { continue }
+            do throws(TLSFailure) { try advance(client.slot, connection) } catch {
+                reportHandshake(error.description, connection)
+                close(client.slot)
+            }
+        }
+    }
+
+    private func advance(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) throws(TLSFailure) {
+        let socket = connection.pointee.descriptor
+        if connection.pointee.handshake == .awaitsFirstBytes {
+            // A probe of the port, or a client that has given up.
+            if connection.pointee.peerHasClosed { return close(slot) }
+            guard let speaksTLS = TLSStream.beginsHandshake(socket) else { return }
+            guard speaksTLS else {
+                // A close with unread input resets the connection, and the client may miss the error.
+                var unread = [UInt8](repeating: 0, count: Self.receiveBytesMin)
+                _ = Socket.receive(socket, into: &unread, count: unread.count)
+                _ = Socket.send(socket, ByteView("-ERR this port speaks TLS\r\n"))
+                throw TLSFailure("the client speaks plain text to tls-port")
+            }
+            guard let context = shared.certificates.context else { throw TLSFailure("no certificate is loaded") }
+            connection.pointee.tls = try TLSStream(socket, context, .acceptor)
+            connection.pointee.handshake = .underWay
+        }
+        guard let tls = connection.pointee.tls, case let result = tls.shakeHands(), result != Errno.wouldBlock else {
+            return
+        }
+        guard result > 0 else { throw TLSFailure(tls.failure ?? "the client has closed the connection") }
+        connection.pointee.handshake = nil
+        if let certificate = tls.verifiedCertificate { logIn(connection, by: certificate) }
+        receive(slot, connection)
+    }
+
+    func closeSlowHandshakes() {
+        for client in exchange(&handshakes.begun, with: []) {
+            guard let connection = connections[client], connection.pointee.handshake != nil else { continue }
+            if steadyMilliseconds - connection.pointee.createdMilliseconds < Self.handshakeMillisecondsMax {
+                handshakes.begun.append(client)
+            } else {
+                reportHandshake("it took more than 10 seconds", connection)
+                close(client.slot)
+            }
+        }
+    }
+
+    /// A client that waits for a handshake on the plain port would wait for ever.
+    @inline(never)
+    func refuseHandshake(_ connection: UnsafeMutablePointer<Connection>) {
+        guard TLSStream.beginsHandshake(connection.pointee.query.view) else { return }
+        reportHandshake("the client speaks TLS to the plain port", connection)
+        connection.pointee.closesAfterReply = true
+    }
+
+    private func reportHandshake(_ reason: String, _ connection: UnsafeMutablePointer<Connection>) {
+        LoopCounters.bump(counters.handshakesFailed, 1)
+        guard let withheld = reports.handshakes.note(nowMilliseconds: steadyMilliseconds) else { return }
+        shared.logger.warning(
+            "TLS handshake failed",
+            ["reason": .text(reason), "address": .text(connection.pointee.address), "failed-before": .number(withheld)])
+    }
+}

@@ -1,0 +1,93 @@
+/// What an edit of a user does to its connected clients, and how a client logs in by its certificate.
+import Base
+import Commands
+import Core
+import Engine
+import Options
+import Replication
+import TLS
+
+extension EventLoop {
+    /// Between reading and running: a request that was sent after the reply to an edit meets the edit, on every loop.
+    @inline(__always)
+    func followUsers() {
+        if node.users.generation != usersGeneration { renewAllUsers() }
+    }
+
+    private func renewAllUsers() {
+        usersGeneration = node.users.generation
+        for case let connection? in connections.slots { renewUser(connection) }
+    }
+
+    /// `off` and a new password leave a connection alone, as in Redis.
+    func renewUser(_ connection: UnsafeMutablePointer<Connection>) {
+        let session = connection.session
+        let (former, slot) = (session.pointee.user, session.pointee.place.slot)
+        guard let user = node.users[former.name], user.continues(former),
+            user.admitsAll || !session.pointee.isOnProbation
+        else { return expel(slot, connection) }
+        if user === former { return }
+        session.pointee.user = user
+        guard let access = user.access else { return }
+        for kind in [Topic.Kind.channel, .pattern, .shardChannel] {
+            for name in connection.pointee.subscriptions[kind]
+            where !name.withView({ access.mayHear($0, isPattern: kind == .pattern) }) {
+                return expel(slot, connection)
+            }
+        }
+        if session.pointee.isMonitor {
+            Transaction(words: [Array("MONITOR".utf8)]).forEach {
+                if access.denial($0, $1) != nil { expel(slot, connection) }
+            }
+        }
+        guard case .blocked(let waiter) = connection.pointee.hold else { return }
+        waiter.command.forEach { command, arguments in
+            guard let refusal = executor.refusal(of: command, arguments, session, in: .topLevel) else { return }
+            // What another thread has popped for it meanwhile goes back.
+            guard withdraw(waiter) else { return expel(slot, connection) }
+            _ = executor.turnAway(refusal, of: command, reply: connection.reply, session: session)
+            letGo(slot, connection)
+        }
+    }
+
+    /// The client gets the replies that it has earned, and nothing more.
+    private func expel(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        abandonWait(slot, connection)
+        connection.pointee.closesAfterReply = true
+        schedule(slot, connection)
+    }
+
+    /// Where the certificate names no user that is on, the client stays the default user's.
+    func logIn(_ connection: UnsafeMutablePointer<Connection>, by certificate: Certificate) {
+        let names: [[UInt8]] =
+            switch node.settings.text(.tlsAuthClientsUser) {
+            case "cn": certificate.commonName.map { [$0] } ?? []
+            case "uri": certificate.uris
+            default: []
+            }
+        guard let user = names.compactMap({ node.users[$0] }).first(where: \.isOn) else { return }
+        connection.session.pointee.logIn(as: user, on: node)
+    }
+
+    /// Whether a command with a password has to wait, because its host has guessed wrong too often.
+    func brakes(
+        _ command: Command.Reference, _ arguments: Commands.Arguments, _ connection: UnsafeMutablePointer<Connection>
+    )
+        -> Bool
+    {
+        guard command.pointee.flags.contains(.noAuth), !connection.session.pointee.isLocal,
+            (0..<arguments.count).contains(where: { command.pointee.hides($0, of: arguments) })
+        else { return false }
+        if connection.pointee.tls == nil, reports.plainPasswords.note(nowMilliseconds: steadyMilliseconds) != nil {
+            shared.logger.warning(
+                "a password has come from another machine without TLS", ["address": .text(connection.pointee.address)])
+        }
+        let now = executor.context.pointee.nowMilliseconds
+        guard node.users.log.withLock({ $0.hasGuessedEnough(connection.session.pointee, nowMilliseconds: now) }) else {
+            return false
+        }
+        // Clients that have given up must not fill maxclients.
+        if connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
+        return true
+    }
+}

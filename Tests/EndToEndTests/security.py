@@ -1,0 +1,384 @@
+"""The steps of SecurityTests: security.py BINARY NAME."""
+import contextlib, os, random, select, shutil, signal, socket, ssl, subprocess, sys, tempfile, threading, time
+import redis
+
+BINARY = os.path.abspath(sys.argv[1])
+SECRETS = ["0123456789abcdef-one\n", "0123456789abcdef-two\n"]
+cleanup = contextlib.ExitStack()
+
+
+def a2(line):
+    return subprocess.run([BINARY, *line.split()], capture_output=True, text=True, timeout=50)
+
+
+def free_port():
+    """The socket stays bound without listening, so that no other test gets its port."""
+    holder = cleanup.enter_context(socket.socket())
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    return holder.getsockname()[1]
+
+
+def write(name, text):
+    with open(name, "w") as file:
+        file.write(text)
+    return name
+
+
+def until(condition):
+    end = time.monotonic() + 40
+    while not condition():
+        assert time.monotonic() < end, "not within 40 seconds"
+        time.sleep(0.01)
+
+
+class Client:
+    """Never connects again, and returns errors as texts."""
+
+    def __init__(self, port, tls=False, **options):
+        kind = redis.SSLConnection if tls else redis.Connection
+        if tls:
+            options["ssl_ca_certs"] = "certificates/ca.crt"
+        self.wire = kind(host="127.0.0.1", port=port, socket_timeout=40, **options)
+
+    def send(self, line, *more):
+        self.wire.send_command(*line.split(), *more)
+
+    def read(self):
+        try:
+            return self.wire.read_response()
+        except (redis.ResponseError, redis.AuthenticationError, redis.BusyLoadingError) as error:
+            return str(error)
+        except redis.ConnectionError:
+            return "closed"
+
+    def __call__(self, line, *more):
+        try:
+            self.send(line, *more)
+        except redis.ConnectionError:
+            return "closed"
+        return self.read()
+
+
+class Node:
+    def __init__(self, flags="", number=1):
+        self.port, self.tls_port, self.peer_port, self.number = free_port(), free_port(), free_port(), number
+        self.flags = f"""serve --node-id {number} --data-dir data{number} --threads 2 --bind 127.0.0.1 --port {self.port}
+            --tls-port {self.tls_port} --peer-port {self.peer_port} --enable-debug-command yes --window-bytes 1mb
+            --tls-cert-file certificates/localhost.crt --tls-key-file certificates/localhost.key {flags}""".split()
+        self.start()
+
+    def start(self):
+        with open(f"log{self.number}", "w") as log:
+            self.process = cleanup.enter_context(subprocess.Popen([BINARY, *self.flags], stdout=log, stderr=log))
+        cleanup.callback(self.process.kill)
+        self.logs("serving")
+        self.call = Client(self.port)
+
+    def logs(self, text):
+        until(lambda: text in open(f"log{self.number}").read())
+
+    def user(self, name):
+        client = Client(self.port)
+        until(lambda: client(f"AUTH {name} pass") == b"OK")
+        return client
+
+
+def trusting():
+    context = ssl.create_default_context(cafile="certificates/ca.crt")
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    return context
+
+
+def dial(node, context):
+    return context.wrap_socket(socket.create_connection(("127.0.0.1", node.tls_port), 40), server_hostname="localhost")
+
+
+def versions():
+    node = Node()
+    for version in ssl.TLSVersion.TLSv1_3, ssl.TLSVersion.TLSv1_2:
+        context = trusting()
+        context.maximum_version = version
+        wire = dial(node, context)
+        wire.send(b"PING\r\n")
+        assert wire.recv(99) == b"+PONG\r\n"
+        wire.unwrap()
+    assert node.call("CONFIG SET tls-protocols TLSv1.3") == b"OK"
+    with contextlib.suppress(OSError):
+        dial(node, context)
+        assert False, "TLS 1.2 is still spoken"
+    assert "may name" in node.call("CONFIG SET tls-protocols TLSv1")
+
+
+def records():
+    """Cut at every byte and half closed; then more than sockets hold, to a reader that comes late."""
+    node = Node()
+    wire, incoming, outgoing = socket.create_connection(("127.0.0.1", node.tls_port), 40), ssl.MemoryBIO(), ssl.MemoryBIO()
+    wire.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    session = trusting().wrap_bio(incoming, outgoing, server_hostname="localhost")
+
+    def drip():
+        for byte in outgoing.read():
+            wire.send(bytes([byte]))
+            node.call("PING")
+
+    while True:
+        with contextlib.suppress(ssl.SSLWantReadError):
+            session.write(b"INCR n\r\nINCR n\r\n")
+            break
+        drip()
+        incoming.write(wire.recv(1 << 16))
+    drip()
+    wire.shutdown(socket.SHUT_WR)
+    incoming.write(wire.makefile("rb").read())
+    assert session.read() == b":1\r\n:2\r\n"
+    client, values = Client(node.tls_port, tls=True), [os.urandom(size) for size in (1, 16384, 70000, 20 << 20)]
+    for value in values * 2:
+        client.send("SET k", value)
+        client.send("GET k")
+    for value in values * 2:
+        assert client.read() == b"OK" and client.read() == value
+
+
+def wrong_port():
+    node = Node()
+    assert Client(node.tls_port)("PING") in ("this port speaks TLS", "closed")
+    node.logs("speaks plain text")
+    assert Client(node.port, tls=True)("PING") == "closed"
+    until(lambda: b"a2_tls_handshakes_failed:2" in node.call("INFO stats"))
+
+
+def client_certificates():
+    for line in "client shop", "authority --dir other", "client shop --dir other":
+        assert a2("certificates " + line).returncode == 0
+    assert "there already" in a2("certificates client shop").stderr
+    assert os.stat("certificates/client.shop.key").st_mode & 0o777 == 0o600
+    node = Node("--tls-ca-cert-file certificates/ca.crt --tls-auth-clients-user CN")
+    name = lambda stem: Client(node.tls_port, tls=True, ssl_certfile=stem + ".crt", ssl_keyfile=stem + ".key")("ACL WHOAMI")
+    assert "nopass is refused" in node.call("ACL SETUSER shop on nopass")
+    node.call("ACL SETUSER shop on +@all")
+    assert name("certificates/client.shop") == b"shop"
+    assert name("other/client.shop") == name("certificates/localhost") == Client(node.tls_port, tls=True)("PING") == "closed"
+    node.call("ACL SETUSER shop off")
+    assert name("certificates/client.shop") == b"default"
+
+
+def reload():
+    node = Node()
+    shown = lambda: dial(node, trusting()).getpeercert(True)
+    client, first = Client(node.tls_port, tls=True), shown()
+    identifier = client("CLIENT ID")
+    a2("certificates server next localhost --days 5")
+    shutil.copy("certificates/next.crt", "certificates/localhost.crt")
+    node.process.send_signal(signal.SIGHUP)
+    node.logs("the old ones stay")
+    assert shown() == first
+    shutil.copy("certificates/next.key", "certificates/localhost.key")
+    assert node.call("CONFIG SET tls-cert-file certificates/localhost.crt") == b"OK"
+    assert shown() != first and client("CLIENT ID") == identifier
+    node.logs("expires soon")
+
+
+def tools():
+    node = Node()
+    trust, port = "--cacert certificates/ca.crt", node.tls_port
+    node.call("SET k", "x" * 300000)
+    assert len(a2(f"console {trust} -p {port} GET k").stdout) > 300000
+    assert "PONG" in a2(f"console --insecure -p {port} PING").stdout
+    assert "verify failed" in a2(f"console -u rediss://127.0.0.1:{port} PING").stderr
+    assert "mismatch" in a2(f"console {trust} --sni elsewhere -p {port} PING").stderr
+    for line in f"bench {trust} -p {port} -n 200 -c 3 -t set", f"inspect digest {trust} --node 127.0.0.1:{port}", f"console {trust} -p {port} :nodes":
+        result = a2(line)
+        assert result.returncode == 0, result
+
+
+def relay(node, opens_tls=False):
+    """A port that passes links on to the node, and what it has seen."""
+    listener, seen = socket.create_server(("127.0.0.1", 0)), bytearray()
+
+    def carry(near):
+        with contextlib.suppress(OSError), near:
+            far = socket.create_connection(("127.0.0.1", node()))
+            if opens_tls:
+                context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+                context.load_cert_chain("certificates/localhost.crt", "certificates/localhost.key")
+                near, far = context.wrap_socket(near, server_side=True), ssl._create_unverified_context().wrap_socket(far)
+            while True:
+                for ready in select.select([near, far], [], [])[0]:
+                    if not (piece := ready.recv(1 << 20)):
+                        return
+                    seen.extend(piece)
+                    (far if ready is near else near).sendall(piece)
+
+    def accept():
+        while True:
+            threading.Thread(target=carry, args=[listener.accept()[0]], daemon=True).start()
+
+    threading.Thread(target=accept, daemon=True).start()
+    return f"127.0.0.1:{listener.getsockname()[1]}", seen
+
+
+def links():
+    """In the middle of a change of the secret."""
+    address, seen = relay(lambda: first.peer_port)
+    first = Node(f"--advertise {address} --peer-secret-file " + write("one", "".join(SECRETS)))
+    second = Node(f"--peer {address} --peer-secret-file " + write("two", "".join(reversed(SECRETS))), 2)
+    until(lambda: second.call("SET k", "in the clear" * 1000) == b"OK")
+    until(lambda: first.call("EXISTS k") == 1)
+    assert len(seen) > 1000 and b"in the clear" not in seen
+    Node(f"--peer {address} --peer-plaintext --peer-secret-file one", 3).logs("does not encrypt")
+
+
+def middleman():
+    address, _ = relay(lambda: first.peer_port, opens_tls=True)
+    first = Node(f"--advertise {address} --peer-secret-file " + write("one", SECRETS[0]))
+    for node in Node(f"--peer {address} --peer-secret-file one", 2), first:
+        node.logs("a proxy between them")
+
+
+def revocation():
+    """On a node that joins late, was cut off, and was killed."""
+    first = Node("--peer-secret-file " + write("one", SECRETS[0]))
+    for number in range(60):
+        first.call(f"ACL SETUSER u{number} on >pass ~* +@all")
+    second = Node(f"--peer 127.0.0.1:{first.peer_port} --peer-secret-file one --fsync always", 2)
+    deleted, remade, kept = (second.user(f"u{number}") for number in range(3))
+    first.call("A2.LINK 2 DOWN")
+    for line in "ACL DELUSER u0 u1", "ACL SETUSER u1 on >other +@all", "FLUSHALL", "A2.LINK 2 UP":
+        first.call(line)
+    assert deleted.read() == remade.read() == "closed" and kept("PING") == b"PONG"
+    users = first.call("ACL LIST")
+    until(lambda: second.call("ACL LIST") == users)
+    until(lambda: second.call("SET synced 1") == b"OK")
+    for node in first, second:
+        node.process.kill()
+        node.process.wait()
+    second.start()
+    assert second.call("ACL LIST") == users and len(users) == 60
+
+
+def connected_clients():
+    node = Node()
+    node.call("ACL SETUSER u on >pass ~* &* +@all")
+    plain, queued, blocked, subscriber, pardoned, monitor, cache = (node.user("u") for _ in range(7))
+    assert plain("GET b") is None and queued("MULTI") and queued("SET b 1") == b"QUEUED"
+    subscriber("SUBSCRIBE b")
+    plain(f"CLIENT TRACKING ON BCAST REDIRECT {cache('CLIENT ID')}")
+    cache("SUBSCRIBE __redis__:invalidate")
+    pardoned("SUBSCRIBE a")
+    blocked.send("BLPOP b 0")
+    until(lambda: b"blocked_clients:1" in node.call("INFO clients"))
+    monitor("MONITOR")
+    node.call("ACL SETUSER u resetkeys ~a* resetchannels &a &__redis__:* -monitor")
+    for reply in plain("GET b"), queued("EXEC")[0], blocked.read(), plain("EVAL return(redis.call('get','b')) 0"):
+        assert "o permission" in str(reply), reply
+    assert plain("EVAL return{redis.acl_check_cmd('get','a'),redis.acl_check_cmd('get','b')} 0") == [1, None]
+    for line in "PUBLISH b m", "PUBLISH a m", "MSET b 1 a 1":
+        node.call(line)
+    assert subscriber.read() == monitor.read() == "closed" and pardoned.read()[2] == b"m" and cache.read()[2] == [b"a"]
+
+
+def user_file():
+    assert "users:2" in a2("serve --check-config --aclfile " + write("users", "user a\nuser b +nothing")).stderr
+    node = Node("--aclfile " + write("users", "# Ours.\nuser a on >pass +ping (+get %R~x*)\nuser b on >pass"))
+    kept, gone, users = node.user("a"), node.user("b"), node.call("ACL LIST")
+    assert node.call("ACL SAVE") == node.call("ACL LOAD") == b"OK" and node.call("ACL LIST") == users
+    write("users", "user a\nuser a")
+    assert "Duplicate" in node.call("ACL LOAD") and kept("GET x") is None
+    write("users", "user a on +ping")
+    assert node.call("ACL LOAD") == b"OK" and gone.read() == "closed" and "permissions" in kept("GET x")
+    node.call("CONFIG SET requirepass pass")
+    assert "required" in Client(node.port)("PING") and node.user("default")
+
+
+def secrets_stay_hidden():
+    node = Node("--slowlog-log-slower-than 0")
+    monitor = Client(node.port)
+    monitor("MONITOR")
+    for line in "ACL SETUSER u >hidden", "CONFIG SET requirepass hidden", "AUTH hidden", "HELLO 2 AUTH default hidden", "ECHO end":
+        node.call(line)
+    while b"end" not in (line := monitor.read()):
+        assert b"hidden" not in line, line
+    assert "hidden" not in str(node.call("SLOWLOG GET 99")) + open("log1").read()
+
+
+def keys_outside():
+    """Two nodes differ only in keys that the user may not touch. Its replies must not tell them apart, and the keys stay."""
+    seed = int(os.environ.get("A2_SEED", 1))
+    print("seed", seed)
+    chance, nodes = random.Random(seed), [Node(number=number) for number in (1, 2)]
+    makers = ["SET %s 1", "RPUSH %s 1 2", "SADD %s 1", "HSET %s 1 1", "GEOADD %s 1 1 1", "XADD %s 1 1 1", "PFADD %s 1"]
+    for node in nodes:
+        node.call("ACL SETUSER u on >pass ~a* +@all")
+    for number, maker in enumerate(makers):
+        nodes[0].call(maker % f"b{number}")
+    clients, digests = [node.user("u") for node in nodes], lambda: [node.call("DEBUG DIGEST") for node in nodes]
+    before, pairs = digests(), lambda flat: dict(zip(flat[::2], flat[1::2]))
+
+    def words(argument):
+        argument = pairs(argument)
+        flags, parts, name = argument.get(b"flags", []), argument.get(b"arguments", []), argument[b"name"]
+        if b"optional" in flags and chance.random() < 0.6:
+            return []
+        made = [argument[b"token"]] if b"token" in argument else []
+        if parts:
+            return made + sum(map(words, [chance.choice(parts)] if argument[b"type"] == b"oneof" else parts), [])
+        if argument[b"type"] == b"pure-token":
+            return made
+        if name != b"numkeys" and any(part in name for part in (b"key", b"dest", b"source", b"src", b"dst")):
+            return made + [chance.choice("aab") + str(chance.randrange(7)) for _ in range(1 + (b"multiple" in flags) * chance.randrange(2))]
+        return made + [chance.choice(["b*", "store"] if b"pattern" in name else "1112")]
+
+    rows = [row for top in nodes[0].call("COMMAND") for row in [top] + top[9] if row[8] and b"no_multi" not in row[2]]
+    refused = 0
+    for row in rows:
+        name, syntax = row[0].decode().split("|"), pairs(nodes[0].call("COMMAND DOCS", row[0])[1])[b"arguments"]
+        for node in nodes:
+            for number, maker in enumerate(makers):
+                node.call(f"DEL a{number}"), node.call(maker % f"a{number}")
+        for turn in range(12):
+            call = name + sum(map(words, syntax), [])
+            way = 1 if b"blocking" in row[2] else turn % 3
+            ways = [[call], [["MULTI"], call, ["EXEC"]], [["EVAL", "return redis.pcall(unpack(ARGV))", 0] + call]]
+            replies = [str([client(*step) for step in ways[way]]) for client in clients]
+            refused += "permissions" in replies[0]
+            if any(str(word).startswith(("b*", *(f"b{number}" for number in range(7)))) for word in call):
+                assert replies[0] == replies[1], (call, replies)
+    for node in nodes:
+        for database in 2, 1, 0:
+            node.call(f"SELECT {database}"), node.call("DEL", *(f"a{number}" for number in range(7)))
+    assert digests() == before and len(rows) < refused < 9 * len(rows), refused
+
+
+def rights_as_in_redis():
+    """A rule written for Redis allows the same here: categories, and what is done with each key."""
+    node, port = Node(), free_port()
+    program = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", ""]
+    cleanup.callback(subprocess.Popen(program, stdout=subprocess.DEVNULL).kill)
+    oracle = Client(port)
+    until(lambda: oracle("PING") == b"PONG")
+
+    def rights(call):
+        flags = lambda spec: set(spec[spec.index(b"flags") + 1])
+        uses = lambda specs: [(b"access" in each, bool(each & {b"insert", b"update", b"delete"})) for each in map(flags, specs) if b"not_key" not in each]
+        return {row[0]: (set(row[6]), uses(row[8])) for top in call("COMMAND") for row in [top] + top[9]}
+
+    ours, theirs = rights(node.call), rights(oracle)
+    # Redis 8 counts these among @blocking.
+    del ours[b"wait"], ours[b"waitaof"]
+    differences = [f"{name} {ours[name]} {theirs[name]}" for name in ours if theirs.get(name, ours[name]) != ours[name]]
+    assert not differences, "\n".join(differences)
+
+
+with tempfile.TemporaryDirectory() as directory, cleanup:
+    os.chdir(directory)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    for line in "certificates authority", "certificates server localhost 127.0.0.1":
+        made = a2(line)
+        assert made.returncode == 0, made
+    try:
+        globals()[sys.argv[2]]()
+    except BaseException:
+        for name in sorted(name for name in os.listdir() if name.startswith("log")):
+            print(name, open(name).read()[-2000:])
+        raise
