@@ -71,9 +71,9 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         (19, listpacks + [1, 2, 3, 1, 1, 0, 0, 9] + group([4], time), "stream", redis),
         (21, listpacks + [1, 2, 3, 1, 1, 0, 0, 9] + group([4], time + time), "stream", redis),
         // With deadlines of fields.
-        (24, future + [1, 5] + one + one, "hash a,a", "REDIS0012"),
-        (25, future + blob([14, 0, 0, 0, 3, 0, 0x81, 0x61, 2, 5, 1, 0, 1, 0xFF]), "hash a,5", "REDIS0012"),
-        (22, [1] + one + one + future, "hash a,a", "VALKEY080"),
+        (24, future + [1, 5] + one + one, "hash a,a,\(1 << 42 + 4)", "REDIS0012"),
+        (25, future + blob([14, 0, 0, 0, 3, 0, 0x81, 0x61, 2, 5, 1, 0, 1, 0xFF]), "hash a,5,0", "REDIS0012"),
+        (22, [1] + one + one + future, "hash a,a,\(1 << 42)", "VALKEY080"),
     ]
 }()
 
