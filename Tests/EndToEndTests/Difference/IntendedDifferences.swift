@@ -70,12 +70,34 @@ struct IntendedDifference: Sendable {
             commands: "ZRANK, ZREVRANK with a third argument", difference: "WITHSCORE is an option.",
             reason: "a2 follows Redis 7.2."),
         IntendedDifference(
+            commands: "LPOS with RANK -9223372036854775808", difference: "Refused as out of range.",
+            reason: "a2 follows Redis 7.2.",
+            allows: { command, _, actual in
+                command.first?.map { $0 | 0x20 } == Array("lpos".utf8) && command.contains(Array("\(Int64.min)".utf8))
+                    && actual.isError
+            }),
+        IntendedDifference(
             commands: "SRANDMEMBER, HRANDFIELD and ZRANDMEMBER with a count below -10,000,000",
             difference: "Refused as out of range.",
             reason: "Redis answers until its memory is full, and no other client meanwhile."),
         IntendedDifference(
             commands: "OBJECT REFCOUNT, MEMORY USAGE", difference: "Any integer.",
             reason: "They describe the server's own memory layout."),
+        IntendedDifference(
+            commands: "HGETALL, HKEYS, HVALS, SMEMBERS", difference: "The order is free, also for a small key.",
+            reason: "Redis promises none, and regions add elements in different orders."),
+        IntendedDifference(
+            commands: "ZINCRBY on a node with peers",
+            difference: "A sum between 1e-6 and 0.1 is rounded to 17 decimals.",
+            reason: "Concurrent increments add up exactly at that precision."),
+        IntendedDifference(
+            commands: "SWAPDB", difference: "Refused.", reason: "Other nodes write to both databases meanwhile."),
+        IntendedDifference(
+            commands: "CONFIG SET save, appendonly, proc-title-template", difference: "Refused.",
+            reason: "a2 has a log and snapshots of its own in place of RDB and AOF files, and leaves its title alone."),
+        IntendedDifference(
+            commands: "Commands of two connections, sent at the same moment", difference: "Either may run first.",
+            reason: "Connections live on several threads."),
         IntendedDifference(
             commands: "PFCOUNT", difference: "Does not write. GET shows a HyperLogLog whose kept count is unknown.",
             reason: "A write that says nothing would go to every region."),
