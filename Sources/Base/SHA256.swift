@@ -63,5 +63,13 @@ public struct SHA256 {
 
 extension [UInt8] {
     /// Two digits a byte, in lower case.
-    public var hexadecimal: String { map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+    public var hexadecimal: String {
+        let digits = ByteView("0123456789abcdef")
+        return String(unsafeUninitializedCapacity: 2 * count) { text in
+            for (index, byte) in enumerated() {
+                (text[2 * index], text[2 * index + 1]) = (digits[Int(byte >> 4)], digits[Int(byte & 15)])
+            }
+            return 2 * count
+        }
+    }
 }

@@ -1,3 +1,4 @@
+// The macros of OpenSSL that a2 needs, as functions.
 #include "COpenSSL.h"
 
 void a2_tls_configure(SSL_CTX *context, int version_min, int version_max) {

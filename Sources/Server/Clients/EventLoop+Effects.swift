@@ -92,7 +92,7 @@ extension EventLoop {
     ) {
         let session = connection.session
         let after = session.pointee.replyMode
-        if before == .off && after == .on { return }
+        if after == .on { return }
         connection.reply.pointee.truncate(to: mark)
         if connection.pointee.isHeld { connection.pointee.unwantedReplies = mark }
         if before == .skipNext, after == .skipNext {
