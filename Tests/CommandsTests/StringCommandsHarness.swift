@@ -31,7 +31,7 @@ final class StringCommandsHarness {
         storage = .allocate(capacity: Slots.partitionCount)
         for index in 0..<Slots.partitionCount {
             (storage + index).initialize(
-                to: Partition(index: index, replica: replica, databases: 1, hashSeed: 7, pages: .heap))
+                to: Partition(index: index, replica: replica, hashSeed: 7, pages: .heap))
         }
         partitions = PartitionArray(
             first: UnsafeMutableRawPointer(storage), strideBytes: MemoryLayout<Partition>.stride)

@@ -61,7 +61,8 @@ public struct KeyHandle {
 
     /// The same key's place in another database.
     public func inDatabase(_ database: Int) -> KeyHandle {
-        KeyHandle(partition: partition, context: context, database: database, hash: hash, name: name)
+        precondition(database < partition.pointee.databaseCount, "the partition has no database \(database)")
+        return KeyHandle(partition: partition, context: context, database: database, hash: hash, name: name)
     }
 }
 

@@ -49,8 +49,9 @@ extension Subcommand {
     /// TestCatalog of Bench has the same; its tests compare.
     public static let benchTestNames =
         "ping_inline, ping_mbulk, set, get, incr, decr, incrby, append, strlen, getrange, setrange, setnx, getset, "
-        + "setbit, getbit, bitcount, exists, del, expire, ttl, lpush, rpush, lpop, rpop, sadd, hset, spop, zadd, "
-        + "zpopmin, lrange_100, lrange_300, lrange_500, lrange_600, mset, mget"
+        + "setbit, getbit, bitcount, exists, del, expire, ttl, script_load, eval, "
+        + "lpush, rpush, lpop, rpop, sadd, hset, spop, zadd, "
+        + "zpopmin, xadd, xrange, publish, lrange_100, lrange_300, lrange_500, lrange_600, mset, mget"
 
     private static let benchRun = Subcommand(
         "run", "Send requests and measure how fast they are answered.", operands: "[COMMAND [ARGUMENT...]]",
