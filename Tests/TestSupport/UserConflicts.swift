@@ -8,6 +8,9 @@ public enum UserConflicts {
     /// `U` stands for the user. Of an answer the first word counts.
     private static let rows: [(left: String, right: String, answers: KeyValuePairs<String, String>)] = [
         ("DELUSER U", "SETUSER U on >new +set", ["AUTH U new": "WRONGPASS", "ACL DRYRUN U GET a": "ERR"]),
+        ("DELUSER U; SETUSER U on >new", "SETUSER U >evil", ["AUTH U evil": "WRONGPASS", "AUTH U new": "OK"]),
+        ("SETUSER default resetchannels", "SETUSER default -keys", ["ACL DRYRUN default PUBLISH c m": denied]),
+        ("SETUSER U resetkeys", "SETUSER U ~*", ["ACL DRYRUN U GET a": denied]),
         ("SETUSER U off", "SETUSER U on", ["AUTH U old": "WRONGPASS"]),
         (
             "SETUSER U -get", "SETUSER U +set",
@@ -41,7 +44,9 @@ public enum UserConflicts {
         try setLinks(true)
         try setLinks(false)
         // The side that grants is the later one.
-        for row in rows.indices { _ = try run(0, words("ACL " + rows[row].left, row)) }
+        for row in rows.indices {
+            for edit in rows[row].left.split(separator: ";") { _ = try run(0, words("ACL " + edit, row)) }
+        }
         for row in rows.indices { _ = try run(1, words("ACL " + rows[row].right, row)) }
         try setLinks(true)
         var failures: [String] = []

@@ -130,9 +130,8 @@ private func aclSetUser(_ call: inout Invocation) throws(CommandError) {
     guard name.count <= 1024, rules.text.count <= 1 << 20 else {
         throw .fixed("ERR A user's name may take 1 KB, and its rules 1 MB")
     }
-    let births = call.node.users[name]?.births ?? [Array(String(call.context.pointee.random.next(), radix: 16).utf8)]
     try call.store(
-        rules.facts + births.map { UserFact(.birth, $0) },
+        rules.facts,
         renewing: UserRules.joiningSelectors(words).flatMap(UserFact.fields(namedBy:)), of: name)
     call.reply.ok()
 }

@@ -14,7 +14,7 @@ struct CommandRights: Equatable, Sendable {
 
     /// Rules that were written for Redis name these.
     private static let commandsOfRedis: Set = [
-        "asking", "failover", "migrate", "pfdebug", "pfselftest", "psync", "readonly", "readwrite", "replconf",
+        "asking", "failover", "migrate", "pfdebug", "pfselftest", "psync", "replconf",
         "replicaof",
         "restore-asking", "slaveof", "swapdb", "sync",
     ]

@@ -20,7 +20,9 @@ struct Selector: Equatable, Sendable {
 
     init(allChannels: Bool) { if allChannels { channels = [Self.everything] } }
 
-    var allowsEverything: Bool { keys == [.all] && channels == [Self.everything] && !commands.rows.contains(false) }
+    var hasAllKeys: Bool { keys == [.all] }
+    var hasAllChannels: Bool { channels == [Self.everything] }
+    var allowsEverything: Bool { hasAllKeys && hasAllChannels && !commands.rows.contains(false) }
 
     var channelRules: [[UInt8]] { channels.map { "&".utf8 + $0 } }
 

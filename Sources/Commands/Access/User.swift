@@ -5,16 +5,23 @@ public final class User: Sendable {
     public let name: [UInt8]
     let rules: UserRules
     /// A user that is deleted and made again has another.
-    let births: Set<[UInt8]>
+    private let life: UInt64
     /// Nil where the user may do everything.
     public let access: Access?
 
     static let standardName = Array("default".utf8)
     /// Of commands that the node runs by itself.
-    static let unrestricted = User(standardName, .unrestricted, births: [])
+    static let unrestricted = User(standardName, .unrestricted)
 
-    init(_ name: [UInt8], _ rules: UserRules, births: Set<[UInt8]>) {
-        (self.name, self.rules, self.births) = (name, rules, births)
+    /// Of requests over HTTP that need no password. It is in no directory.
+    public static let observer: User = {
+        var rules = UserRules(allChannels: false)
+        try? rules.apply(all: Array("+a2.metrics +a2.ready".utf8).words, allChannels: false)
+        return User(Array("(observer)".utf8), rules)
+    }()
+
+    init(_ name: [UInt8], _ rules: UserRules, life: UInt64 = 0) {
+        (self.name, self.rules, self.life) = (name, rules, life)
         access = rules.root.allowsEverything ? nil : Access([rules.root] + rules.selectors)
     }
 
@@ -25,7 +32,7 @@ public final class User: Sendable {
 
     /// Whether the clients of `former` are this user's.
     public func continues(_ former: User) -> Bool {
-        name == Self.standardName || !births.isDisjoint(with: former.births)
+        life == former.life
     }
 
     var line: [UInt8] { [Array("user".utf8), name, rules.text].spaced }
@@ -60,6 +67,12 @@ public final class Access: Sendable {
             furthest = max(furthest, denial)
         }
         return furthest
+    }
+
+    /// Of a command without arguments.
+    public func mayRun(_ name: StaticString) -> Bool {
+        CommandTable.shared.find(ByteView(name)).map { row in selectors.contains { $0.commands.rows[row.pointee.index] }
+        } ?? false
     }
 
     public func mayRead(key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, .read) } }

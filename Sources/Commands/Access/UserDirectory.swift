@@ -38,6 +38,12 @@ public final class UserDirectory: Sendable {
 
     func facts(of name: [UInt8]) -> Set<UserFact> { state.withLock { $0.facts[name] ?? [] } }
 
+    /// The life that an edit belongs to.
+    func nextLife(of name: [UInt8]) -> UInt64 {
+        let facts = facts(of: name)
+        return facts.life &+ (facts.current.contains(.deleted) ? 1 : 0)
+    }
+
     /// Without `requirepass`.
     func storedRules(of name: [UInt8]) -> UserRules? { Self.rules(name, facts(of: name)) }
 
@@ -103,20 +109,20 @@ public final class UserDirectory: Sendable {
     }
 
     static func hasConflict(_ facts: Set<UserFact>) -> Bool {
-        [.state, .commands, .selectors].contains { field in facts.count { $0.field == field } > 1 }
+        [.state, .commands, .selectors].contains { field in facts.current.count { $0.field == field } > 1 }
     }
 
     private func compile(_ name: [UInt8], _ state: inout State) {
         let facts = state.facts[name] ?? []
         var rules = Self.rules(name, facts)
         if name == User.standardName, let own = state.ownPassword { rules?.add(password: own) }
-        state.users[name] = rules.map { User(name, $0, births: Set(facts.filter { $0.field == .birth }.map(\.value))) }
+        state.users[name] = rules.map { User(name, $0, life: facts.life) }
         changes.add(1, ordering: .releasing)
     }
 
     private static func rules(_ name: [UInt8], _ facts: Set<UserFact>) -> UserRules? {
         if name == User.standardName { return facts.isEmpty ? .unrestricted : UserRules(facts: facts) }
-        return facts.contains(.deleted) || !facts.contains { $0.field == .birth } ? nil : UserRules(facts: facts)
+        return facts.isEmpty || facts.current.contains(.deleted) ? nil : UserRules(facts: facts)
     }
 
     // MARK: the file
@@ -138,14 +144,17 @@ public final class UserDirectory: Sendable {
             do { try rules.apply(all: Array(words[2...]), allChannels: allChannels) } catch {
                 throw ValueError("\(place): \(error.text.text.dropFirst(4)).")
             }
-            let births = self[words[1]]?.births ?? [Array("\(generation)".utf8)]
-            loaded[words[1]] = Set(rules.facts + births.map { UserFact(.birth, $0) })
+            let life = nextLife(of: words[1])
+            loaded[words[1]] = Set(rules.facts.map { $0.inLife(life) })
+        }
+        for (name, facts) in state.withLock({ $0.facts }) where loaded[name] == nil && name != User.standardName {
+            loaded[name] = [.deleted.inLife(facts.life)]
         }
         _ = adopt(loaded)
     }
 
     var fileContents: [UInt8] {
-        all.flatMap { User($0.name, storedRules(of: $0.name) ?? $0.rules, births: []).line + [10] }
+        all.flatMap { User($0.name, storedRules(of: $0.name) ?? $0.rules).line + [10] }
     }
 }
 

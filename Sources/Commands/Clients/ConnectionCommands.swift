@@ -67,7 +67,11 @@ private func select(_ call: inout Invocation) throws(CommandError) {
 
 extension Invocation {
     fileprivate mutating func logIn(_ name: ByteView, password: ByteView) throws(CommandError) {
-        guard let user = node.users.user(name, password: password) else {
+        // EXEC cannot wait for the next second.
+        let isBraked =
+            isInTransaction
+            && node.users.log.withLock { $0.hasGuessedEnough(session, nowMilliseconds: nowMilliseconds) }
+        guard !isBraked, let user = node.users.user(name, password: password) else {
             let event = AccessLog.Event(
                 reason: .auth, place: isInTransaction ? .exec : .topLevel, object: Array("AUTH".utf8),
                 user: Array(name.raw.prefix(AccessLog.textBytesMax)))

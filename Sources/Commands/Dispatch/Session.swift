@@ -8,6 +8,9 @@ public struct Session: ~Copyable {
     public var place: ClientAddress
     /// Where the client connects from: "127.0.0.1:50123".
     public var address: [UInt8] = []
+    /// What it has connected to, in the same form.
+    public var localAddress = ""
+    public var isEncrypted = false
     public var database = 0
     public var isAuthenticated: Bool {
         didSet { if isAuthenticated { isStranger = false } }
@@ -18,7 +21,7 @@ public struct Session: ~Copyable {
     /// That of the user, where the short path finds it with one load.
     public private(set) var access: Access?
     /// It came in without a password while the node had not heard of the cluster's users yet.
-    public private(set) var isOnProbation = false
+    public var isOnProbation = false
     public var name: [UInt8] = []
     public var libraryName: [UInt8] = []
     public var libraryVersion: [UInt8] = []

@@ -25,8 +25,7 @@ enum SecurityNotes {
                     + "CONFIG SET. New connections get the new certificate, and the others stay. Files that do not fit are "
                     + "logged, and change nothing.",
                 "With tls-auth-clients-user, a client is logged in as the user that its certificate names. Make such a user with "
-                    + "resetpass. A certificate that names no user leaves its client with the default user.",
-                "A node with both ports tells its peers the plain one. Give the console each node's TLS address with --node then.",
+                    + "resetpass. A certificate that names no user leaves its client with the default user, so give that a password.",
             ]
         ),
         (
@@ -39,6 +38,8 @@ enum SecurityNotes {
                     + "Of two edits of commands or selectors, only what both allow holds; the log and the flag conflict of ACL GETUSER "
                     + "say so until the next edit. Passwords and patterns are added and removed one by one: resetpass and resetkeys "
                     + "leave those that their node had not seen.",
+                "An edit may have to wait for a long script, until script-time-limit at most. On the script's own node it ends the "
+                    + "script of the user that it names instead.",
                 "requirepass, or password-file, is one more password of the default user, on its node only. Give every node one: "
                     + "a node that starts empty knows only the default user until it has met a peer.",
                 "After 10 wrong passwords within a second from another machine, that machine's next tries wait for the next second.",
@@ -62,9 +63,9 @@ enum SecurityNotes {
                 --password-file password --peer-secret-file secret \e
                 --peer-port 1700$n --peer 127.0.0.1:1700$((n % 3 + 1)) &
         done
-        sleep 3
-        a2 console --cacert certificates/ca.crt -p 7001 --password-file password \e
-            ACL SETUSER shop on '>its-password' '~cart:*' +@all -@dangerous
+        until a2 console --cacert certificates/ca.crt -p 7001 --password-file password \e
+            ACL SETUSER shop on '>its-password' '~cart:*' +@all -@dangerous +info
+        do sleep 1; done
         a2 console --cacert certificates/ca.crt -p 7003 --user shop --askpass
         """#
 }

@@ -32,9 +32,11 @@ extension Invocation {
 public struct LongScript: Sendable {
     public let kind: ScriptKind
     let words: [[UInt8]]
+    fileprivate let user: [UInt8]
     let startMilliseconds: Int64
 
-    public init(_ kind: ScriptKind, _ arguments: Arguments, startMilliseconds: Int64) {
+    public init(_ kind: ScriptKind, _ arguments: Arguments, by user: User, startMilliseconds: Int64) {
+        self.user = user.name
         self.kind = kind
         words = arguments.words
         self.startMilliseconds = startMilliseconds
@@ -90,6 +92,11 @@ public final class ScriptStore: Sendable {
     func removeAll() {
         texts.withLock { $0 = Texts() }
         noteChange()
+    }
+
+    /// A user's script must not keep the operator from revoking that user.
+    public func kill(ofUsers names: ArraySlice<[UInt8]>) {
+        long.withLock { if let user = $0?.user, names.contains(user) { isKilled.store(true, ordering: .relaxed) } }
     }
 
     /// SCRIPT KILL and FUNCTION KILL.

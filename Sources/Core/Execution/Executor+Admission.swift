@@ -56,6 +56,11 @@ extension Executor {
             if command.pointee.flags.contains(.noMulti) {
                 return reject(.notInTransaction, command, reply, session)
             }
+            // A script may take the transaction back, and other clients would have seen the user by then.
+            if transaction.flags.union(command.pointee.flags).contains([.managesUsers, .runsScript]) {
+                return reject(
+                    .fixed("ERR A transaction cannot both edit users and run scripts"), command, reply, session)
+            }
             hasAdmitted = true
             transaction.append(command, arguments)
             reply.pointee.queued()

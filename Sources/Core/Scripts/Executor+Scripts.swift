@@ -106,7 +106,8 @@ extension Executor {
             if isShort { throw .outOfMemory }
         }
         if longScripts == .runHere {
-            let long = LongScript(script.kind, call.arguments, startMilliseconds: call.nowMilliseconds)
+            let long = LongScript(
+                script.kind, call.arguments, by: call.session.user, startMilliseconds: call.nowMilliseconds)
             node.scripts.long.withLock { $0 = long }
         }
         let (database, seed, start) = (call.session.database, context.pointee.random.next(), ticksAtStart)

@@ -30,6 +30,12 @@ extension EventLoop {
                 meetsScript = executor.needsReserved(row, arguments, session)
                 // PING is how an operator's checks learn of a script that does not end.
                 if meetsScript || row.pointee.name.isWord("ping") { refusal = busyRefusal }
+                if meetsScript, row.pointee.flags.contains(.managesUsers),
+                    session.pointee.access?.denial(row, arguments) == nil
+                {
+                    node.scripts.kill(ofUsers: arguments.words[2...])
+                    refusal = nil
+                }
             }
             if refusal == nil, meetsScript || isHeldBack(row, session) || brakes(row, arguments, connection) {
                 hold(slot, connection, .paused)

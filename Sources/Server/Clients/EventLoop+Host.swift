@@ -89,11 +89,12 @@ extension EventLoop {
     // MARK: Mail
 
     func readMail() {
-        for message in shared.mailboxes[index].takeAll() {
+        let messages = shared.mailboxes[index].takeAll()
+        followUsers()
+        for message in messages {
             switch message {
             case .adopt(let descriptor, let client): adopt(descriptor, client)
             case .gather(let gathering):
-                followUsers()
                 answer(gathering)
             case .gathered(let gathering): conclude(gathering)
             case .monitorLine(let line): deliver(line)

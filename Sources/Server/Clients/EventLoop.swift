@@ -71,8 +71,12 @@ final class EventLoop {
     var census = ClientCensus()
     var reports = LoopReports()
     var handshakes = Handshakes()
+    /// Those that have gone leave at the next tick.
+    var httpClients: [ClientAddress] = []
     /// Of the users, when the loop last gave its sessions their rights.
     var usersGeneration: UInt64 = 0
+    /// At the last tick.
+    var wasLoading = true
 
     /// For how long sockets are left alone at most.
     private static let disregardMillisecondsMax = 2

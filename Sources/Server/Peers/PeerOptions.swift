@@ -120,11 +120,13 @@ public struct PeerOptions: Sendable {
             .map { Array($0.last == UInt8(ascii: "\r") ? $0.dropLast() : $0) }
         secret = lines.first ?? []
         // A comment is no secret.
-        otherSecrets = lines.dropFirst().filter { !$0.isEmpty && $0.first != UInt8(ascii: "#") }
+        otherSecrets = lines.dropFirst().filter {
+            (try? Self.checkStrength($0, path)) != nil && $0.first != UInt8(ascii: "#")
+        }
         if secret.isEmpty {
             throw SettingsError(place: path, message: "its first line must be the secret that all nodes share")
         }
-        for secret in [secret] + otherSecrets { try Self.checkStrength(secret, path) }
+        try Self.checkStrength(secret, path)
         if let permissions = Files.permissions(path), permissions & 0o004 != 0 {
             warnings.append("\(path), the peer secret, can be read by every user on this machine: chmod 600 it")
         }

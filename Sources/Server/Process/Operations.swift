@@ -58,6 +58,9 @@ final class Operations {
 
     private func warnIfExposed() {
         guard shared.node.users.standard.admitsAll else { return }
+        if shared.node.settings.text(.tlsAuthClientsUser) != "off" {
+            logger.warning("certificates name users, but every client can become the default user: set password-file")
+        }
         if let warning = Exposure(addresses: addresses, settings: shared.node.settings).warning {
             logger.warning(warning.text, ["addresses": .text(warning.addresses.joined(separator: " "))])
         }

@@ -92,6 +92,13 @@ final class ScriptThread {
         executor.context.pointee.nowMilliseconds = now
         executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
         shared.node.refresh(&executor.context.pointee.access)
+        // The job may have waited for long.
+        let session = job.standIn.session
+        if let user = shared.node.users[session.pointee.user.name], user.continues(session.pointee.user) {
+            session.pointee.user = user
+        } else {
+            session.pointee.isAuthenticated = false
+        }
         executor.startTiming()
         job.command.forEach { command, arguments in
             job.effect = executor.dispatch(command, arguments, reply: job.standIn.reply, session: job.standIn.session)

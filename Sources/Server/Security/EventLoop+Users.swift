@@ -14,6 +14,12 @@ extension EventLoop {
         if node.users.generation != usersGeneration { renewAllUsers() }
     }
 
+    func endProbation() {
+        guard exchange(&wasLoading, with: node.isLoading), !wasLoading else { return }
+        followUsers()
+        for case let connection? in connections.slots { connection.session.pointee.isOnProbation = false }
+    }
+
     private func renewAllUsers() {
         usersGeneration = node.users.generation
         for case let connection? in connections.slots { renewUser(connection) }
@@ -23,6 +29,7 @@ extension EventLoop {
     func renewUser(_ connection: UnsafeMutablePointer<Connection>) {
         let session = connection.session
         let (former, slot) = (session.pointee.user, session.pointee.place.slot)
+        if former === User.observer { return }
         guard let user = node.users[former.name], user.continues(former),
             user.admitsAll || !session.pointee.isOnProbation
         else { return expel(slot, connection) }
@@ -35,11 +42,7 @@ extension EventLoop {
                 return expel(slot, connection)
             }
         }
-        if session.pointee.isMonitor {
-            Transaction(words: [Array("MONITOR".utf8)]).forEach {
-                if access.denial($0, $1) != nil { expel(slot, connection) }
-            }
-        }
+        if session.pointee.isMonitor, !access.mayRun("MONITOR") { return expel(slot, connection) }
         guard case .blocked(let waiter) = connection.pointee.hold else { return }
         waiter.command.forEach { command, arguments in
             guard let refusal = executor.refusal(of: command, arguments, session, in: .topLevel) else { return }
