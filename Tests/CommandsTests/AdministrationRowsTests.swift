@@ -3,18 +3,24 @@
 import Testing
 
 @Suite struct AdministrationRowsTests {
-    private static let noCluster = "-ERR This instance has cluster support disabled"
-
     @Test(
-        "CLUSTER says that there is no Redis cluster",
+        "CLUSTER shows a single node with all slots",
         arguments: [
-            "CLUSTER COUNTKEYSINSLOT 1", "CLUSTER GETKEYSINSLOT 1 10", "CLUSTER KEYSLOT foo", "CLUSTER LINKS",
-            "CLUSTER MEET 127.0.0.1 7000", "CLUSTER MYID", "CLUSTER MYSHARDID", "CLUSTER NODES",
-            "CLUSTER REPLICAS x", "CLUSTER RESET", "CLUSTER SHARDS", "CLUSTER SLOTS",
+            ("CLUSTER COUNTKEYSINSLOT 12182", ":1"), ("CLUSTER GETKEYSINSLOT 12182 10", "*1 $3 foo"),
+            ("CLUSTER KEYSLOT foo", ":12182"),
+            ("CLUSTER COUNTKEYSINSLOT 12183", ":0"), ("CLUSTER COUNTKEYSINSLOT 16384", "-ERR Invalid slot"),
+            ("CLUSTER LINKS", "-ERR"), ("CLUSTER MEET 127.0.0.1 7000", "-ERR"), ("CLUSTER RESET", "-ERR"),
+            ("CLUSTER MYID", "$40"), ("CLUSTER MYSHARDID", "$40"), ("CLUSTER NODES", "connected 0-16383"),
+            ("CLUSTER INFO", "cluster_size:1"),
+            ("CLUSTER REPLICAS x", "*0"), ("CLUSTER SHARDS", "slots *2 :0 :16383"),
+            ("CLUSTER SLOTS", "*1 *3 :0 :16383"),
+            ("READONLY", "+OK"), ("READWRITE", "+OK"), ("A2.READY", "+OK"),
+            ("A2.METRICS", #"redis_db_keys{db="db0"} 1"#),
         ])
-    func cluster(_ line: String) {
+    func cluster(_ line: String, _ expected: String) {
         let harness = NodeHarness()
-        #expect(harness(line: line) == Self.noCluster)
+        _ = harness("SET", "foo", "1")
+        #expect(harness(line: line).contains(expected))
     }
 
     @Test("ACL begins with one user, and without a file")
@@ -68,7 +74,7 @@ import Testing
         #expect(harness("CLIENT", "CACHING", "YES").hasPrefix("-ERR CLIENT CACHING can be called only when"))
         #expect(harness("CLIENT", "TRACKINGINFO").hasPrefix("*6 $5 flags *1 $3 off $8 redirect :-1"))
         #expect(harness("LASTSAVE").hasPrefix(":"))
-        #expect(harness("CLUSTER", "HELP") == Self.noCluster)
+        #expect(harness("CLUSTER", "HELP").contains("SLOTS"))
     }
 }
 

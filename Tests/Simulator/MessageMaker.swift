@@ -120,6 +120,7 @@ public struct MessageMaker {
                                 Topic(Topic.Kind.allCases[$0.random.below(4)], $0.bytes()), begins: $0.flag())
                         })
                 case .publish: .publish(channel: Topic(flag() ? .channel : .shardChannel, bytes()), payload: view)
+                case .entrance: .entrance(Entrance(host: "h", port: UInt16(random.below(9)), tlsPort: 1))
                 case .consent: .consent
                 case .greeting: .greeting(version: UInt8(random.below(4)), nonce: wide())
                 case .proof: .proof(proof)

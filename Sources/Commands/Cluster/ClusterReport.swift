@@ -1,5 +1,6 @@
 /// What the replication of a node last said of itself: read by INFO, ROLE and A2.PEERS on any loop.
 import Base
+import Replication
 
 public struct ClusterReport: Sendable {
     public struct Peer: Sendable {
@@ -9,6 +10,8 @@ public struct ClusterReport: Sendable {
         public var address = ""
         /// Where clients reach it; empty where it has not said.
         public var clientAddress = ""
+        /// Nil while there is no link from it.
+        public var entrance: Entrance?
         /// "member", "joining", "left" or "expelled".
         public var membership = ""
         /// "alive", "unreachable from here", "suspect" or "dead".
@@ -40,6 +43,8 @@ public struct ClusterReport: Sendable {
 
     /// In order of replica.
     public var peers: [Peer] = []
+    /// This node's own; nil where it links with no other.
+    public var entrance: Entrance?
     /// Replicas the cut waits for, this node among them.
     public var counted: [Replica] = []
     public var stableUnixMilliseconds: Int64 = 0

@@ -27,7 +27,7 @@ extension Node {
 
 extension InfoReport {
     private var windowCapacity: UInt64 { UInt64(node.window.capacity) }
-    private var windowBytes: UInt64 { min(node.window.end, windowCapacity) }
+    var windowBytes: UInt64 { min(node.window.end, windowCapacity) }
     private var presentPeers: [ClusterReport.Peer] { cluster.peers.filter(\.isPresent) }
 
     /// What other nodes say of themselves stands in fields that "," and "=" divide, in lines of their own.
@@ -128,7 +128,7 @@ extension InfoReport {
     }
 
     /// The age of the cut: whatever is older is on every member. Alone, 0 once everything has settled.
-    private var stableMilliseconds: Int64 {
+    var stableMilliseconds: Int64 {
         guard cluster.counted.count > 1 else {
             return survey.oldestUnsettledMilliseconds.map { max(nowMilliseconds - $0, 0) } ?? 0
         }

@@ -83,7 +83,9 @@ extension Invocation {
 private func peers(_ call: inout Invocation) throws(CommandError) {
     let report = call.node.cluster.withLock { $0 }
     call.reply.array(report.peers.count)
-    for peer in report.peers { call.reply.peer(peer, pendingBytes: call.node.pendingBytes(of: peer)) }
+    for peer in report.peers {
+        call.reply.peer(peer, pendingBytes: call.node.pendingBytes(of: peer), isEncrypted: call.session.isEncrypted)
+    }
 }
 
 extension Node {
@@ -96,14 +98,17 @@ extension Node {
 }
 
 extension ReplyWriter {
-    fileprivate mutating func peer(_ peer: ClusterReport.Peer, pendingBytes: UInt64) {
+    fileprivate mutating func peer(_ peer: ClusterReport.Peer, pendingBytes: UInt64, isEncrypted: Bool) {
+        let encryptedAddress = peer.entrance.flatMap {
+            isEncrypted ? try? PeerAddress(host: $0.host, port: Int($0.tlsPort)).description : nil
+        }
         map(22)
         field("id", Int64(peer.replica.node))
         field("generation", Int64(peer.replica.generation))
         field("name", peer.name)
         field("region", peer.region)
         field("address", peer.address)
-        field("client-address", peer.clientAddress)
+        field("client-address", encryptedAddress ?? peer.clientAddress)
         field("membership", peer.membership)
         field("health", peer.health)
         field("outgoing", peer.outgoing)

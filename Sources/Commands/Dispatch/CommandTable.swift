@@ -24,7 +24,7 @@ public struct CommandTable: @unchecked Sendable {
         streamReadCommands, groupCommands, pendingCommands, streamInfoCommands,
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, memoryCommands, configurationCommands, infoCommands, debugCommands, accessCommands,
-        a2Commands, digestCommands, peerCommands,
+        a2Commands, digestCommands, peerCommands, clusterCommands, metricsCommands,
     ])
 
     public init(groups: [[Command]]) {

@@ -10,6 +10,27 @@ enum ApplicationNotes {
 
     private static let topics: [(title: String, texts: [String])] = [
         (
+            "Cluster clients",
+            [
+                "CLUSTER SLOTS, SHARDS and NODES spread the slots over the living nodes of the asked node's --region. A node that is "
+                    + "silent for 3 seconds loses its slots to the others. Every node still has and takes every key, and none answers MOVED. "
+                    + "So ask one node for KEYS, SCAN and DBSIZE: a client that asks all gets each key once from each.",
+                "Behind NAT, give the cluster-announce options. Clients that look at INFO first, as redis-py 5 does, need --cluster-enabled.",
+            ]
+        ),
+        (
+            "HTTP",
+            [
+                "With --http, /metrics is A2.METRICS, /ready is A2.READY, and /health says that all loops turn. These need no password. "
+                    + "The path / is a status page. a2-generate(1) writes a dashboard and alerts.",
+                "Commands have the form of Upstash's REST API: /set/KEY/VALUE, or a POST of one JSON array to /, or of several to /pipeline "
+                    + "or /multi-exec. /api/kv/KEY reads and writes the field value of a JSON object. Commands that wait, subscribe or "
+                    + "change the connection are refused. A request may take 1 MB. Replies of more than 64 MB close the connection.",
+                "Send PASSWORD or USER:PASSWORD as Authorization, Bearer or Basic; --http-tls keeps it secret. Without a password, "
+                    + "commands are served only at localhost. Requests that another site has caused are refused.",
+            ]
+        ),
+        (
             "Queues",
             [
                 "Where clients of several nodes wait on one key with BLPOP and its kin, or read one consumer group, the nodes take "

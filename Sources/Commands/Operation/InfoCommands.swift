@@ -102,7 +102,7 @@ struct InfoReport {
         case .commandstats: commandStatistics
         case .errorstats: errorStatistics
         case .latencystats: latencyStatistics
-        case .cluster: [("cluster_enabled", "0")]
+        case .cluster: [("cluster_enabled", settings.flag(.clusterEnabled) ? "1" : "0")]
         case .keyspace: keyspace
         }
     }

@@ -1,4 +1,4 @@
-/// The server as a whole: its time, its role, its end; and what a2 is not, a cluster or a host of modules.
+/// The server as a whole: its time, its role, its end; and what a2 is not, a host of modules.
 import Base
 import Options
 import RESP
@@ -55,27 +55,6 @@ let serverCommands: [Command] = [
                 since: "7.0.0", "Loads a module using extended parameters."),
             moduleRow("UNLOAD", 3, "name", since: "4.0.0", "Unloads a module."),
         ]),
-    Command(
-        name: "CLUSTER", arity: -2, summary: "A container for Redis Cluster commands.", since: "3.0.0",
-        group: "cluster", complexity: "Depends on subcommand.",
-        subcommands: [
-            clusterRow("COUNTKEYSINSLOT", [.stale], 3, "slot", "Returns the number of keys in a hash slot."),
-            clusterRow("GETKEYSINSLOT", [.stale], 4, "slot count", "Returns the key names in a hash slot."),
-            clusterRow("HELP", [.stale], 2, "", "Returns helpful text about the different subcommands."),
-            clusterRow("INFO", [.stale], 2, "", "Returns information about the state of a node."),
-            clusterRow("KEYSLOT", [.stale], 3, "key", "Returns the hash slot for a key."),
-            clusterRow("LINKS", [.stale], 2, "", "Returns a list of all TCP links to and from peer nodes."),
-            clusterRow(
-                "MEET", [.admin, .stale], -4, "ip port [cluster-bus-port]",
-                "Forces a node to handshake with another node."),
-            clusterRow("MYID", [.stale], 2, "", "Returns the ID of a node."),
-            clusterRow("MYSHARDID", [.stale], 2, "", "Returns the shard ID of a node."),
-            clusterRow("NODES", [.stale], 2, "", "Returns the cluster configuration for a node."),
-            clusterRow("REPLICAS", [.admin, .stale], 3, "node-id", "Lists the replica nodes of a master node."),
-            clusterRow("RESET", [.admin, .noScript, .stale], -2, "[HARD | SOFT]", "Resets a node."),
-            clusterRow("SHARDS", [.stale], 2, "", "Returns the mapping of cluster slots to shards."),
-            clusterRow("SLOTS", [.stale], 2, "", "Returns the mapping of cluster slots to nodes."),
-        ]),
 ]
 
 private func moduleRow(
@@ -85,14 +64,6 @@ private func moduleRow(
         name: name, arity: arity, flags: [.admin, .noScript, .noAsyncLoading], arguments: arguments,
         summary: summary,
         since: since, group: "server", handler: moduleRefused)
-}
-
-private func clusterRow(
-    _ name: StaticString, _ flags: CommandFlags, _ arity: Int, _ arguments: StaticString, _ summary: StaticString
-) -> Command {
-    Command(
-        name: name, arity: arity, flags: flags, arguments: arguments, summary: summary, since: "3.0.0",
-        group: "cluster", handler: clusterRefused)
 }
 
 extension Invocation {
@@ -229,9 +200,4 @@ private func moduleRefused(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func moduleHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp(["LIST", "    Return a list of loaded modules."])
-}
-
-@Sendable
-private func clusterRefused(_ call: inout Invocation) throws(CommandError) {
-    throw .fixed("ERR This instance has cluster support disabled")
 }

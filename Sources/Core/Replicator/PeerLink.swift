@@ -17,6 +17,8 @@ final class PeerLink {
     let output: UnsafeMutablePointer<ByteBuffer>
     /// What puts a seal on them; nil where the cluster has no secret.
     let sealed: SealedConnection?
+    /// What the upstream has said of itself.
+    var entrance: Entrance?
     /// The pieces of a state that is coming.
     let state: UnsafeMutablePointer<ByteBuffer>
     /// Where large messages wait, and are put together.

@@ -44,6 +44,7 @@ extension Replicator {
         for other in members.replicas where other != replica {
             if let entry = members.current(other) { report.peers.append(status(entry, now)) }
         }
+        report.entrance = settings.entrance
         node.cluster.withLock { $0 = report }
         executor.publishCounters()
     }
@@ -77,6 +78,7 @@ extension Replicator {
             status.outgoing = "connecting"
         }
         if let link = peer.downstream.flatMap({ link($0) }), link.isEstablished {
+            status.entrance = link.entrance
             status.partitionsMissing = repair.count(link: link.number)
             status.incoming = hasHoles(link) || status.partitionsMissing > 0 ? "syncing" : "up"
             // What was measured before says nothing of a stream that has stopped or lacks something.

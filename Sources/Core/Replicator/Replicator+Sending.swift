@@ -22,6 +22,7 @@ extension Replicator {
         }
         link.tell(members)
         tell(node.interest.everything(), link)
+        if let entrance = settings.entrance { link.send(.entrance(entrance)) }
         sendVersions(link)
     }
 

@@ -19,7 +19,6 @@ public enum CompatibilityOptions {
         ("appendfilename", "appendonly.aof"),
         ("auto-aof-rewrite-min-size", "67108864"),
         ("auto-aof-rewrite-percentage", "100"),
-        ("cluster-enabled", "no"),
         ("cluster-node-timeout", "15000"),
         ("daemonize", "no"),
         ("dbfilename", "dump.rdb"),

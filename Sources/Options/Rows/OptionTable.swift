@@ -7,6 +7,8 @@ import Base
 public enum Option: Int, CaseIterable, Sendable {
     case config, nodeID, name, region, cluster, ephemeral
     case bind, port, tcpBacklog, tcpKeepalive, timeout, maxclients, threads
+    case http, httpTLS, readyLagSeconds
+    case clusterEnabled, clusterAnnounceIP, clusterAnnounceHostname, clusterAnnouncePort, clusterAnnounceTLSPort
     case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
     case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
@@ -27,6 +29,8 @@ public enum Option: Int, CaseIterable, Sendable {
     private static let names = [
         "config", "node-id", "name", "region", "cluster", "ephemeral",
         "bind", "port", "tcp-backlog", "tcp-keepalive", "timeout", "maxclients", "threads",
+        "http", "http-tls", "ready-lag-seconds", "cluster-enabled", "cluster-announce-ip", "cluster-announce-hostname",
+        "cluster-announce-port", "cluster-announce-tls-port",
         "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
         "stability-timeout", "repair-interval",
         "protected-mode", "requirepass", "password-file", "enable-debug-command",
@@ -97,6 +101,25 @@ public enum OptionTable {
             .maxclients, section: "network", .integer(1...Int(UInt32.max)), "10000", changeable: true,
             "Connections served at once."),
         OptionRow(.threads, section: "network", .integer(0...256), "0", "Event loops; 0 is one per core."),
+        OptionRow(
+            .http, section: "network", .text, "",
+            "Where to serve metrics, probes, commands and a status page over HTTP, such as 127.0.0.1:9121."),
+        OptionRow(.httpTLS, section: "network", .flag, "no", "Serve that over TLS, with the settings of tls-port."),
+        OptionRow(
+            .readyLagSeconds, section: "network", .integer(natural), "0", changeable: true,
+            "Lag or silence of a peer at which /ready fails; 0 never. A cut between regions then stops all nodes."),
+        OptionRow(
+            .clusterEnabled, section: "network", .flag, "no", changeable: true,
+            "Say cluster_enabled:1 in INFO, which some cluster clients insist on. CLUSTER answers either way."),
+        OptionRow(
+            .clusterAnnounceIP, section: "network", .text, "",
+            "Address that cluster clients are told; the host of advertise when empty."),
+        OptionRow(.clusterAnnounceHostname, section: "network", .text, "", "Name that they are told in its place."),
+        OptionRow(
+            .clusterAnnouncePort, section: "network", .integer(0...65535), "0", "Port that they are told; 0 is port."),
+        OptionRow(
+            .clusterAnnounceTLSPort, section: "network", .integer(0...65535), "0",
+            "The same for clients with TLS; 0 is tls-port."),
     ]
 
     private static let peerRows = [

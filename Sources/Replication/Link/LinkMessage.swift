@@ -29,6 +29,8 @@ public enum LinkMessage: Equatable {
     case interest([InterestChange])
     /// PUBLISH: it follows every frame that was written before it.
     case publish(channel: Topic, payload: ByteView)
+    /// Once on each link.
+    case entrance(Entrance)
 
     // From the downstream.
     case acknowledgement(Acknowledgement)
@@ -54,7 +56,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case hello = 1
     case challenge, consent, welcome, refuse, greeting, proof
     case frames = 16
-    case jumped, heartbeat, acknowledgement, piece, interest, publish
+    case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance
     case members = 32
     case versionsRequest, versions, stateRequest, state, digestRequest, digestReply, keyStatesRequest
     case keyStates, probe, probeReply

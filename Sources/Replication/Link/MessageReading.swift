@@ -76,6 +76,7 @@ extension LinkMessage {
                 return nil
             }
             return .publish(channel: channel, payload: reader.rest())
+        case .entrance: return reader.entrance().map { .entrance($0) }
         case .versionsRequest: return .versionsRequest
         case .versions:
             guard let applied = reader.appliedFences(),
@@ -227,6 +228,11 @@ extension ByteReader {
         return PeerIdentity(
             cluster: cluster, replica: replica, incarnation: incarnation, name: name, region: region, address: address,
             clientPort: littleEndian(UInt16.self))
+    }
+
+    fileprivate mutating func entrance() -> Entrance? {
+        guard let host = text(bytesMax: MessageEnvelope.nameBytesMax) else { return nil }
+        return Entrance(host: host, port: littleEndian(UInt16.self), tlsPort: littleEndian(UInt16.self))
     }
 
     fileprivate mutating func memberEntry() -> MemberEntry? {

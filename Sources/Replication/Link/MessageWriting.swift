@@ -107,6 +107,7 @@ extension ByteBuffer {
             append(bytes)
         case .heartbeat(let heartbeat): append(heartbeat)
         case .interest(let changes): append(interest: changes)
+        case .entrance(let entrance): append(entrance)
         case .publish(let channel, let payload):
             append(channel)
             append(payload)
@@ -217,6 +218,12 @@ extension ByteBuffer {
         append(varint: heartbeat.memoryLimitBytes)
     }
 
+    private mutating func append(_ entrance: Entrance) {
+        append(text: entrance.host, bytesMax: MessageEnvelope.nameBytesMax)
+        append(littleEndian: entrance.port)
+        append(littleEndian: entrance.tlsPort)
+    }
+
     private mutating func append(_ entry: MemberEntry) {
         append(entry.replica)
         append(littleEndian: entry.incarnation)
@@ -301,6 +308,7 @@ extension LinkMessage {
         case .probe: .probe
         case .interest: .interest
         case .publish: .publish
+        case .entrance: .entrance
         case .probeReply: .probeReply
         }
     }

@@ -13,6 +13,7 @@ public struct ReplicationSettings: Sendable {
     public var advertise: PeerAddress
     /// Where clients reach this node, on the same host; 0: peers are not told.
     public var clientPort: UInt16 = 0
+    public var entrance: Entrance?
     /// Dialled without being asked; the rest of the cluster is learned from them.
     public var seeds: [PeerAddress]
     /// Keys that a node which dials may prove in place of `linkKey`.

@@ -38,6 +38,7 @@ extension LogPump {
         let took = (SystemClock.monotonicNanoseconds - start) / 1000
         counts.syncs &+= 1
         counts.lastSyncMicroseconds = took
+        counts.syncDurations.add(microseconds: took)
         counts.slowestSyncMicroseconds = max(counts.slowestSyncMicroseconds, took)
         isDiskQuick.store(took < Self.quickSyncMicroseconds, ordering: .relaxed)
         noteDurable()
@@ -108,6 +109,7 @@ extension LogPump {
             $0.segmentCount = segments
             $0.batches = counts.batches
             $0.syncs = counts.syncs
+            $0.syncDurations = counts.syncDurations
             $0.lastSyncMicroseconds = counts.lastSyncMicroseconds
             $0.slowestSyncMicroseconds = counts.slowestSyncMicroseconds
             $0.diskIsFull = counts.diskIsFull

@@ -17,6 +17,7 @@ extension Replicator where Lending == PartitionLocks {
         var replication = options.replicationSettings(
             shared.node.settings, advertise: options.advertised(listeners: listeners) ?? PeerAddress.unreachable)
         replication.clientPort = UInt16(clamping: shared.node.process.readings().port)
+        if !listeners.isEmpty { replication.entrance = shared.node.entrance(at: replication.advertise.host) }
         if let incarnation { replication.incarnation = incarnation }
         self.init(
             node: shared.node, lending: shared.locks, settings: replication,

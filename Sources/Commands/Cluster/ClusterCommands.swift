@@ -1,0 +1,161 @@
+/// CLUSTER, so that clients of Redis Cluster spread their load over a region. No node ever answers MOVED.
+import Base
+import Engine
+import RESP
+
+let clusterCommands: [Command] = [
+    Command(
+        name: "CLUSTER", arity: -2, summary: "A container for Redis Cluster commands.", since: "3.0.0",
+        group: "cluster", complexity: "Depends on subcommand.",
+        subcommands: [
+            row("COUNTKEYSINSLOT", .walks, 3, "slot", "Returns the number of keys in a hash slot.", keysInSlot),
+            row("GETKEYSINSLOT", .walks, 4, "slot count", "Returns the key names in a hash slot.", keysInSlot),
+            row("HELP", [], 2, "", "Returns helpful text about the different subcommands.") { $0.replyHelpFromRows() },
+            row("INFO", [], 2, "", "Returns information about the state of a node.", information),
+            row("KEYSLOT", [], 3, "key", "Returns the hash slot for a key.") {
+                $0.reply.integer(Slots.slot(of: $0.arguments[2]))
+            },
+            row("LINKS", [], 2, "", "Refused: A2.PEERS shows the links.", refuse),
+            row("MEET", .admin, -4, "ip port [cluster-bus-port]", "Refused: a node joins with --peer.", refuse),
+            row("MYID", [], 2, "", "Returns the ID of a node.", ownID),
+            row("MYSHARDID", [], 2, "", "Returns the shard ID of a node.", ownID),
+            row("NODES", [], 2, "", "Returns the cluster configuration for a node.", nodes),
+            row("REPLICAS", .admin, 3, "node-id", "Returns no nodes: each is a master.") { $0.reply.array(0) },
+            row("RESET", [.admin, .noScript], -2, "[HARD | SOFT]", "Refused: a node leaves with A2.LEAVE.", refuse),
+            row("SHARDS", [], 2, "", "Returns the mapping of cluster slots to shards.", shards),
+            row("SLOTS", [], 2, "", "Returns the mapping of cluster slots to nodes.", slots),
+        ]),
+    mode("READONLY"), mode("READWRITE"),
+]
+
+private func row(
+    _ name: StaticString, _ flags: CommandFlags, _ arity: Int, _ arguments: StaticString, _ summary: StaticString,
+    _ handler: @escaping Handler
+) -> Command {
+    Command(
+        name: name, arity: arity, flags: flags.union(.stale), arguments: arguments, summary: summary, since: "3.0.0",
+        group: "cluster", handler: handler)
+}
+
+private func mode(_ name: StaticString) -> Command {
+    Command(
+        name: name, arity: 1, flags: [.loading, .stale, .fast],
+        summary: "Changes nothing: every node reads and writes every key.",
+        since: "3.0.0", group: "cluster", categories: "@connection"
+    ) { $0.reply.ok() }
+}
+
+@Sendable
+private func refuse(_ call: inout Invocation) throws(CommandError) {
+    throw .fixed("ERR There is no cluster bus: nodes join with --peer, leave with A2.LEAVE and are shown by A2.PEERS")
+}
+
+@Sendable
+private func ownID(_ call: inout Invocation) throws(CommandError) {
+    call.reply.bulk(SlotMap.id(call.node.replica.node, call.node.settings))
+}
+
+@Sendable
+private func information(_ call: inout Invocation) throws(CommandError) {
+    let count = SlotMap(call.node, for: call.session).homes.count
+    let fields = [
+        "state:ok", "slots_assigned:\(Slots.count)", "slots_ok:\(Slots.count)", "slots_pfail:0", "slots_fail:0",
+        "known_nodes:\(count)", "size:\(count)", "current_epoch:255", "my_epoch:\(call.node.replica.node)",
+    ]
+    fields.map { "cluster_\($0)\r\n" }.joined().withBytes { call.reply.verbatim("txt", $0) }
+}
+
+@Sendable
+private func nodes(_ call: inout Invocation) throws(CommandError) {
+    let (own, now) = (call.node.replica.node, call.nowMilliseconds)
+    let lines = SlotMap(call.node, for: call.session).homes.map { home in
+        "\(home.id) \(home.host):\(home.port)@0 \(home.number == own ? "myself," : "")master - 0 \(now) \(home.number) connected"
+            + home.slots.map { " \($0.lowerBound)-\($0.upperBound)" }.joined() + "\n"
+    }
+    lines.joined().withBytes { call.reply.verbatim("txt", $0) }
+}
+
+@Sendable
+private func slots(_ call: inout Invocation) throws(CommandError) {
+    let ranges = SlotMap(call.node, for: call.session).homes.flatMap { home in
+        home.slots.map { (slots: $0, home: home) }
+    }
+    call.reply.array(ranges.count)
+    for (slots, home) in ranges.sorted(by: { $0.slots.lowerBound < $1.slots.lowerBound }) {
+        call.reply.array(3)
+        call.reply.integer(slots.lowerBound)
+        call.reply.integer(slots.upperBound)
+        call.reply.array(4)
+        call.reply.bulk(home.host)
+        call.reply.integer(home.port)
+        call.reply.bulk(home.id)
+        call.reply.map(0)
+    }
+}
+
+@Sendable
+private func shards(_ call: inout Invocation) throws(CommandError) {
+    let homes = SlotMap(call.node, for: call.session).homes
+    call.reply.array(homes.count)
+    for home in homes {
+        call.reply.map(2)
+        call.reply.bulk("slots")
+        call.reply.array(2 * home.slots.count)
+        for bound in home.slots.flatMap({ [$0.lowerBound, $0.upperBound] }) { call.reply.integer(bound) }
+        call.reply.bulk("nodes")
+        call.reply.array(1)
+        call.reply.map(7)
+        for word in ["id", home.id, call.session.isEncrypted ? "tls-port" : "port"] { call.reply.bulk(word) }
+        call.reply.integer(home.port)
+        for word in ["ip", home.host, "endpoint", home.host, "role", "master", "replication-offset"] {
+            call.reply.bulk(word)
+        }
+        call.reply.integer(0)
+        for word in ["health", "online"] { call.reply.bulk(word) }
+    }
+}
+
+@Sendable
+private func keysInSlot(_ call: inout Invocation) throws(CommandError) {
+    let slot = Int(try call.arguments.integer(2))
+    let limit = call.arguments.count > 3 ? Int(try call.arguments.integer(3)) : nil
+    guard 0..<Slots.count ~= slot, limit ?? 0 >= 0 else {
+        throw .fixed(limit == nil ? "ERR Invalid slot" : "ERR Invalid slot or number of keys")
+    }
+    call.effect = .walk(SlotWalk(slot, database: call.session.database, limit: limit))
+}
+
+private final class SlotWalk: Walk {
+    private let slot: Int
+    private let database: Int
+    /// Nil where the keys are only counted.
+    private let limit: Int?
+    private var position: UInt64 = 0
+    private var count = 0
+    private let found = BulkList()
+
+    init(_ slot: Int, database: Int, limit: Int?) {
+        (self.slot, self.database, self.limit) = (slot, database, limit)
+        super.init()
+        partition = slot / Slots.perPartition
+    }
+
+    override func visit(_ visit: inout PartitionVisit) {
+        for _ in 0..<visit.bucketsMax {
+            let next = visit.visitKeys(database, from: position) { key in
+                guard Slots.slot(of: key.name) == slot else { return }
+                if count < limit ?? 0 { found.append(key.name) }
+                count += 1
+            }
+            guard let next, count < limit ?? .max else {
+                partition = nil
+                return
+            }
+            position = next
+        }
+    }
+
+    override func finish(_ call: inout Invocation) {
+        if limit == nil { call.reply.integer(count) } else { found.write(to: &call.reply) }
+    }
+}

@@ -1,0 +1,195 @@
+/// A2.METRICS and A2.READY, which /metrics and /ready stand for. Neither tells a key, a value or a client's address.
+///
+/// Names that begin with redis_ are redis_exporter's, so that its dashboards and alerts fit.
+import Base
+import Engine
+import Options
+import RESP
+import Replication
+import Synchronization
+
+let metricsCommands: [Command] = [
+    Command(
+        name: "A2.METRICS", arity: 1, flags: [.loading, .stale, .walks, .skipMonitor],
+        summary: "Returns the node's metrics in the text format of Prometheus.", since: "0.1.0", group: "a2",
+        categories: "@dangerous"
+    ) { call in
+        call.effect = .walk(
+            SurveyWalk(call.node) { call, survey in
+                Metrics(InfoReport(call, survey)).text.withBytes { call.reply.verbatim("txt", $0) }
+            })
+    },
+    Command(
+        name: "A2.READY", arity: 1, flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor],
+        summary: "Returns OK where the node should get clients, else an error that says why not.", since: "0.1.0",
+        group: "a2",
+        handler: ready),
+]
+
+@Sendable
+private func ready(_ call: inout Invocation) throws(CommandError) {
+    if call.node.isLoading { throw .loading }
+    if let gate = call.node.writeGate { throw .built(gate.text) }
+    let limit = Int64(call.node.settings.integer(.readyLagSeconds)) * 1000
+    for peer in call.node.cluster.withLock({ $0.peers }) where limit > 0 && peer.isPresent {
+        if peer.behindMilliseconds ?? .max > limit {
+            throw .built("ERR This node lags behind node \(peer.replica.node) by more than ready-lag-seconds")
+        }
+    }
+    call.reply.ok()
+}
+
+extension ClusterReport.Peer {
+    /// How old the peer's writes may be that this node lacks; nil where the peer has never been heard.
+    fileprivate var behindMilliseconds: Int64? {
+        health == "alive" ? lagMilliseconds ?? silentMilliseconds : silentMilliseconds
+    }
+}
+
+public struct DurationHistogram: Sendable {
+    fileprivate static let boundsMicroseconds: [Int64] = [250, 1000, 4000, 16_000, 64_000, 256_000, 1_024_000, .max]
+    /// Each counts the shorter durations too.
+    fileprivate var counts = boundsMicroseconds.map { _ in 0 }
+    fileprivate var sumMicroseconds: Int64 = 0
+
+    public init() {}
+
+    public mutating func add(microseconds: Int64) {
+        sumMicroseconds += microseconds
+        for index in counts.indices where microseconds <= Self.boundsMicroseconds[index] { counts[index] += 1 }
+    }
+}
+
+private struct Metrics {
+    private(set) var text = ""
+
+    /// Metrics and the fields of INFO that they repeat.
+    private static let repeated: KeyValuePairs = [
+        "redis_uptime_in_seconds": "uptime_in_seconds", "redis_connected_clients": "connected_clients",
+        "redis_blocked_clients": "blocked_clients", "redis_tracking_clients": "tracking_clients",
+        "redis_config_maxclients": "maxclients", "redis_connected_slaves": "connected_slaves",
+        "redis_memory_used_bytes": "used_memory", "redis_memory_max_bytes": "maxmemory",
+        "redis_config_maxmemory": "maxmemory",
+        "redis_memory_used_rss_bytes": "used_memory_rss", "redis_memory_used_peak_bytes": "used_memory_peak",
+        "redis_total_system_memory_bytes": "total_system_memory",
+        "redis_memory_fragmentation_ratio": "mem_fragmentation_ratio",
+        "redis_mem_fragmentation_ratio": "mem_fragmentation_ratio",
+        "redis_commands_processed_total": "total_commands_processed",
+        "redis_connections_received_total": "total_connections_received",
+        "redis_rejected_connections_total": "rejected_connections", "redis_keyspace_hits_total": "keyspace_hits",
+        "redis_keyspace_misses_total": "keyspace_misses", "redis_net_input_bytes_total": "total_net_input_bytes",
+        "redis_net_output_bytes_total": "total_net_output_bytes", "redis_expired_keys_total": "expired_keys",
+        "redis_evicted_keys_total": "evicted_keys", "redis_pubsub_channels": "pubsub_channels",
+        "redis_cpu_sys_seconds_total": "used_cpu_sys", "redis_cpu_user_seconds_total": "used_cpu_user",
+        "redis_loading_dump_file": "loading", "redis_rdb_changes_since_last_save": "rdb_changes_since_last_save",
+        "redis_rdb_last_save_timestamp_seconds": "rdb_last_save_time",
+        "a2_tls_handshakes_failed_total": "a2_tls_handshakes_failed", "a2_publish_dropped_total": "a2_publish_dropped",
+    ]
+
+    init(_ report: InfoReport) {
+        let sections: [InfoSection] = [.server, .clients, .memory, .persistence, .stats, .replication, .cpu]
+        let fields = Dictionary(sections.flatMap(report.fields)) { first, _ in first }
+        add("redis_up", "The node answers.", 1)
+        for (name, field) in Self.repeated { add(name, "\(field) of INFO.", fields[field]) }
+        let names = [
+            ("version", Version.number), ("node", report.settings.nodeName), ("region", report.settings.text(.region)),
+        ]
+        add("a2_build_info", "What runs here.", each: [(Self.labels(names), 1)])
+        let role = [("role", "master"), ("redis_version", Version.redisLevel)]
+        add("redis_instance_info", "What clients are told.", each: [(Self.labels(role), 1)])
+        let databases = report.survey.databases.enumerated().map { (Self.labels([("db", "db\($0)")]), $1) }
+        add("redis_db_keys", "Keys.", each: databases.map { ($0, $1.keys) })
+        add("redis_db_keys_expiring", "Keys with a deadline.", each: databases.map { ($0, $1.volatileKeys) })
+        addCommands(report.node)
+        addReplication(report)
+        addTroubles(report)
+        addDisk(report.node.persistence.withLock { $0 })
+    }
+
+    private mutating func addCommands(_ node: Node) {
+        let used = CommandTable.shared.allRows.compactMap { row in
+            let sum = node.statistics(of: row.pointee)
+            return sum.calls + sum.rejected == 0 ? nil : (Self.labels([("cmd", row.pointee.fullName)]), sum)
+        }
+        add("redis_commands_total", "Calls.", each: used.map { ($0, $1.calls) })
+        add(
+            "redis_commands_duration_seconds_total", "Their time.",
+            each: used.map { ($0, Double(node.microseconds($1.ticks)) / 1e6) })
+        add("redis_commands_rejected_calls_total", "Calls that did not run.", each: used.map { ($0, $1.rejected) })
+        add("redis_commands_failed_calls_total", "Calls that ran into an error.", each: used.map { ($0, $1.failed) })
+    }
+
+    private mutating func addReplication(_ report: InfoReport) {
+        let peers = report.cluster.peers.filter(\.isPresent).map { (Self.labels([("peer", "\($0.replica.node)")]), $0) }
+        // A peer that has never been heard has been silent since the start.
+        let uptime = report.nowMilliseconds - report.node.identity.startMilliseconds
+        func seconds(_ milliseconds: Int64?) -> Double { Double(milliseconds ?? uptime) / 1000 }
+        add(
+            "a2_peer_up", "Both links with the peer work.",
+            each: peers.map { ($0, $1.isLinked && !$1.isSilent ? 1 : 0) })
+        add(
+            "a2_replication_lag_seconds", "How far this node is behind the peer.",
+            each: peers.map { ($0, seconds($1.behindMilliseconds)) })
+        add(
+            "a2_member_silent_seconds", "Since anything came from the peer.",
+            each: peers.map { ($0, seconds($1.silentMilliseconds)) })
+        add("a2_replication_pending_frames", "Sent, and not acknowledged.", each: peers.map { ($0, $1.pendingFrames) })
+        add("a2_replication_sent_bytes_total", "To the peer.", each: peers.map { ($0, $1.bytesSent) })
+        add("a2_replication_received_bytes_total", "From the peer.", each: peers.map { ($0, $1.bytesReceived) })
+        add(
+            "a2_repaired_keys_total", "Keys that came from the peer by repair.",
+            each: peers.map { ($0, $1.keysRepaired) })
+        add(
+            "a2_stability_lag_seconds", "Every member has the writes that are older.",
+            seconds(report.stableMilliseconds))
+        add("a2_window_bytes", "Recent writes in memory.", report.windowBytes)
+        add("a2_antientropy_rounds_total", "Comparisons of digests with peers.", report.cluster.digestRounds)
+        add(
+            "a2_diverged_keys_total", "Keys that differed although both nodes had the same writes.",
+            report.cluster.divergedKeys)
+    }
+
+    private mutating func addTroubles(_ report: InfoReport) {
+        let (node, denials) = (report.node, report.node.users.log.withLock { $0.counts })
+        let refused = [(Self.labels([("reason", "memory")]), node.writesRefused.load(ordering: .relaxed))]
+        add("a2_writes_refused_total", "Writes of clients that were refused.", each: refused)
+        add(
+            "a2_takes_writes", "0 while the disk, the clock or the cluster stops all writes.",
+            node.shutGate == nil ? 1 : 0)
+        add(
+            "a2_acl_denied_total", "What ACL has refused.",
+            each: AccessLog.Reason.allCases.map { (Self.labels([("reason", $0.rawValue)]), denials[$0] ?? 0) })
+        add(
+            "a2_tls_certificate_expiry_timestamp_seconds", "When the certificate for clients expires.",
+            report.readings.certificate.map { Int(report.nowMilliseconds / 1000) + $0.secondsLeft })
+    }
+
+    private mutating func addDisk(_ disk: PersistenceReport) {
+        guard disk.isDurable else { return }
+        add("a2_log_bytes", "The log on disk.", disk.logEnd &- disk.logStart)
+        let (name, syncs) = ("a2_fsync_duration_seconds", disk.syncDurations)
+        text += "# HELP \(name) Syncs of the log.\n# TYPE \(name) histogram\n"
+        for (bound, count) in zip(DurationHistogram.boundsMicroseconds, syncs.counts) {
+            text += "\(name)_bucket{le=\"\(bound == .max ? "+Inf" : "\(Double(bound) / 1e6)")\"} \(count)\n"
+        }
+        text += "\(name)_sum \(Double(syncs.sumMicroseconds) / 1e6)\n\(name)_count \(syncs.counts.last ?? 0)\n"
+    }
+
+    // MARK: the format
+
+    private mutating func add(_ name: String, _ help: String, _ value: (some CustomStringConvertible)?) {
+        if let value { add(name, help, each: [("", value)]) }
+    }
+
+    private mutating func add(_ name: String, _ help: String, each samples: [(String, some CustomStringConvertible)]) {
+        text += "# HELP \(name) \(help)\n# TYPE \(name) \(name.hasSuffix("_total") ? "counter" : "gauge")\n"
+        for (labels, value) in samples { text += "\(name)\(labels) \(value.description)\n" }
+    }
+
+    private static func labels(_ pairs: [(String, String)]) -> String {
+        let texts = pairs.map { name, value in
+            "\(name)=\"\(value.utf8.map { $0 < 32 || "\"\\".utf8.contains($0) ? UInt8(ascii: "_") : $0 }.text)\""
+        }
+        return "{" + texts.joined(separator: ",") + "}"
+    }
+}
