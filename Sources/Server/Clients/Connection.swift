@@ -9,6 +9,7 @@ import TLS
 struct Connection: ~Copyable {
     let descriptor: Int32
     var tls: TLSStream?
+    var http: HTTPLayer?
     /// Nil on the plain port, and once the handshake is over.
     var handshake: HandshakeStage?
     let address: String
@@ -123,11 +124,12 @@ struct Connection: ~Copyable {
 
     @inline(__always)
     func receive(into bytes: UnsafeMutableRawPointer, count: Int) -> Int {
-        tls?.receive(into: bytes, count: count) ?? Socket.receive(descriptor, into: bytes, count: count)
+        http?.receive(into: bytes, count: count) ?? tls?.receive(into: bytes, count: count)
+            ?? Socket.receive(descriptor, into: bytes, count: count)
     }
 
     @inline(__always)
-    func send(_ bytes: ByteView) -> Int { tls?.send(bytes) ?? Socket.send(descriptor, bytes) }
+    func send(_ bytes: ByteView) -> Int { http?.send(bytes) ?? tls?.send(bytes) ?? Socket.send(descriptor, bytes) }
 
     var isHeld: Bool {
         if case .none = hold { return false }

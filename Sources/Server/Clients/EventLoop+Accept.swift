@@ -73,7 +73,9 @@ extension EventLoop {
         if shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax {
             return ("-ERR max number of clients reached\r\n", "maxclients are connected")
         }
-        if limits.isProtected, node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor) {
+        if limits.isProtected, node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor),
+            Socket.localPort(descriptor) != limits.httpPort
+        {
             return (protectedText, "protected mode, and no password is set")
         }
         return nil
@@ -98,14 +100,21 @@ extension EventLoop {
         var session = Session(id: client, isAuthenticated: false)
         session.begin(on: node)
         session.address = Array(address.utf8)
+        let localAddress = Socket.localAddress(descriptor)
+        session.localAddress = localAddress
         let slot = connections.insert(
             Connection(
                 descriptor: descriptor, session: session, address: address,
-                localAddress: Socket.localAddress(descriptor),
+                localAddress: localAddress,
                 nowMilliseconds: steadyMilliseconds))
         let place = ClientAddress(loop: index, slot: slot, client: client)
         connections[slot]?.session.pointee.place = place
-        if limits.tlsPort != 0, Socket.localPort(descriptor) == limits.tlsPort {
+        let speaksHTTP = localAddress.hasSuffix(":\(limits.httpPort)")
+        if speaksHTTP, let connection = connections[slot] {
+            connection.pointee.http = HTTPLayer(descriptor, connection.session, shared)
+            httpClients.append(place)
+        }
+        if speaksHTTP ? limits.encryptsHTTP : localAddress.hasSuffix(":\(limits.tlsPort)") {
             connections[slot]?.pointee.handshake = .awaitsFirstBytes
             handshakes.begun.append(place)
         }

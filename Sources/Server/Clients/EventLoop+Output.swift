@@ -119,6 +119,10 @@ extension EventLoop {
         connection.pointee.overSoftLimitSinceMilliseconds = 0
         if reply.pointee.buffer.capacity > Self.bufferBytesKept { reply.pointee.buffer.shrink(to: 4096) }
         if connection.pointee.countedBytes > 0 { countMemory(connection) }
+        if connection.pointee.http?.wantsReading == true {
+            connection.pointee.mayHaveInput = true
+            unread.append(slot)
+        }
         let waits = connection.pointee.isHeld || connection.pointee.isResting
         if connection.pointee.closesAfterReply || connection.pointee.hasEnded && !waits { doom(slot) }
     }
@@ -145,8 +149,9 @@ extension EventLoop {
         withUnsafeTemporaryAllocation(of: OutputPiece.self, capacity: 4) { pieces in
             let count = reply.pointee.gather(into: pieces)
             guard let start = pieces.baseAddress else { return 0 }
-            if let tls = connection.pointee.tls, let bytes = start.pointee.start {
-                return tls.send(ByteView(start: bytes.assumingMemoryBound(to: UInt8.self), count: start.pointee.count))
+            if connection.pointee.tls != nil || connection.pointee.http != nil, let bytes = start.pointee.start {
+                return connection.pointee.send(
+                    ByteView(start: bytes.assumingMemoryBound(to: UInt8.self), count: start.pointee.count))
             }
             // An output piece is laid out as an iovec.
             return start.withMemoryRebound(to: iovec.self, capacity: count) {

@@ -38,7 +38,13 @@ extension EventLoop {
         if hasPausedAccepting { resumeAccepting() }
         if limits.idleSecondsMax > 0 { closeIdle(now) }
         closeUnread()
+        endProbation()
         closeSlowHandshakes()
+        for client in httpClients where connections[client]?.pointee.http?.deadlineMilliseconds ?? .max < now {
+            close(client.slot)
+        }
+        httpClients.removeAll { connections[$0] == nil }
+        counters.tickMilliseconds.store(now, ordering: .relaxed)
         census.step(connections, counters)
         let times = ProcessFacts.threadCPUTimes
         counters.userCPUMicroseconds.store(times.userMicroseconds, ordering: .relaxed)

@@ -17,6 +17,8 @@ struct ConnectionLimits: Sendable {
     var hasPassword = false
     /// 0: none.
     var tlsPort = 0
+    var httpPort = 0
+    var encryptsHTTP = false
     var isProtected = true
     var ticksPerSecond = 10
     var busyMilliseconds = 5000
@@ -71,6 +73,14 @@ final class ProcessState: Sendable {
     @inline(__always)
     func ringForLetters(except own: Int? = nil) {
         node.post.ring { if $0 != own { mailboxes[$0].wakeUp.signal() } }
+    }
+
+    /// Within two seconds. A loop that waits for the disk needs time, and no restart.
+    var allLoopsTurn: Bool {
+        let oldest = SystemClock.monotonicMilliseconds - 2000
+        return counters.allSatisfy {
+            $0.isAtDisk.load(ordering: .acquiring) || $0.tickMilliseconds.load(ordering: .relaxed) > oldest
+        }
     }
 
     /// So much waits to be written that nothing more is taken from peers.
@@ -135,6 +145,8 @@ final class LoopCounters: Sendable {
     let systemCPUMicroseconds = Atomic<Int64>(0)
     let clientBytes = Atomic<Int>(0)
     let turns = Atomic<UInt64>(0)
+    /// Of the last tick, by the monotonic clock.
+    let tickMilliseconds = Atomic<Int64>(.max)
     let inputBufferBytesMax = Atomic<Int>(0)
     let outputBufferBytesMax = Atomic<Int>(0)
 

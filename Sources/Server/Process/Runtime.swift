@@ -52,6 +52,9 @@ final class Runtime {
         if tlsPort == 0 || settings.port != 0 {
             listeners = try Self.listen(settings.addresses, settings.port, settings.backlog) + listeners
         }
+        if let (host, port) = settings.options.httpAddress {
+            listeners += try Self.listen([host], port, settings.backlog)
+        }
         self.listeners = listeners
         peerOptions = settings.peers
         store = settings.store

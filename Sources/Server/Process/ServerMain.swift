@@ -15,7 +15,7 @@ public enum ServerMain {
         }
         do {
             let peers = try launch.peerOptions()
-            try launch.checkCertificatesAndUsers()
+            try launch.checkEntrances()
             for warning in launch.warnings + peers.warnings { logger.warning(warning) }
             return try serve(launch, peers, logger)
         } catch {
@@ -99,7 +99,20 @@ extension ConnectionLimits {
         output = settings.outputLimits
         hasPassword = !settings.text(.requirepass).isEmpty
         tlsPort = settings.integer(.tlsPort)
+        httpPort = Int(settings.httpAddress?.port ?? 0)
+        encryptsHTTP = settings.flag(.httpTLS)
         isProtected = settings.flag(.protectedMode)
         ticksPerSecond = settings.integer(.hz)
+    }
+}
+
+extension Settings {
+    /// Nil where `http` is empty or no address.
+    var httpAddress: (host: String, port: UInt16)? {
+        let address = text(.http)
+        guard let colon = address.lastIndex(of: ":"), colon > address.startIndex,
+            let port = UInt16(address[colon...].dropFirst()), port > 0
+        else { return nil }
+        return (address[..<colon].filter { !"[]".contains($0) }, port)
     }
 }

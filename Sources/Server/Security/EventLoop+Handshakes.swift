@@ -57,6 +57,8 @@ extension EventLoop {
         }
         guard result > 0 else { throw TLSFailure(tls.failure ?? "the client has closed the connection") }
         connection.pointee.handshake = nil
+        connection.session.pointee.isEncrypted = true
+        connection.pointee.http?.tls = tls
         if let certificate = tls.verifiedCertificate { logIn(connection, by: certificate) }
         receive(slot, connection)
     }

@@ -1,15 +1,23 @@
-/// Certificates and users' files, checked before anything is opened.
+/// Certificates, the HTTP address and the users' file, checked before anything is opened.
 import Commands
 import OS
 import Options
 import TLS
 
 extension Launch {
-    public func checkCertificatesAndUsers() throws(SettingsError) {
+    public func checkEntrances() throws(SettingsError) {
         if settings.integer(.tlsPort) != 0 {
             do { _ = try TLSContext(serving: settings) } catch {
                 throw SettingsError(place: Option.tlsPort.name, message: error.description)
             }
+        }
+        let others = [settings.integer(.port), settings.integer(.tlsPort)]
+        if !settings.text(.http).isEmpty, settings.httpAddress.map({ others.contains(Int($0.port)) }) ?? true {
+            throw SettingsError(
+                place: Option.http.name, message: "write HOST:PORT with a port of its own, such as 127.0.0.1:9121")
+        }
+        if settings.flag(.httpTLS), settings.integer(.tlsPort) == 0 {
+            throw SettingsError(place: Option.httpTLS.name, message: "it needs a tls-port and its certificate")
         }
         let trial = UserDirectory()
         trial.adopt(settings)

@@ -1,0 +1,141 @@
+/// Which commands a request stands for, and what becomes of their replies.
+import Base
+import Commands
+import Options
+import RESP
+
+struct Route {
+    let commands: [[[UInt8]]]
+    /// It needs no password, and runs as `User.observer`.
+    var isPublic = false
+    let respond: ([ReplyValue]) -> HTTPResponse
+
+    /// A response leaves behind a reply, so one that needs no command has RESET: no pause or script holds that back.
+    static func fixed(_ response: HTTPResponse) -> Route {
+        Route(commands: [words("RESET")], isPublic: true) { _ in response }
+    }
+}
+
+private func words(_ texts: String...) -> [[UInt8]] { texts.map { Array($0.utf8) } }
+
+enum Gateway {
+    /// They change the connection, which the next request may share with another user.
+    private static let stateful: Set = [
+        "AUTH", "HELLO", "RESET", "QUIT", "CLIENT", "SELECT", "MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH", "MONITOR",
+        "WAIT", "WAITAOF",
+    ]
+
+    static func route(_ request: HTTPRequest, isHealthy: @autoclosure () -> Bool) throws(HTTPResponse) -> Route {
+        let reads = request.method == "GET" || request.method == "HEAD"
+        guard reads || request.method == "POST" || request.method == "PUT" else {
+            throw HTTPResponse(.wrongMethod, error: "use GET, POST or PUT")
+        }
+        let json = ReplyJSON(usesBase64: request.fields["upstash-encoding"] == "base64")
+        let name = String(decoding: request.path.first ?? [], as: UTF8.self)
+        switch name {
+        case "" where reads: return .fixed(StatusPage.response)
+        case "health", "healthz":
+            return .fixed(
+                isHealthy()
+                    ? HTTPResponse(type: "text/plain", "OK".utf8)
+                    : HTTPResponse(.unavailable, error: "a loop stands still"))
+        case "ready": return text("A2.READY", type: "text/plain")
+        case "metrics": return text("A2.METRICS", type: "text/plain; version=0.0.4; charset=utf-8")
+        case "v1" where request.path == words("v1", "status"):
+            return Route(commands: [words("INFO"), words("A2.PEERS")]) { HTTPResponse(json.outcomes($0)) }
+        case "api" where request.path.count > 2 && request.path.starts(with: words("api", "kv")):
+            return try keyValue(Array(request.path[2...].joined(separator: "/".utf8)), reads ? nil : document(request))
+        case "pipeline":
+            return Route(commands: try list(document(request)).map(command)) { HTTPResponse(json.outcomes($0)) }
+        case "multi-exec":
+            return Route(commands: [words("MULTI")] + (try list(document(request)).map(command)) + [words("EXEC")]) {
+                replies in
+                if case .array(let results) = replies.last { return HTTPResponse(json.outcomes(results)) }
+                return HTTPResponse(.badRequest, json.outcome(replies.first(where: isError) ?? .null))
+            }
+        case "": return single(try command(document(request)), json)
+        default:
+            guard name.withBytes({ CommandTable.shared.find($0) }) != nil else {
+                throw HTTPResponse(.notFound, error: "no such path or command")
+            }
+            return single(
+                try checked(request.path + (request.body.isEmpty ? [] : [request.body]) + request.query), json)
+        }
+    }
+
+    private static func isError(_ reply: ReplyValue) -> Bool { if case .error = reply { true } else { false } }
+
+    private static func single(_ command: [[UInt8]], _ json: ReplyJSON) -> Route {
+        Route(commands: [command]) { HTTPResponse(isError($0[0]) ? .badRequest : .ok, json.outcome($0[0])) }
+    }
+
+    private static func text(_ command: String, type: String) -> Route {
+        Route(commands: [words(command)], isPublic: true) { replies in
+            switch replies[0] {
+            case .simple(let text), .bulk(let text): HTTPResponse(type: type, text)
+            case let failure: HTTPResponse(.unavailable, ReplyJSON().outcome(failure))
+            }
+        }
+    }
+
+    /// As a3.store had it. Without a document it reads.
+    private static func keyValue(_ key: [UInt8], _ document: ConfigurationValue?) throws(HTTPResponse) -> Route {
+        var command = words("GET") + [key]
+        if let document {
+            guard case .table(let members) = document,
+                case .string(let value) = members.first(where: { $0.path == ["value"] })?.value
+            else { throw HTTPResponse(.badRequest, error: "value must be a string") }
+            command = words("SET") + [key] + words(value)
+        }
+        return Route(commands: [command]) { replies in
+            let value = ReplyJSON().value(replies[0])
+            if isError(replies[0]) { return HTTPResponse(.badRequest, value) }
+            if document != nil { return HTTPResponse(#"{"status":"ok"}"#.utf8) }
+            return HTTPResponse(#"{"value":"#.utf8 + value + #","found":\#(replies[0] != .null)}"#.utf8)
+        }
+    }
+
+    // MARK: bodies
+
+    private static func document(_ request: HTTPRequest) throws(HTTPResponse) -> ConfigurationValue {
+        guard let text = String(validating: request.body, as: UTF8.self) else {
+            throw HTTPResponse(.badRequest, error: "the body is no UTF-8")
+        }
+        do { return try JSONReader.read(text) } catch {
+            throw HTTPResponse(.badRequest, error: "the body is no JSON: \(error)")
+        }
+    }
+
+    private static func list(_ value: ConfigurationValue) throws(HTTPResponse) -> [ConfigurationValue] {
+        guard case .array(let elements) = value, !elements.isEmpty else { throw notCommand }
+        return elements
+    }
+
+    private static let notCommand = HTTPResponse(.badRequest, error: "a command is an array of strings and numbers")
+
+    private static func command(_ value: ConfigurationValue) throws(HTTPResponse) -> [[UInt8]] {
+        var command: [[UInt8]] = []
+        for element in try list(value) {
+            switch element {
+            case .string(let text): command += words(text)
+            case .integer(let number): command += words("\(number)")
+            case .float(let number): command += words("\(number)")
+            case .boolean(let truth): command += words("\(truth)")
+            case .null, .array, .table: throw notCommand
+            }
+        }
+        return try checked(command)
+    }
+
+    private static func checked(_ command: [[UInt8]]) throws(HTTPResponse) -> [[UInt8]] {
+        guard let row = command[0].withView({ CommandTable.shared.find($0) }) else { return command }
+        let (name, flags) = (row.pointee.name.description, row.pointee.flags)
+        let blocks =
+            flags.contains(.blocking)
+            && (!name.hasPrefix("XREAD") || command.contains { $0.withView { $0.equalsIgnoringCase("block") } })
+        if blocks || flags.contains(.subscribes) || stateful.contains(name) {
+            throw HTTPResponse(.badRequest, error: "ERR \(name) is not available over HTTP")
+        }
+        return command
+    }
+}

@@ -1,0 +1,44 @@
+/// Who may run commands over HTTP. A page of any site can make a browser on this machine send a request.
+import Base
+import Commands
+
+extension HTTPRequest {
+    /// Nil where the default user needs none.
+    func credentials(_ users: UserDirectory, isLocal: Bool) throws(HTTPResponse) -> (user: [UInt8], password: [UInt8])?
+    {
+        let host = fields["host"] ?? ""
+        let isOwnOrigin = fields["origin"].map { $0 == "http://" + host || $0 == "https://" + host } ?? true
+        // An image that points at /flushall has no Origin.
+        guard isOwnOrigin, fields["sec-fetch-site"].map(["same-origin", "none"].contains) ?? true else {
+            throw HTTPResponse(.forbidden, error: "requests of other sites are refused")
+        }
+        var (user, password) = (users.standard, token)
+        if let token = password, let colon = token.firstIndex(of: UInt8(ascii: ":")) {
+            // Otherwise the colon is part of the default user's password.
+            if let named = colon == 0 ? user : users[Array(token[..<colon])] {
+                (user, password) = (named, Array(token[(colon + 1)...]))
+            } else if user.admitsAll {
+                return (Array(token[..<colon]), [])
+            }
+        }
+        // The Host tells a name that an attacker has pointed at this machine.
+        if user.admitsAll,
+            !isLocal || !(host.hasPrefix("[::1]") || PeerOptions.isLoopback(String(host.prefix { $0 != ":" })))
+        {
+            throw HTTPResponse(.forbidden, error: "without a password, commands are served only at localhost")
+        }
+        if let password { return (user.name, password) }
+        guard user.admitsAll else {
+            throw HTTPResponse(
+                .unauthorized, error: "NOAUTH send Authorization: Bearer PASSWORD, or Bearer USER:PASSWORD")
+        }
+        return nil
+    }
+
+    private var token: [UInt8]? {
+        guard let parts = fields["authorization"]?.split(separator: " ", maxSplits: 1), parts.count == 2 else {
+            return nil
+        }
+        return parts[0].lowercased() == "basic" ? Base64.decoded(String(parts[1])) : Array(parts[1].utf8)
+    }
+}

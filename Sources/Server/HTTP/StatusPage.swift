@@ -1,0 +1,79 @@
+/// The status page: one file that only reads, and tells nothing itself. Its script asks /v1/status.
+import Base
+
+enum StatusPage {
+    static let response = HTTPResponse(type: "text/html; charset=utf-8", html.utf8)
+
+    static let policyField =
+        "Content-Security-Policy: default-src 'none'; connect-src 'self'; img-src data:; frame-ancestors 'none'; form-action 'none'; "
+        + "script-src '\(hash(script))'; style-src '\(hash(style))'\r\n"
+
+    private static func hash(_ text: String) -> String {
+        "sha256-" + text.withBytes(SHA256.digest).withView(Base64.encoded)
+    }
+
+    private static let html = """
+        <!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
+        <title>a2</title><link rel="icon" href="data:,"><style>\(style)</style>
+        <h1 id="title">a2</h1><p id="verdict" role="status"></p>
+        <form id="login" hidden><label>Password, or user:password <input id="token" type="password"></label></form>
+        <dl id="facts"></dl>
+        <table><thead><tr><th>Peer<th>Region<th>Link to it<th>Link from it<th>Its writes lag<th>Round trip
+        <th>Ours that it lacks<th>Keys repaired<th></thead><tbody id="peers"></tbody></table>
+        <script>\(script)</script></html>
+        """
+
+    private static let style = """
+        :root { color-scheme: light dark; font: 15px/1.5 system-ui, sans-serif; font-variant-numeric: tabular-nums }
+        body { max-width: 70rem; margin: 2rem auto; padding: 0 1rem }
+        #verdict { padding: .7rem 1rem; border-radius: .4rem; background: #2a43; font-weight: 600 }
+        #verdict.bad, tr.bad { background: #e433 }
+        dl { display: flex; flex-wrap: wrap; gap: 1rem 3rem; margin: 2rem 0 }
+        dt, th { opacity: .7; font-weight: 400 } dd { margin: 0; font-size: 1.4rem }
+        table { width: 100%; border-collapse: collapse } th, td { text-align: left; padding: .5rem; border-bottom: 1px solid #8884 }
+        """
+
+    private static let script = #"""
+        const find = id => document.getElementById(id);
+        const make = (tag, ...children) => { const made = document.createElement(tag); made.append(...children); return made };
+        const time = ms => ms === null ? "–" : ms < 2000 ? ms + " ms" : Math.round(ms / 1000) + " s";
+        const size = n => n > 1e15 ? "unknown" : n < 1e4 ? n + " B" : n < 1e7 ? Math.round(n / 1e3) + " kB" : Math.round(n / 1e6) + " MB";
+        const isWell = peer => peer.outgoing == "up" && peer.incoming == "up" && peer.health == "alive";
+        const say = (text, isBad) => { find("verdict").textContent = text; find("verdict").className = isBad ? "bad" : "" };
+        let token = "";
+        find("login").onsubmit = event => { event.preventDefault(); token = find("token").value };
+
+        function show(info, peers) {
+            document.title = find("title").textContent = [info.a2_name, info.a2_region, info.a2_cluster].filter(Boolean).join(" · ");
+            const troubles = [info.a2_write_gate, ...peers.filter(peer => !isWell(peer)).map(peer => `Not in step with ${peer.name}.`)];
+            const trouble = troubles.join(" ").trim();
+            say(trouble || (peers.length ? "In step with all peers." : "Serving alone."), trouble);
+            const keys = Object.keys(info).filter(name => /^db\d/.test(name)).reduce((sum, name) => sum + parseInt(info[name].slice(5)), 0);
+            const facts = {
+                "Keys": keys.toLocaleString(), "Commands a second": info.instantaneous_ops_per_sec, "Clients": info.connected_clients,
+                "Memory": size(+info.used_memory), "On all nodes after": time(+info.a2_stable_ms),
+                "Digests": `${info.a2_digest_rounds} compared, ${info.a2_keys_diverged} keys differed`,
+            };
+            find("facts").replaceChildren(...Object.entries(facts).map(([name, value]) => make("div", make("dt", name), make("dd", value))));
+            find("peers").replaceChildren(...peers.map(peer => {
+                const cells = [peer.name, peer.region, peer.outgoing, peer.incoming, time(peer["lag-ms"]), time(peer["rtt-ms"]),
+                    size(peer["pending-bytes"]), peer["keys-repaired"], peer.reason ?? ""];
+                return Object.assign(make("tr", ...cells.map(cell => make("td", cell))), { className: isWell(peer) ? "" : "bad" });
+            }));
+        }
+
+        async function ask() {
+            try {
+                const headers = token ? { Authorization: "Bearer " + token } : {};
+                const response = await fetch("v1/status", { headers, signal: AbortSignal.timeout(5000) });
+                const answers = [await response.json()].flat(), refused = answers.find(answer => answer.error);
+                find("login").hidden = !refused;
+                if (refused) { token = ""; return say(response.status == 401 ? "This node wants its password." : refused.error, true) }
+                const peers = answers[1].result.map(flat => Object.fromEntries(flat.flatMap((name, at) => at % 2 ? [] : [[name, flat[at + 1]]])));
+                show(Object.fromEntries(answers[0].result.split("\r\n").map(line => line.split(/:(.*)/))),
+                    peers.filter(peer => !["left", "expelled"].includes(peer.membership)));
+            } catch { say("The node does not answer.", true) } finally { setTimeout(ask, 1000) }
+        }
+        ask();
+        """#
+}
