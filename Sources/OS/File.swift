@@ -92,3 +92,16 @@ public enum RawFile {
     /// The system's words for an error number: "No space left on device".
     public static func reason(_ errno: Int32) -> String { SystemError(operation: "", errno: errno).reason }
 }
+
+extension Files {
+    /// A file that must not exist yet, and the directories above it.
+    public static func create(_ path: String, _ contents: [UInt8], permissions: UInt32) throws(SystemError) {
+        for slash in path.indices where path[slash] == "/" {
+            _ = RawFile.makeDirectory(String(path[..<slash]), permissions: 0o755)
+        }
+        let file = RawFile.open(path, for: .creating, permissions: permissions)
+        guard file >= 0 else { throw SystemError(operation: "create \(path)", errno: -file) }
+        defer { RawFile.close(file) }
+        try write(contents, to: file, named: path)
+    }
+}

@@ -29,18 +29,17 @@ public enum CertificatesMain {
             throw ToolFailure.refused("\(taken) is there already: move it away first")
         }
         var issuer: (Certificate, PrivateKey)?
-        if case .authority = purpose {
-            _ = RawFile.makeDirectory(directory, permissions: 0o755)
-        } else if Files.permissions("\(directory)/ca.key") == nil {
-            throw ToolFailure.refused("\(directory) has no ca.key: run 'a2 certificates authority' first")
-        } else {
+        if tool.verb != "authority" {
+            guard Files.permissions("\(directory)/ca.key") != nil else {
+                throw ToolFailure.refused("\(directory) has no ca.key: run 'a2 certificates authority' first")
+            }
             issuer = try (Certificate(file: "\(directory)/ca.crt"), PrivateKey(file: "\(directory)/ca.key"))
         }
         let days = try tool.arguments.integer("days", in: 1...36_500) ?? (issuer == nil ? 3650 : 365)
         let key = try PrivateKey()
         let certificate = try Certificate(purpose, for: key, days: days, signedBy: issuer)
-        try create(keyPath, key.pem, permissions: 0o600)
-        try create(certificatePath, certificate.pem, permissions: 0o644)
+        try Files.create(keyPath, key.pem, permissions: 0o600)
+        try Files.create(certificatePath, certificate.pem, permissions: 0o644)
         let facts: [(StaticString, String)] = [
             ("certificate", certificatePath), ("key", keyPath), ("sha256", certificate.fingerprint),
         ]
@@ -51,10 +50,4 @@ public enum CertificatesMain {
         }
     }
 
-    private static func create(_ path: String, _ contents: [UInt8], permissions: UInt32) throws(SystemError) {
-        let file = RawFile.open(path, for: .creating, permissions: permissions)
-        guard file >= 0 else { throw SystemError(operation: "create \(path)", errno: -file) }
-        defer { RawFile.close(file) }
-        try Files.write(contents, to: file, named: path)
-    }
 }

@@ -38,6 +38,7 @@ private func run(_ words: [String]) -> Int32 {
         case "inspect": return InspectMain.run(arguments)
         case "snapshot": return SnapshotMain.run(arguments)
         case "certificates": return CertificatesMain.run(arguments)
+        case "generate": return try generate(arguments)
         case "console": return ConsoleMain.run(arguments)
         case "completions": return print(arguments, from: Completions.script(for:))
         case "man": return print(arguments, from: manualPage(_:))
@@ -86,7 +87,7 @@ private func serve(_ arguments: Arguments) throws(UsageError) -> Int32 {
         let launch = try Launch(flags: arguments.options, environment: Environment.all)
         guard arguments.has("check-config") else { return ServerMain.run(launch) }
         _ = try launch.password()
-        try launch.checkCertificatesAndUsers()
+        try launch.checkEntrances()
         let peers = try launch.peerOptions()
         for warning in launch.warnings + peers.warnings { Terminal.printError("a2: \(warning)\n") }
         let isJSON = arguments.has("json")

@@ -12,13 +12,7 @@ extension EndToEnd {
                 "revocation", "connected_clients", "user_file", "secrets_stay_hidden", "keys_outside",
                 "rights_as_in_redis",
             ])
-        func steps(name: String) throws {
-            let script = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(
-                "security.py")
-            let result = try ChildProcess.run(
-                TestEnvironment.pythonWithRedis(), [script.path, TestEnvironment.a2Binary(), name])
-            #expect(result.exit == .exited(0), "\(result.output)")
-        }
+        func steps(name: String) throws { try runSteps(name, of: "security.py") }
 
         @Test("Revocation wins", arguments: [2, 3]) func conflicts(nodes: Int) throws {
             let mesh = try Mesh(nodes)
@@ -49,4 +43,12 @@ extension EndToEnd {
             #expect(try operating.texts("ACL GENPASS") != operating.texts("ACL GENPASS"))
         }
     }
+}
+
+/// Runs one function of a script that uses nodes.py.
+func runSteps(_ name: String, of file: String) throws {
+    let script = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(file)
+    let result = try ChildProcess.run(
+        TestEnvironment.pythonWithRedis(), ["-B", script.path, TestEnvironment.a2Binary(), name])
+    #expect(result.exit == .exited(0), "\(result.output)")
 }

@@ -1,0 +1,11 @@
+/// HTTP, cluster clients and generated files, with Python's clients: the steps stand in operation.py.
+import Testing
+
+extension EndToEnd {
+    @Suite struct Deployment {
+        @Test(
+            "It runs where others expect it to",
+            arguments: ["gateway", "tokens", "smuggling", "metrics", "cluster_client", "package"])
+        func steps(name: String) throws { try runSteps(name, of: "operation.py") }
+    }
+}

@@ -1,0 +1,115 @@
+"""The steps of DeploymentTests: operation.py BINARY NAME."""
+import http.client, json, re, socket, subprocess
+import redis
+from nodes import *
+
+
+def serving(flags="", number=1):
+    port = free_port()
+    node = Node(f"--http 127.0.0.1:{port} {flags}", number)
+    node.http_port, node.wire = port, http.client.HTTPConnection("127.0.0.1", port, timeout=40)
+    return node
+
+
+def ask(node, path, body=None, **fields):
+    fields = {name.replace("_", "-"): value for name, value in fields.items()}
+    node.wire.request("POST" if body else "GET", path, body and json.dumps(body), fields)
+    response = node.wire.getresponse()
+    text = response.read().decode()
+    return response.status, json.loads(text) if "json" in response.headers["Content-Type"] else text
+
+
+def gateway():
+    node = serving("--fsync always")
+    assert ask(node, "/set/a%2Fb/x%0D%0A%22?EX=100") == (200, {"result": "OK"})
+    assert ask(node, "/", ["MGET", "a/b", 1]) == (200, {"result": ['x\r\n"', None]})
+    assert ask(node, "/echo/a", Upstash_Encoding="base64")[1] == {"result": "YQ=="}
+    for path in "/pipeline", "/multi-exec":
+        assert [list(each) for each in ask(node, path, [["INCR", "n"], ["INCR", "a/b"]])[1]] == [["result"], ["error"]]
+    assert ask(node, "/multi-exec", [["INCR", "n"], ["GET"]])[0] == 400 and node.call("GET n") == b"2"
+    assert ask(node, "/api/kv/k", {"value": "v" * 900000})[1] == {"status": "ok"}
+    assert ask(node, "/api/kv/none")[1] == {"value": None, "found": False}
+    assert ask(node, "/pipeline", [["GET", "k"]] * 8)[1] == [{"result": "v" * 900000}] * 8
+    for path in "/blpop/l/0", "/subscribe/c", "/select/1", "/multi", "/client/reply/off", "/xread/block/0/streams/s/0":
+        assert ask(node, path)[0] == 400
+    assert ask(node, "/nothing")[0] == 404 and "<title>" in ask(node, "/")[1]
+    for fields in {"Host": "evil.example"}, {"Origin": "http://evil.example"}, {"Sec_Fetch_Site": "cross-site"}:
+        assert ask(node, "/flushall", **fields)[0] == ask(node, "/flushall", Authorization="Bearer x", **fields)[0] == 403
+
+
+def tokens():
+    """All on one connection, over TLS."""
+    node = serving("--requirepass a:b --http-tls")
+    node.wire = http.client.HTTPSConnection("localhost", node.http_port, timeout=40, context=trusting())
+    node.call("AUTH a:b"), node.call("ACL SETUSER u on >pass ~a* +incr")
+    assert ask(node, "/incr/a", Authorization="Bearer a:b")[1] == {"result": 1}
+    assert ask(node, "/incr/a")[0] == ask(node, "/incr/a", Authorization="Bearer u:no")[0] == ask(node, "/v1/status")[0] == 401
+    assert ask(node, "/multi-exec", [["INCR", "a"]], Authorization="Bearer u:pass")[0] == 403
+    assert ask(node, "/incr/a", Authorization="Basic dTpwYXNz")[1] == {"result": 2}
+    assert "NOPERM" in ask(node, "/incr/b", Authorization="Bearer u:pass")[1]["error"]
+    assert [ask(node, path)[0] for path in ("/health", "/ready", "/metrics", "/info")] == [200, 200, 200, 401]
+
+
+def smuggling():
+    node, hidden = serving(), b"GET /incr/n HTTP/1.1\r\nHost: localhost\r\n\r\n"
+
+    def statuses(text):
+        wire = socket.create_connection(("127.0.0.1", node.http_port), 40)
+        wire.sendall(text)
+        wire.shutdown(socket.SHUT_WR)
+        return [int(each) for each in re.findall(rb"HTTP/1.1 (\d+)", wire.makefile("rb").read())]
+
+    for fields, status in [
+        (b"Transfer-Encoding: chunked", 411), (b"Content-Length: 0\r\nTransfer-Encoding: chunked", 400),
+        (b"Content-Length: 0\r\nContent-Length: 0", 400), (b"Content-Length: +0", 400), (b"Content-Length : 0", 400),
+        (b"A: b\r\n Content-Length: 0", 400), (b"A: b\nContent-Length: 0", 400), (b"A: b\rContent-Length: 0", 400),
+        (b"Content-Length: 9999999", 413), (b"Content-Length: " + b"9" * 30, 400), (b"A: b\r\n" * 70 + b"A: b", 431),
+    ]:
+        assert statuses(b"POST /ping HTTP/1.1\r\nHost: localhost\r\n" + fields + b"\r\n\r\n" + hidden) == [status], fields
+    assert statuses(hidden * 200) == [200] * 200 and node.call("GET n") == b"200"
+
+
+def metrics():
+    first = serving()
+    second = serving(f"--peer 127.0.0.1:{first.peer_port}", 2)
+    samples = lambda: dict(line.rsplit(" ", 1) for line in ask(first, "/metrics")[1].splitlines() if line[0] != "#")
+    until(lambda: ask(second, "/ready")[0] == 200 and samples().get('a2_peer_up{peer="2"}') == "1")
+    until(lambda: first.call("SET k v") == b"OK")
+    assert samples()['redis_commands_total{cmd="set"}'] == samples()['redis_db_keys{db="db0"}'] == "1"
+    texts = a2("generate alerts").stdout + json.dumps(json.loads(a2("generate dashboard").stdout))
+    missing = set(re.findall(r"\b(?:a2|redis)_\w+", texts)) - {name.split("{")[0] for name in samples()}
+    assert not missing, missing
+    first.call("A2.LINK 2 DOWN")
+    until(lambda: samples()['a2_peer_up{peer="2"}'] == "0" and float(samples()['a2_replication_lag_seconds{peer="2"}']) > 1.5)
+    assert ask(first, "/ready")[0] == 200
+    first.call("CONFIG SET ready-lag-seconds 1")
+    assert ask(first, "/ready")[0] == 503 and ask(first, "/health")[0] == 200
+
+
+def cluster_client():
+    first = Node("--cluster-enabled")
+    second, far = (Node(f"--cluster-enabled --peer 127.0.0.1:{first.peer_port} {more}", number) for number, more in [(2, ""), (3, "--region far")])
+    ports = lambda call: [each[2][1] for each in call("CLUSTER SLOTS") if isinstance(each, list)]
+    for node in first, second, far:
+        until(lambda: node.call("A2.READY") == b"OK")
+    until(lambda: ports(first.call) == ports(second.call) == [first.port, second.port] and ports(far.call) == [far.port])
+    until(lambda: ports(Client(first.tls_port, tls=True)) == [first.tls_port, second.tls_port])
+    client = redis.RedisCluster("127.0.0.1", first.port)
+    for number in range(40):
+        client.set(number, number)
+    assert all(b"cmdstat_set" in node.call("INFO commandstats") for node in (first, second))
+    second.process.kill()
+    until(lambda: ports(first.call) == [first.port])
+
+
+def package():
+    assert a2("generate debian --out tree").returncode == 0 and a2("generate debian --out tree").returncode == 1
+    for line in "dpkg-deb --root-owner-group -Znone -b tree a2.deb", "dpkg-deb -x a2.deb root", "root/usr/bin/a2 serve --check-config --config root/etc/a2/a2.toml":
+        subprocess.run(line.split(), check=True, stdout=subprocess.DEVNULL)
+    known = a2("help serve").stdout
+    for kind in "dockerfile", "compose", "kubernetes":
+        for name in re.findall(r"\bA2_(\w+)", a2("generate " + kind).stdout):
+            assert "--" + name.lower().replace("_", "-") in known, name
+
+
+run(globals())
