@@ -231,11 +231,8 @@ static void write_boolean(lua_State *lua, int protocol, bool value) {
     }
 }
 
-static int64_t truncated(lua_Number value) {
-    if (value >= 0x1p63) return INT64_MAX;
-    if (value < -0x1p63) return INT64_MIN;
-    return value == value ? (int64_t)value : INT64_MIN;
-}
+// What does not fit becomes the lowest number, as in a Redis on x86.
+static int64_t truncated(lua_Number value) { return value >= -0x1p63 && value < 0x1p63 ? (int64_t)value : INT64_MIN; }
 
 static void write_value(lua_State *lua, int protocol, int depth);
 

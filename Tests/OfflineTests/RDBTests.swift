@@ -42,16 +42,10 @@ private func blob(_ bytes: [UInt8]) -> [UInt8] { [UInt8(bytes.count)] + bytes }
 private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: String)] = {
     let one = string("a")
     let redis = "REDIS0011"
-    let id = [UInt8](repeating: 7, count: 16)
     let time = [UInt8](repeating: 1, count: 8)
     let future: [UInt8] = [0, 0, 0, 0, 0, 4, 0, 0]
     let ziplist = blob([16, 0, 0, 0, 13, 0, 0, 0, 2, 0, 0, 1, 0x61, 3, 0xF6, 0xFF])
     let listpack = blob([12, 0, 0, 0, 2, 0, 0x81, 0x61, 2, 5, 1, 0xFF])
-    let listpacks: [UInt8] = [1] + string("0123456789abcdef") + string("pack")
-    let pending: [UInt8] = [1] + id + time + [2]
-    func group(_ read: [UInt8], _ times: [UInt8]) -> [UInt8] {
-        [1] + string("g") + [1, 2] + read + pending + [1] + string("c") + times + [1] + id
-    }
     return [
         (1, [2] + one + one, "list a,a", redis), (2, [1] + one, "set a", redis),
         (4, [1] + one + one, "hash a,a", redis),
@@ -67,9 +61,6 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         (14, [2] + ziplist + ziplist, "list a,5,a,5", redis), (17, listpack, "zset a,5", redis),
         (18, [2, 2] + listpack + [1] + one, "list a,5,a", redis),
         (7, [0x81] + time + [1, 5, 2, 6, 3, 0, 0, 0, 0, 4] + time + [5] + one + [0], "module value", redis),
-        (15, listpacks + [1, 2, 3] + group([], time), "stream", redis),
-        (19, listpacks + [1, 2, 3, 1, 1, 0, 0, 9] + group([4], time), "stream", redis),
-        (21, listpacks + [1, 2, 3, 1, 1, 0, 0, 9] + group([4], time + time), "stream", redis),
         // With deadlines of fields.
         (24, future + [1, 5] + one + one, "hash a,a,\(1 << 42 + 4)", "REDIS0012"),
         (25, future + blob([14, 0, 0, 0, 3, 0, 0x81, 0x61, 2, 5, 1, 0, 1, 0xFF]), "hash a,5,0", "REDIS0012"),

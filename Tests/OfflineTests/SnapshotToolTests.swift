@@ -81,7 +81,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         let dump = folder + "/dump.rdb"
         let imported = try tool.run("import-rdb", dump, "-o", tool.file("file.a2s"), "--json")
         #expect(imported.status == 0, "\(imported.output)")
-        #expect(imported.output.contains(#""skipped":{"stream":1}"#))
+        #expect(imported.output.contains(#""skipped":{}"#))
         let live = try tool.run("import-rdb", "redis://127.0.0.1:\(redis.port)", "-o", tool.file("live.a2s"), "-q")
         #expect(live.status == 0, "\(live.output)")
         let same = try tool.run("diff", tool.file("file.a2s"), tool.file("live.a2s"))
@@ -111,6 +111,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
                     let type = try copy.call(bytes: [Array("TYPE".utf8), name]).string
                     let readings = [
                         "set": "SMEMBERS", "hash": "HGETALL", "list": "LRANGE 0 -1", "zset": "ZRANGE 0 -1 WITHSCORES",
+                        "stream": "XRANGE - +",
                     ]
                     for question in [readings[type ?? ""] ?? "DUMP", "PEXPIRETIME"] {
                         let question = question.utf8.split(separator: 32).map { Array($0) }
@@ -125,7 +126,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
                     compared += 1
                 }
             }
-            #expect(compared == 524)
+            #expect(compared == 525)
             _ = try client.call("SELECT", "0")
         }
     }

@@ -30,6 +30,7 @@ enum StatusPage {
         #verdict.bad, tr.bad { background: #e433 }
         dl { display: flex; flex-wrap: wrap; gap: 1rem 3rem; margin: 2rem 0 }
         dt, th { opacity: .7; font-weight: 400 } dd { margin: 0; font-size: 1.4rem }
+        td:not(:last-child) { white-space: nowrap }
         table { width: 100%; border-collapse: collapse } th, td { text-align: left; padding: .5rem; border-bottom: 1px solid #8884 }
         """
 
