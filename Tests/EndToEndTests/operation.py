@@ -32,6 +32,10 @@ def gateway():
     assert ask(node, "/pipeline", [["GET", "k"]] * 8)[1] == [{"result": "v" * 900000}] * 8
     for path in "/blpop/l/0", "/subscribe/c", "/select/1", "/multi", "/client/reply/off", "/xread/block/0/streams/s/0":
         assert ask(node, path)[0] == 400
+    assert ask(node, "/hset/h?a=&b=YQ==")[0] == 200 and node.call("HMGET h a b") == [b"", b"YQ=="]
+    assert ask(node, "/", ["ECHO", 10**20])[1] == {"result": str(10**20)}
+    node.call("CONFIG SET maxclients 1"), node.wire.close()
+    assert ask(node, "/health")[0] == 200
     assert ask(node, "/nothing")[0] == 404 and "<title>" in ask(node, "/")[1]
     for fields in {"Host": "evil.example"}, {"Origin": "http://evil.example"}, {"Sec_Fetch_Site": "cross-site"}:
         assert ask(node, "/flushall", **fields)[0] == ask(node, "/flushall", Authorization="Bearer x", **fields)[0] == 403

@@ -67,7 +67,7 @@ import Testing
         for line in ["XGROUP DESTROY s g", "XGROUP CREATE s g 0"] { scenario.run(0, line) }
         #expect(scenario.run(1, "XREADGROUP GROUP g c STREAMS s >").leaves.last == "v")
         scenario.join(0, 1)
-        #expect(scenario.run(0, "XREADGROUP GROUP g c STREAMS s >", later: 12_000).leaves.last == "v")
+        #expect(scenario.run(0, "XINFO GROUPS s", later: 1500).leaves.suffix(2) == ["lag", "1"])
     }
 
     @Test("A pending entry that has not arrived is not taken for deleted") func deliveryAheadOfEntry() {

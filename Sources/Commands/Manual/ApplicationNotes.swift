@@ -15,7 +15,7 @@ enum ApplicationNotes {
                 "CLUSTER SLOTS, SHARDS and NODES spread the slots over the living nodes of the asked node's --region. A node that is "
                     + "silent for 3 seconds loses its slots to the others. Every node still has and takes every key, and none answers MOVED. "
                     + "So ask one node for KEYS, SCAN and DBSIZE: a client that asks all gets each key once from each.",
-                "Behind NAT, give the cluster-announce options. Clients that look at INFO first, as redis-py 5 does, need --cluster-enabled.",
+                "Behind NAT, give the cluster-announce options. Clients that look at INFO first, as redis-py 4 does, need --cluster-enabled.",
             ]
         ),
         (

@@ -10,7 +10,7 @@ import Synchronization
 
 let metricsCommands: [Command] = [
     Command(
-        name: "A2.METRICS", arity: 1, flags: [.loading, .stale, .walks, .skipMonitor],
+        name: "A2.METRICS", arity: 1, flags: [.loading, .stale, .walks, .allowBusy, .skipMonitor],
         summary: "Returns the node's metrics in the text format of Prometheus.", since: "0.1.0", group: "a2",
         categories: "@dangerous"
     ) { call in

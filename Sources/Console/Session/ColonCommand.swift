@@ -29,7 +29,6 @@ struct ColonCommand: Sendable {
                 return ExitStatus.success
             }),
         ColonCommand("set", run: set),
-        ColonCommand("function", run: LibraryEditing.run),
         ColonCommand("connect", run: connect),
         ColonCommand(
             "node",
@@ -39,6 +38,7 @@ struct ColonCommand: Sendable {
                 if words.count == 1, session.endpoint(named: name) == nil { return session.fail(unknownNode: name) }
                 return connect(session, words)
             }),
+        ColonCommand("function", run: LibraryEditing.run),
         ColonCommand(
             "named",
             run: { session, _ in

@@ -16,6 +16,7 @@ extension Executor {
         if transaction.isBroken {
             unwatch(session)
             refuse(.transactionAborted, reply)
+            statistics.countFailure(exec.pointee.index)
             return .none
         }
         var named = transaction.partitions

@@ -68,6 +68,8 @@ public enum ContainerFiles {
                   A2_PASSWORD_FILE: /run/secrets/password
                   A2_PORT: "0"
                   A2_TLS_PORT: "6379"
+                  A2_CLUSTER_ANNOUNCE_HOSTNAME: localhost
+                  A2_CLUSTER_ANNOUNCE_TLS_PORT: "\(7001 + index)"
                   A2_TLS_CERT_FILE: /run/secrets/localhost.crt
                   A2_TLS_KEY_FILE: /run/secrets/localhost.key
                 ports: ["127.0.0.1:\(7001 + index):6379", "127.0.0.1:\(9121 + index):9121"]
@@ -80,7 +82,7 @@ public enum ContainerFiles {
     public static let kubernetes = #"""
         # Three nodes, for Kubernetes 1.28 and later. Push the image of `a2 generate dockerfile`, name it below, and then:
         #   a2 certificates authority
-        #   a2 certificates server a2 '*.a2-peers.NAMESPACE.svc'
+        #   a2 certificates server a2 a2.NAMESPACE.svc localhost 127.0.0.1 '*.a2-peers.NAMESPACE.svc'
         #   kubectl create secret generic a2 --from-file=certificates/a2.crt --from-file=certificates/a2.key \
         #       --from-literal=peers=$(openssl rand -hex 32) --from-literal=password=$(openssl rand -hex 32)
         #   kubectl apply -f a2.yaml

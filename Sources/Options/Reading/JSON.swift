@@ -6,8 +6,12 @@
 public struct JSONReader {
     private var scanner: TextScanner
 
-    public static func read(_ text: String) throws(ConfigurationError) -> ConfigurationValue {
-        var reader = JSONReader(scanner: TextScanner(text))
+    private let keepsNumbersAsText: Bool
+
+    public static func read(_ text: String, keepsNumbersAsText: Bool = false) throws(ConfigurationError)
+        -> ConfigurationValue
+    {
+        var reader = JSONReader(scanner: TextScanner(text), keepsNumbersAsText: keepsNumbersAsText)
         reader.skipSpace()
         let value = try reader.value(path: [], depth: 0)
         reader.skipSpace()
@@ -143,6 +147,7 @@ public struct JSONReader {
         }
         let text = String(decoding: scanner.bytes[start..<scanner.at], as: UTF8.self)
         if !isWellFormed { throw scanner.error("a malformed number", at: start) }
+        if keepsNumbersAsText { return .string(text) }
         if !isWhole, let float = Double(text), float.isFinite { return .float(float) }
         if isWhole, let integer = Int(text) { return .integer(integer) }
         throw scanner.error("a number out of range", at: start)

@@ -155,7 +155,7 @@ public struct OptionRow: Sendable {
                 throw ValueError("\(name) parameters should sit between [0.0,100.0]")
             }
         }
-        return words
+        return words.map { $0.hasSuffix(".0") && $0.count > 2 ? String($0.dropLast(2)) : $0 }
     }
 
     private func within(_ range: ClosedRange<Int>, _ number: Int) throws(ValueError) -> Int {

@@ -162,7 +162,8 @@ struct Connection: ~Copyable {
     /// What the connection takes for itself, its buffers and its queued commands.
     var memoryBytes: Int {
         let buffers = query.capacity + reply.pointee.buffer.capacity + arguments.memoryBytes + blocks.bytes
-        return buffers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<Connection>.size
+        let layers = http?.memoryBytes ?? 0
+        return buffers + layers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<Connection>.size
     }
 
 }

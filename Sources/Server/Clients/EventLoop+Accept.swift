@@ -10,6 +10,8 @@ import Synchronization
 extension EventLoop {
     /// Connections taken in one go, so that a flood of them does not stop the turn.
     private static let acceptsPerTurnMax = 128
+    /// Beyond maxclients: a liveness probe must not restart a node for being full.
+    private static let probesMax = 8
 
     /// Connections that wait are reported until they are taken.
     func watchListeners() throws(SystemError) {
@@ -67,15 +69,20 @@ extension EventLoop {
     }
 
     private func refusal(_ descriptor: Int32) -> (reply: StaticString, reason: StaticString)? {
+        if limits.httpPort != 0, Socket.localPort(descriptor) == limits.httpPort {
+            let hasRoom = shared.clientCount.load(ordering: .relaxed) < limits.clientsMax + Self.probesMax
+            if hasRoom, !shared.isDraining.load(ordering: .relaxed) { return nil }
+            return (
+                "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n", "the server is full or shutting down"
+            )
+        }
         if shared.isDraining.load(ordering: .relaxed) {
             return ("-ERR Server is shutting down\r\n", "the server is shutting down")
         }
         if shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax {
             return ("-ERR max number of clients reached\r\n", "maxclients are connected")
         }
-        if limits.isProtected, node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor),
-            Socket.localPort(descriptor) != limits.httpPort
-        {
+        if limits.isProtected, node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor) {
             return (protectedText, "protected mode, and no password is set")
         }
         return nil

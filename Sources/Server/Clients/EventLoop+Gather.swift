@@ -65,7 +65,11 @@ extension EventLoop {
             if !withError { connection.reply.pointee.nullArray() }
         default: return false
         }
-        if withError { connection.reply.pointee.error("UNBLOCKED client unblocked via CLIENT UNBLOCK") }
+        if withError {
+            connection.reply.pointee.error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+            executor.statistics.countError(ByteView("UNBLOCKED"))
+            if let command = connection.pointee.lastCommand { executor.statistics.countFailure(command.pointee.index) }
+        }
         letGo(slot, connection)
         return true
     }

@@ -86,7 +86,8 @@ extension EventLoop {
 
     /// The socket is full. Over the client's limits the connection ends; else epoll reports when it goes on.
     func holdBack(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        let pending = connection.reply.pointee.outputBytes
+        let pending = connection.reply.pointee.outputBytes + (connection.pointee.http?.unsentBytes ?? 0)
+        countMemory(connection)
         census.noteOutput(bytes: pending)
         let limit = outputLimit(connection)
         if isFloodedByStranger(connection) || limit.hardBytes > 0 && pending > limit.hardBytes {

@@ -5,6 +5,8 @@ import Options
 import RESP
 
 struct Route {
+    /// The others run only once this has succeeded: behind a refused MULTI they would run one by one.
+    var opening: [[UInt8]]?
     let commands: [[[UInt8]]]
     /// It needs no password, and runs as `User.observer`.
     var isPublic = false
@@ -30,6 +32,9 @@ enum Gateway {
         guard reads || request.method == "POST" || request.method == "PUT" else {
             throw HTTPResponse(.wrongMethod, error: "use GET, POST or PUT")
         }
+        if request.query.contains(Array("_token".utf8)) {
+            throw HTTPResponse(.badRequest, error: "a token in a URL ends in logs: send it as Authorization")
+        }
         let json = ReplyJSON(usesBase64: request.fields["upstash-encoding"] == "base64")
         let name = String(decoding: request.path.first ?? [], as: UTF8.self)
         switch name {
@@ -48,7 +53,8 @@ enum Gateway {
         case "pipeline":
             return Route(commands: try list(document(request)).map(command)) { HTTPResponse(json.outcomes($0)) }
         case "multi-exec":
-            return Route(commands: [words("MULTI")] + (try list(document(request)).map(command)) + [words("EXEC")]) {
+            return Route(opening: words("MULTI"), commands: try list(document(request)).map(command) + [words("EXEC")])
+            {
                 replies in
                 if case .array(let results) = replies.last { return HTTPResponse(json.outcomes(results)) }
                 return HTTPResponse(.badRequest, json.outcome(replies.first(where: isError) ?? .null))
@@ -101,7 +107,7 @@ enum Gateway {
         guard let text = String(validating: request.body, as: UTF8.self) else {
             throw HTTPResponse(.badRequest, error: "the body is no UTF-8")
         }
-        do { return try JSONReader.read(text) } catch {
+        do { return try JSONReader.read(text, keepsNumbersAsText: request.path.count < 2) } catch {
             throw HTTPResponse(.badRequest, error: "the body is no JSON: \(error)")
         }
     }
@@ -118,10 +124,8 @@ enum Gateway {
         for element in try list(value) {
             switch element {
             case .string(let text): command += words(text)
-            case .integer(let number): command += words("\(number)")
-            case .float(let number): command += words("\(number)")
             case .boolean(let truth): command += words("\(truth)")
-            case .null, .array, .table: throw notCommand
+            default: throw notCommand
             }
         }
         return try checked(command)

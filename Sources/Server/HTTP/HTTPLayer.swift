@@ -14,6 +14,7 @@ final class HTTPLayer {
         case awaitsBody(HTTPRequest)
         /// Nothing of the request runs before the password is accepted.
         case logsIn(HTTPRequest)
+        case opens(Route)
         case runs(Route)
         case responds
         case closed
@@ -55,6 +56,10 @@ final class HTTPLayer {
         }
     }
 
+    var unsentBytes: Int { output.count }
+
+    var memoryBytes: Int { input.capacity + commands.capacity + unparsed.capacity + output.capacity }
+
     // MARK: requests
 
     /// As `Socket.receive`.
@@ -66,7 +71,7 @@ final class HTTPLayer {
                 switch state {
                 case .awaitsBody(let head) where input.count >= head.bodyBytes: try begin(head)
                 case .awaitsHead, .awaitsBody: if case let got = read(), got <= 0 { return got }
-                case .logsIn, .runs, .responds: return Errno.wouldBlock
+                case .logsIn, .opens, .runs, .responds: return Errno.wouldBlock
                 case .closed: return 0
                 }
             } catch { run(.fixed(error)) }
@@ -109,12 +114,9 @@ final class HTTPLayer {
     private func run(_ request: HTTPRequest) {
         do {
             let route = try Gateway.route(request, isHealthy: shared.allLoopsTurn)
-            // Where MULTI is refused, the commands behind it would run one by one.
-            let access = session.pointee.access
-            if route.commands.first == [Array("MULTI".utf8)], access?.mayRun("MULTI") == false {
-                return run(.fixed(HTTPResponse(.forbidden, error: "NOPERM this user may not run MULTI")))
-            }
-            run(route)
+            guard let opening = route.opening else { return run(route) }
+            append(opening)
+            state = .opens(route)
         } catch { run(.fixed(error)) }
     }
 
@@ -150,6 +152,8 @@ final class HTTPLayer {
             output.consume(sent)
         }
         state = closes ? .closed : .awaitsHead
+        // Between requests the connection is no user's, so that DELUSER leaves it alone.
+        session.pointee.logIn(as: .observer, on: shared.node)
         // Behind a head that makes no sense, the next request cannot be found.
         (closes, wantsBody, replyBytes) = (true, true, 0)
         input.shrink(to: 16 << 10)
@@ -177,6 +181,8 @@ final class HTTPLayer {
         switch (state, reply) {
         case (.logsIn, .error): respond(HTTPResponse(.unauthorized, ReplyJSON().outcome(reply)))
         case (.logsIn(let request), _): run(request)
+        case (.opens, .error): respond(HTTPResponse(.forbidden, ReplyJSON().outcome(reply)))
+        case (.opens(let route), _): run(route)
         case (.runs(let route), _):
             replies.append(reply)
             if replies.count == route.commands.count { respond(route.respond(exchange(&replies, with: []))) }

@@ -49,7 +49,12 @@ struct HTTPRequest {
         path =
             target[0].isEmpty
             ? [] : try target[0].split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map(Self.decoded)
-        query = target.count == 1 ? [] : try target[1].split(whereSeparator: "&=".utf8.contains).map(Self.decoded)
+        query =
+            target.count == 1
+            ? []
+            : try target[1].split(separator: UInt8(ascii: "&"))
+                .flatMap { $0.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false) }.map(
+                    Self.decoded)
         for line in lines.dropFirst() { try add(line) }
         guard closes || fields["host"] != nil else { throw .malformed }
         if fields["connection"]?.lowercased() == "close" { closes = true }
