@@ -39,7 +39,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     public internal(set) var reserved = PartitionSet()
     var errands: [(partition: Int, errand: Errand)] = []
     /// Opened by the thread's first script.
-    var scripts: (run: ScriptRun<Lending>, lua: ScriptState)?
+    var scripts: (run: ScriptRun, lua: ScriptState)?
     public var longScripts = LongScriptPolicy.runHere
     /// What scripts have called, while a client monitors; nil otherwise.
     public var monitoredCalls: [(database: Int, words: [[UInt8]])]?
@@ -114,7 +114,9 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
 
     /// The partitions of the keys a call names.
     func partitions(of command: Command.Reference, _ arguments: Arguments) -> PartitionSet {
-        command.pointee.partitions(of: arguments)
+        command.pointee.hasSingleKey
+            ? PartitionSet(Slots.partition(of: arguments[command.pointee.firstKey]))
+            : command.pointee.partitions(of: arguments)
     }
 
     /// Writes the frames of all held partitions that were written, ends the draft, and releases the partitions.

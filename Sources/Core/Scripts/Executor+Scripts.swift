@@ -96,7 +96,7 @@ extension Executor {
     }
 
     private mutating func run(
-        _ code: CompiledCode, _ script: ScriptCall, _ call: borrowing Invocation, _ host: ScriptRun<Lending>,
+        _ code: CompiledCode, _ script: ScriptCall, _ call: borrowing Invocation, _ host: ScriptRun,
         _ lua: ScriptState
     ) throws(CommandError) {
         let isShort = node.isOverMemoryLimit && !code.rules.contains(.allowOutOfMemory)

@@ -15,8 +15,8 @@ public enum LongScriptPolicy {
 }
 
 /// Of the script under way.
-struct ScriptCaller<Lending: PartitionLending> {
-    let executor: UnsafeMutablePointer<Executor<Lending>>
+struct ScriptCaller {
+    let executor: UnsafeMutableRawPointer
     let session: UnsafeMutablePointer<Session>
     let isReadOnly: Bool
     /// It has called a command that reads.
@@ -26,23 +26,35 @@ struct ScriptCaller<Lending: PartitionLending> {
     let ticksAtStart: UInt64
 }
 
-final class ScriptRun<Lending: PartitionLending>: ScriptHost {
+final class ScriptRun: ScriptHost {
     /// Nil while no script runs.
-    var caller: ScriptCaller<Lending>?
+    var caller: ScriptCaller?
     /// What the node counts of this thread's Lua.
     var reportedBytes = 0
     private let node: Node
     /// Of commands that a script calls.
     private let reply = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
     private let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
-    private let lending: Lending
+    /// The compiler specializes these for the executor's type. It would not specialize the methods of a generic class.
+    private let ticks: () -> UInt64
+    private let runCommand: (Arguments, inout ScriptCaller, UnsafeMutablePointer<ReplyWriter>) -> Bool
+    private let askExecutor: (ScriptCaller) -> Bool
     private var ticksAtLoad: UInt64 = 0
 
     private static var loadMicrosecondsMax: Int { 500_000 }
 
-    init(_ node: Node, _ lending: Lending) {
+    @inline(__always)
+    init<Lending: PartitionLending>(_ node: Node, _ lending: Lending) {
         self.node = node
-        self.lending = lending
+        ticks = { lending.ticks() }
+        runCommand = { arguments, caller, reply in
+            let executor = caller.executor.assumingMemoryBound(to: Executor<Lending>.self)
+            return executor.pointee.callFromScript(arguments, &caller, reply)
+        }
+        askExecutor = { caller in
+            let executor = caller.executor.assumingMemoryBound(to: Executor<Lending>.self)
+            return executor.pointee.scriptGoesOn(afterTicks: lending.ticks() &- caller.ticksAtStart)
+        }
         reply.initialize(to: ReplyWriter())
     }
 
@@ -58,8 +70,7 @@ final class ScriptRun<Lending: PartitionLending>: ScriptHost {
         reply.pointee.buffer.removeAll()
         reply.pointee.protocolVersion = UInt8(call.protocol)
         let arguments = arguments(of: call)
-        let executor = caller.executor
-        guard executor.pointee.callFromScript(arguments, &caller, reply) else { return nil }
+        guard runCommand(arguments, &caller, reply) else { return nil }
         self.caller = caller
         if !reply.pointee.isContiguous {
             let whole = reply.pointee.takeAll()
@@ -87,13 +98,13 @@ final class ScriptRun<Lending: PartitionLending>: ScriptHost {
         reply.pointee.buffer.shrink(to: 1 << 16)
     }
 
-    override func beginLoading() { ticksAtLoad = lending.ticks() }
+    override func beginLoading() { ticksAtLoad = ticks() }
 
     override func goesOn() -> Bool {
         guard let caller else {
-            return lending.ticks() &- ticksAtLoad < node.ticks(microseconds: Self.loadMicrosecondsMax)
+            return ticks() &- ticksAtLoad < node.ticks(microseconds: Self.loadMicrosecondsMax)
         }
-        return caller.executor.pointee.scriptGoesOn(afterTicks: lending.ticks() &- caller.ticksAtStart)
+        return askExecutor(caller)
     }
 
     override func log(_ level: Int32, _ text: ByteView) {
@@ -104,7 +115,7 @@ final class ScriptRun<Lending: PartitionLending>: ScriptHost {
 extension Executor {
     /// Runs one command. False where the script has to end: for want of a partition or of time.
     fileprivate mutating func callFromScript(
-        _ arguments: Arguments, _ caller: inout ScriptCaller<Lending>, _ reply: UnsafeMutablePointer<ReplyWriter>
+        _ arguments: Arguments, _ caller: inout ScriptCaller, _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> Bool {
         guard scriptGoesOn(afterTicks: ticksAtStart &- caller.ticksAtStart) else { return false }
         guard let command = CommandTable.shared.row(of: arguments) else {
@@ -130,7 +141,7 @@ extension Executor {
     private static var notFromScript: CommandError { .fixed("ERR This Redis command is not allowed from script") }
 
     private func admit(
-        _ command: Command.Reference, _ arguments: Arguments, _ caller: inout ScriptCaller<Lending>
+        _ command: Command.Reference, _ arguments: Arguments, _ caller: inout ScriptCaller
     ) throws(CommandError) {
         guard command.pointee.accepts(argumentCount: arguments.count) else {
             throw .fixed("ERR Wrong number of args calling Redis command from script")
