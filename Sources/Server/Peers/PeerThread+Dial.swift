@@ -132,7 +132,12 @@ extension PeerThread where Machine: ~Copyable {
 
     /// The first bytes tell whether a node that dials speaks TLS. The machine refuses a plain link, so that both logs say why.
     func shakeHands(_ socket: PeerSocket) {
-        if socket.handshake == .awaitsFirstBytes, let speaksTLS = TLSStream.beginsHandshake(socket.descriptor) {
+        if socket.handshake == .awaitsFirstBytes {
+            guard Readiness.wait(socket.descriptor, writing: false, timeoutMilliseconds: 0) == .ready else { return }
+            // A look at the bytes would swallow the error.
+            let error = Socket.pendingError(socket.descriptor)
+            if error < 0 { socket.endReason = SystemError(operation: "receive", errno: -error).reason }
+            guard error == 0, let speaksTLS = TLSStream.beginsHandshake(socket.descriptor) else { return }
             if speaksTLS { encrypt(socket, as: .acceptor) } else { socket.handshake = nil }
         }
         guard let tls = socket.tls, case let result = tls.shakeHands(), result != Errno.wouldBlock else { return }
