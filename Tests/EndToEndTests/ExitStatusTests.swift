@@ -79,6 +79,12 @@ extension EndToEnd {
             2 help bench nonsense
             2 help nonsense converge
             0 version
+            1 certificates client u --dir FILES/tls
+            0 certificates authority --dir FILES/tls
+            0 certificates server h --dir FILES/tls --json
+            2 certificates server a/b
+            0 generate alerts
+            2 generate debian
             2 version 1
             0 completions bash
             2 completions

@@ -33,7 +33,7 @@ private func replacing(_ command: Command, _ word: String, _ other: String) -> C
 
 private let plantedDifferences: [PlantedDifference] = [
     PlantedDifference(
-        testDescription: "saturating bit fields wrap", shownBy: nil, steps: 4,
+        testDescription: "saturating bit fields wrap", shownBy: nil, steps: 6,
         alterRequest: { name($0) == "BITFIELD" ? replacing($0, "SAT", "WRAP") : $0 }),
     PlantedDifference(
         testDescription: "GETEX PERSIST keeps the deadline", shownBy: nil, steps: 5,
