@@ -122,3 +122,8 @@ let package = Package(
             ]),
     ]
 )
+
+// `A2_TESTS=EngineTests,CRDTTests swift test` builds these test targets alone: `--filter` builds all of them.
+if let wanted = ProcessInfo.processInfo.environment["A2_TESTS"]?.split(separator: ",") {
+    package.targets.removeAll { $0.isTest && !wanted.contains($0.name[...]) }
+}
