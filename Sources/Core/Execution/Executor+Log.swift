@@ -21,11 +21,16 @@ extension Executor {
     }
 
     func enterState(_ partition: Int, _ flags: LogStateFlags, _ state: ByteView) {
-        [UInt8(partition), flags.rawValue].withView { enter(.state, $0, state) }
+        var head = ByteBuffer(capacity: 8)
+        head.append(partition: partition)
+        head.append(flags.rawValue)
+        enter(.state, head.view, state)
     }
 
     func enterKeyStates(_ partition: Int, _ states: ByteView) {
-        [UInt8(partition)].withView { enter(.keyStates, $0, states) }
+        var head = ByteBuffer(capacity: 8)
+        head.append(partition: partition)
+        enter(.keyStates, head.view, states)
     }
 
     public func enter(_ event: LogEvent) {

@@ -1,10 +1,10 @@
 /// The frame: one partition, one origin, `prev → stamp`, the records one command wrote there.
 ///
 ///     length        u24   bytes after the checksum
-///     version       u8    1
+///     version       u8    3
 ///     crc32c        u32   of everything after it
 ///     flags         u8    below; its top two bits count the dependencies, 3 for a varint count in front of them
-///     partition     u8
+///     partition     u16
 ///     stamp         u64   its low bits name the origin
 ///     prev          varint (stamp − prev) >> 10, absent with flag `first`; both have the origin's low bits
 ///     cut           absent with flag `cutIsPrev`; with `cutIsFence` varint 0 for none, else 1 + milliseconds
@@ -50,8 +50,9 @@ public struct FrameHeader: Equatable, Sendable {
 }
 
 public enum FrameCodec {
-    public static let version: UInt8 = 2
+    public static let version: UInt8 = 3
     public static let prefixBytes = 8
+    private static let stampOffset = prefixBytes + 3
 
     private static let flagFirst: UInt8 = 1
     private static let flagCutIsPrev: UInt8 = 2
@@ -83,7 +84,7 @@ public enum FrameCodec {
         if isGrouped { flags |= flagGrouped }
         flags |= UInt8(truncatingIfNeeded: min(dependencies.count, 3)) << 6
         buffer.append(flags)
-        buffer.append(UInt8(truncatingIfNeeded: partition))
+        buffer.append(partition: partition)
         buffer.append(littleEndian: stamp.rawValue)
         if !prev.isZero { buffer.append(varint: (stamp.rawValue - prev.rawValue) >> Stamp.replicaBits) }
         if cut != prev {
@@ -110,19 +111,22 @@ public enum FrameCodec {
     /// The partition of the frame at the front of `bytes` and its whole length, without checking it.
     @inline(__always)
     public static func place(of bytes: ByteView) throws(Failure) -> (partition: Int, byteCount: Int) {
-        guard bytes.count >= prefixBytes + 2 else { throw .incomplete }
+        guard bytes.count >= stampOffset else { throw .incomplete }
         let front = bytes.word32(at: 0).littleEndian
         guard front >> 24 == version else { throw .version(UInt8(truncatingIfNeeded: front >> 24)) }
         let byteCount = prefixBytes + Int(front & 0xFF_FFFF)
-        guard byteCount >= prefixBytes + 2, bytes.count >= byteCount else { throw .incomplete }
-        return (Int(bytes[prefixBytes + 1]), byteCount)
+        guard byteCount >= stampOffset, bytes.count >= byteCount else { throw .incomplete }
+        var reader = ByteReader(bytes.dropFirst(prefixBytes + 1))
+        let partition = reader.partitionNumber()
+        guard reader.isValid else { throw .malformed }
+        return (partition, byteCount)
     }
 
     /// The replica that wrote the frame at the front of `bytes`, where `place` has found one.
     @inline(__always)
     public static func origin(of bytes: ByteView) throws(Failure) -> Replica {
-        guard bytes.count >= prefixBytes + 10 else { throw .malformed }
-        return Stamp(rawValue: bytes.word64(at: prefixBytes + 2).littleEndian).replica
+        guard bytes.count >= stampOffset + 8 else { throw .malformed }
+        return Stamp(rawValue: bytes.word64(at: stampOffset).littleEndian).replica
     }
 
     /// How many frames stand one behind the other, going by their lengths.
@@ -160,7 +164,7 @@ public enum FrameCodec {
         guard crc32c(content) == bytes.word32(at: 4).littleEndian else { throw .checksum }
         var reader = ByteReader(content)
         let flags = reader.byte()
-        let partition = reader.byte()
+        let partition = reader.partitionNumber()
         let stamp = reader.littleEndian(UInt64.self)
         var prev: UInt64 = 0
         if flags & flagFirst == 0 {
@@ -185,7 +189,7 @@ public enum FrameCodec {
         }
         guard reader.isValid else { throw .malformed }
         let header = FrameHeader(
-            partition: Int(partition), stamp: Stamp(rawValue: stamp), prev: Stamp(rawValue: prev),
+            partition: partition, stamp: Stamp(rawValue: stamp), prev: Stamp(rawValue: prev),
             cut: Stamp(rawValue: cut), dependencies: dependencies, hasAllDependencies: flags & flagAbsolute != 0,
             isElided: flags & flagElided != 0, isGrouped: flags & flagGrouped != 0)
         return (header, reader.view(reader.remaining), prefixBytes + length)
@@ -199,5 +203,21 @@ public enum FrameCodec {
         guard distance - 1 <= millisecond else { return nil }
         let cut = (millisecond - (distance - 1)) << millisecondShift | 1023
         return cut < stamp ? cut : nil
+    }
+}
+
+extension ByteBuffer {
+    /// As frames and entries of the log spell it: there is room for a partition per slot.
+    @inline(__always)
+    public mutating func append(partition: Int) { append(littleEndian: UInt16(truncatingIfNeeded: partition)) }
+}
+
+extension ByteReader {
+    /// The reader fails at a partition that no node has.
+    @inline(__always)
+    mutating func partitionNumber() -> Int {
+        let partition = Int(littleEndian(UInt16.self))
+        if partition >= Slots.partitionCount { fail() }
+        return partition
     }
 }

@@ -26,8 +26,7 @@ public enum FramesOfEntry {
             let (_, byteCount) = try FrameCodec.place(of: content)
             return try FrameCodec.origin(of: content) == origin ? .frames(content.slice(0, byteCount)) : .none
         case .state:
-            guard content.count >= 2 else { throw .malformed }
-            let flags = LogStateFlags(rawValue: content[1])
+            guard case .state(_, let flags, _) = LogRecord(kind: kind, content) else { throw .malformed }
             if flags.contains(.replaces) { return .renamed }
             return flags.contains(.adoptsOwnPast) ? .recovered : .none
         case .keyStates, .event, nil: return .none

@@ -3,9 +3,9 @@
 ///     frames      frames, one behind the other: one, or those of a MULTI, which are replayed all or none. Those of a
 ///                 MULTI too large for that are several entries, of one batch: that is read whole or not at all
 ///     largeFrame  a frame with flag `elided`, then the records it left out
-///     state       partition(1) flags(1), then a state as `StateExport` writes it: joined, or put in place of all
+///     state       partition(2) flags(1), then a state as `StateExport` writes it: joined, or put in place of all
 ///                 that the partition held
-///     keyStates   partition(1), then states of single keys of a repair: of two the later one stays
+///     keyStates   partition(2), then states of single keys of a repair: of two the later one stays
 ///     event       kind(1), then what it says of the whole node
 ///
 /// The order in the log is, partition by partition, the order in which things were applied.
@@ -58,7 +58,7 @@ public enum LogEvent: Equatable, Sendable {
             out.append(littleEndian: replica.rawValue)
         case .startsCounting(let partition):
             out.append(2 as UInt8)
-            out.append(UInt8(partition))
+            out.append(partition: partition)
         case .cuts(let cut, let settleCut, let fences):
             out.append(3 as UInt8)
             out.append(littleEndian: cut.rawValue)
@@ -77,7 +77,7 @@ public enum LogEvent: Equatable, Sendable {
             let number = reader.littleEndian(UInt16.self)
             guard reader.isValid, number < Replica.countMax, number & 0xFF > 0 else { return nil }
             event = .goesOn(as: Replica(rawValue: number))
-        case 2: event = .startsCounting(partition: Int(reader.byte()))
+        case 2: event = .startsCounting(partition: reader.partitionNumber())
         case 3:
             let cut = reader.stamp()
             let settleCut = reader.stamp()
@@ -111,12 +111,15 @@ public enum LogRecord {
             header.isElided = false
             self = .largeFrame(header, records: content.dropFirst(frame.byteCount))
         case .state:
-            guard content.count >= 2 else { return nil }
-            self = .state(
-                partition: Int(content[0]), LogStateFlags(rawValue: content[1]), content.dropFirst(2))
+            var reader = ByteReader(content)
+            let (partition, flags) = (reader.partitionNumber(), LogStateFlags(rawValue: reader.byte()))
+            guard reader.isValid else { return nil }
+            self = .state(partition: partition, flags, reader.view(reader.remaining))
         case .keyStates:
-            guard content.count >= 1 else { return nil }
-            self = .keyStates(partition: Int(content[0]), content.dropFirst(1))
+            var reader = ByteReader(content)
+            let partition = reader.partitionNumber()
+            guard reader.isValid else { return nil }
+            self = .keyStates(partition: partition, reader.view(reader.remaining))
         case .event:
             guard let event = LogEvent.decode(content) else { return nil }
             self = .event(event)

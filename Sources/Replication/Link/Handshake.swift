@@ -34,8 +34,8 @@ public enum HandshakeRole: Sendable {
 }
 
 public struct Handshake: Sendable {
-    public static let lowestProtocol: UInt8 = 5
-    public static let highestProtocol: UInt8 = 5
+    public static let lowestProtocol: UInt8 = 6
+    public static let highestProtocol: UInt8 = 6
 
     private enum State: Sendable {
         case start

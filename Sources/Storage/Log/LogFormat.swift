@@ -15,7 +15,7 @@ import Base
 
 public struct LogSegmentHeader: Equatable, Sendable {
     public static let byteCount = 72
-    public static let version: UInt32 = 2
+    public static let version: UInt32 = 3
     private static let magic: StaticString = "a2 log\r\n"
 
     public var number: UInt64
