@@ -42,3 +42,7 @@ extension Command {
         return true
     }
 }
+
+extension KeySpec {
+    public var readsValue: Bool { use?.contains(.read) ?? true }
+}

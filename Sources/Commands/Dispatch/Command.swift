@@ -47,6 +47,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let subscribes = CommandFlags(rawValue: 1 << 25)
     /// ACL SETUSER and DELUSER: the handler has the partition of the stored users.
     public static let managesUsers = CommandFlags(rawValue: 1 << 26)
+    /// Writes the elements of the keys that it reads under another name. With large keys the script thread runs it.
+    public static let copiesElements = CommandFlags(rawValue: 1 << 27)
 
     /// Whether a frame may come of it.
     public var mayWrite: Bool { !isDisjoint(with: [.write, .mayReplicate]) }
@@ -249,7 +251,9 @@ public struct Command: Sendable {
 
     /// One key, at one place: the common case, executed without any bookkeeping.
     @inline(__always)
-    public var hasSingleKey: Bool { firstKey > 0 && firstKey == lastKey && !flags.contains(.movableKeys) }
+    public var hasSingleKey: Bool {
+        firstKey > 0 && firstKey == lastKey && flags.isDisjoint(with: [.movableKeys, .copiesElements])
+    }
 
     /// Shows where the keys of a call stand among its arguments, in order: what is locked, what COMMAND GETKEYS tells.
     @inline(__always)

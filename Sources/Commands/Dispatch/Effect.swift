@@ -14,7 +14,7 @@ public enum Effect {
     case host(HostRequest)
     /// What the commands of a transaction asked for, in order.
     case hostList([OrderedRequest])
-    /// Nothing has happened: a script takes long, or needs what a long one holds. The script thread is to run the command.
+    /// Nothing has happened: a script or a copy takes long, or needs a reserved partition. The script thread is to run the command.
     indirect case handOver(PartitionSet)
     /// The client waits for keys.
     case block(Waiter)

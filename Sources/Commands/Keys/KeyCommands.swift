@@ -39,19 +39,19 @@ let keyCommands: [Command] = [
         name: "TYPE", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
         summary: "Determines the type of value stored at a key.", since: "1.0.0", group: "generic", handler: type),
     Command(
-        name: "RENAME", arity: 3, flags: [.write],
+        name: "RENAME", arity: 3, flags: [.write, .copiesElements],
         keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "OW UPDATE")], arguments: "key newkey",
         summary: "Renames a key and overwrites the destination.", since: "1.0.0", group: "generic",
         conflict:
             "the destination is a new write of the source's value; a write to the source that it had not seen stays there",
         handler: rename),
     Command(
-        name: "RENAMENX", arity: 3, flags: [.write, .fast],
+        name: "RENAMENX", arity: 3, flags: [.write, .copiesElements, .fast],
         keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "OW INSERT")], arguments: "key newkey",
         summary: "Renames a key only when the target key name doesn't exist.", since: "1.0.0", group: "generic",
         conflict: "NX looks at this node; of two destinations the later wins", handler: renameIfAbsent),
     Command(
-        name: "COPY", arity: -3, flags: [.write, .denyOutOfMemory],
+        name: "COPY", arity: -3, flags: [.write, .copiesElements, .denyOutOfMemory],
         keys: [KeySpec(1, 1, "RO ACCESS"), KeySpec(2, 2, "OW UPDATE")],
         arguments: "source destination [DB destination-db] [REPLACE]",
         summary: "Copies the value of a key to a new key.", since: "6.2.0", group: "generic",
@@ -59,7 +59,8 @@ let keyCommands: [Command] = [
             "O(N) worst case for collections, where N is the number of nested items. O(1) for string values.",
         conflict: "the destination is a new write: of two the later wins", handler: copy),
     Command(
-        name: "MOVE", arity: 3, flags: [.write, .fast], keys: [.one("RW ACCESS UPDATE")], arguments: "key db",
+        name: "MOVE", arity: 3, flags: [.write, .copiesElements, .fast], keys: [.one("RW ACCESS UPDATE")],
+        arguments: "key db",
         summary: "Moves a key to another database.", since: "1.0.0", group: "generic",
         conflict:
             "the destination is a new write of the source's value; a write to the source that it had not seen stays there",

@@ -9,7 +9,7 @@ private let complexity: StaticString =
 
 let sortCommands: [Command] = [
     Command(
-        name: "SORT", arity: -2, flags: [.write, .denyOutOfMemory, .movableKeys],
+        name: "SORT", arity: -2, flags: [.write, .copiesElements, .denyOutOfMemory, .movableKeys],
         keys: [
             .one("RO ACCESS"), KeySpec(patternsFrom: 2, "RO ACCESS"), KeySpec(behind: "STORE", from: 2, "OW UPDATE"),
         ],

@@ -71,6 +71,8 @@ public struct ProcessInterface: Sendable {
     public var log: @Sendable (_ level: Int, _ text: String) -> Void = { _, _ in }
     /// MEMORY PURGE: gives free memory back to the system.
     public var releaseMemory: @Sendable () -> Void = {}
+    /// The peer thread is about to hold a partition for long, and loops are to keep out of it; nil when that is over.
+    public var reserveForJoin: @Sendable (Int?) -> Void = { _ in }
     /// So many bytes that cannot be guessed.
     public var secretBytes: @Sendable (Int) -> [UInt8] = { [UInt8](repeating: 0, count: $0) }
     /// For ACL LOAD and ACL SAVE.

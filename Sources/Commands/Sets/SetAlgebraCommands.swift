@@ -50,7 +50,7 @@ private func storeRow(
     _ name: StaticString, _ summary: StaticString, _ complexity: StaticString, handler: @escaping Handler
 ) -> Command {
     Command(
-        name: name, arity: -3, flags: [.write, .denyOutOfMemory],
+        name: name, arity: -3, flags: [.write, .copiesElements, .denyOutOfMemory],
         keys: [KeySpec(1, 1, "OW UPDATE"), KeySpec(2, -1, "RO ACCESS")], arguments: "destination key [key ...]",
         summary: summary, since: "1.0.0", group: "set", complexity: complexity, conflict: storeConflict,
         handler: handler)

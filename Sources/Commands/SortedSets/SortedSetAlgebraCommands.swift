@@ -71,7 +71,7 @@ private func storing(
     _ arguments: StaticString, _ operation: SetOperation
 ) -> Command {
     Command(
-        name: name, arity: -4, flags: [.write, .denyOutOfMemory, .movableKeys],
+        name: name, arity: -4, flags: [.write, .copiesElements, .denyOutOfMemory, .movableKeys],
         keys: [KeySpec(1, 1, "OW UPDATE"), KeySpec(countedAt: 2, "RO ACCESS")], arguments: arguments, summary: summary,
         since: since, group: "sorted-set", complexity: complexity, conflict: storeConflict
     ) { (call) throws(CommandError) in

@@ -72,6 +72,19 @@ extension Executor {
         return holdsAll
     }
 
+    /// A copy of so many takes about 20 ms.
+    private static var copiedElementsMax: Int { 16_384 }
+
+    /// Whether a command that `copiesElements` would hold this loop's other clients up. Its partitions are held.
+    func takesTooLong(_ call: borrowing Invocation) -> Bool {
+        guard longScripts == .handOver else { return false }
+        var elements = 0
+        call.command.pointee.forEachKey(call.arguments) { index, spec in
+            if spec.readsValue { elements += call.key(index).peekCollection()?.count ?? 0 }
+        }
+        return elements > Self.copiedElementsMax
+    }
+
     // MARK: partitions of a long script
 
     /// From now on this executor locks none of these.

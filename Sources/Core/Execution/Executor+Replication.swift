@@ -85,12 +85,20 @@ extension Executor {
         return isDone
     }
 
+    private static var briefJoinBytesMax: Int { 1 << 20 }
+
     /// Joins a peer's state of a partition with what is here.
     /// `isFirst`: this node's own content has been seen by nobody yet, and goes on top.
     mutating func join(
         _ partition: Int, state: ByteView, limit: Stamp, adoptsOwnPast: Bool, isFirst: Bool
     ) -> StateJoinOutcome {
-        Self.reserving(node.window.log, upTo: limit) { limit in
+        // A join reads the state, and looks at every cell that is here.
+        lending.acquire(partition)
+        let takesLong = state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
+        lending.release(partition)
+        if takesLong { node.process.reserveForJoin(partition) }
+        defer { if takesLong { node.process.reserveForJoin(nil) } }
+        return Self.reserving(node.window.log, upTo: limit) { limit in
             joinReserved(partition, state: state, limit: limit, adoptsOwnPast: adoptsOwnPast, isFirst: isFirst)
         }
     }

@@ -98,6 +98,10 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         }
         held = partitions(of: command, arguments)
         held.forEach { lending.acquire($0) }
+        if command.pointee.flags.contains(.copiesElements), takesTooLong(call) {
+            commitHeld()
+            return .handOver(held)
+        }
         context.pointee.drafts = !command.pointee.hasSingleKey && command.pointee.flags.contains(.write)
         if command.pointee.hasSingleKey {
             held.forEach { context.pointee.drafts = partitions[$0].pointee.hasWaiters && isAwaited(call, in: $0) }

@@ -12,7 +12,7 @@ extension EventLoop {
     @inline(__always)
     var isWatched: Bool {
         shared.monitorCount.load(ordering: .relaxed) > 0 || shared.pausedUntil.load(ordering: .relaxed) > 0
-            || holdsWrites || longScriptSinceMilliseconds != nil
+            || holdsWrites || !reservations.isEmpty
     }
 
     /// Runs one command the long way. False when it is held back instead.
@@ -26,7 +26,7 @@ extension EventLoop {
         var subscribes = false
         if let row = command.map({ CommandTable.shared.resolve($0, arguments) }) {
             var meetsScript = false
-            if refusal == nil, longScriptSinceMilliseconds != nil {
+            if refusal == nil, !reservations.isEmpty {
                 meetsScript = executor.needsReserved(row, arguments, session)
                 // PING is how an operator's checks learn of a script that does not end.
                 if meetsScript || row.pointee.name.isWord("ping") { refusal = busyRefusal }

@@ -106,7 +106,7 @@ extension EventLoop {
             case .peersAcknowledged: lookAfterHeld()
             case .logDurable: break  // Every turn looks at its end.
             case .saved(let asker, let failure): conclude(asker, failure)
-            case .reserve(let partitions): reserve(partitions)
+            case .reserve(let partitions, let post): post.deliver(partitions, to: self)
             case .scriptEnded(let job): conclude(job)
             case .drain: drain()
             }

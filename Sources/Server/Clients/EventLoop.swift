@@ -62,8 +62,7 @@ final class EventLoop {
     var withholds = false
     /// The log cannot take what this turn would write.
     var holdsWrites = false
-    /// Since when the script thread runs a script; nil while it runs none.
-    var longScriptSinceMilliseconds: Int64?
+    var reservations = Reservations()
     /// Slots to close at the end of the turn.
     var doomed: [Int] = []
     var isStopping = false

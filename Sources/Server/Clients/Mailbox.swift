@@ -47,8 +47,8 @@ enum Message: Sendable {
     case logDurable
     /// The snapshot a client waits for is there, or what went wrong.
     case saved(ClientAddress, failure: String?)
-    /// Keep out of these partitions while a long script runs; nil when it has ended.
-    case reserve(PartitionSet?)
+    /// Keep out of these partitions while another thread holds them; nil when that has ended.
+    case reserve(PartitionSet?, ReservationPost)
     case scriptEnded(ScriptJob)
     /// Serve what has arrived, send what is owed, then stop.
     case drain

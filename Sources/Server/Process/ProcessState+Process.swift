@@ -14,6 +14,8 @@ final class SharedBox: Sendable {
 
     var counters: [LoopCounters] { box.withLock { $0?.counters ?? [] } }
 
+    var shared: ProcessState? { box.withLock { $0 } }
+
     var peers: PeerPost? { box.withLock { $0?.peers } }
 
     var logger: Logger? { box.withLock { $0?.logger } }
@@ -49,6 +51,13 @@ extension ProcessInterface {
             return sum
         }
         wallMicroseconds = { SystemClock.wallMicroseconds }
+        reserveForJoin = { partition in
+            guard let shared = box.shared else { return }
+            // The lock protects the partition from a loop that is late.
+            shared.joins.reserve(
+                partition.map { PartitionSet($0) }, at: shared.mailboxes,
+                patienceMilliseconds: partition == nil ? 0 : 20)
+        }
         onConfigurationChange = { _, changed in box.adoptSettings(changed) }
         let budget = DescriptorBudget(loopCount: loopCount)
         objection = { settings, changed in

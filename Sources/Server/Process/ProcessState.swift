@@ -41,6 +41,7 @@ final class ProcessState: Sendable {
     let loopsRunning: Atomic<Int>
     let peers: PeerPost
     let scripts: ScriptPost
+    let joins: ReservationPost
     let certificates: CertificateWatch
     /// Nil where nothing is kept on disk.
     let log: LogPost?
@@ -55,6 +56,7 @@ final class ProcessState: Sendable {
         logger: Logger
     ) throws(SystemError) {
         scripts = try ScriptPost()
+        joins = try ReservationPost(.peerThread)
         certificates = CertificateWatch(logger)
         certificates.look(node.settings)
         self.node = node

@@ -43,18 +43,10 @@ extension EventLoop {
         letGo(job.client.slot, connection)
     }
 
-    /// Nil when the script has ended.
-    func reserve(_ partitions: PartitionSet?) {
-        executor.keepOut(of: partitions ?? PartitionSet())
-        longScriptSinceMilliseconds = partitions == nil ? nil : longScriptSinceMilliseconds ?? steadyMilliseconds
-        shared.scripts.confirmReservation()
-        walksWait = false
-        resumePaused()
-    }
-
     /// BUSY, once a script has run for `busy-reply-threshold`.
     var busyRefusal: CommandError? {
-        guard let since = longScriptSinceMilliseconds, steadyMilliseconds - since >= limits.busyMilliseconds else {
+        guard let since = reservations.scriptSinceMilliseconds, steadyMilliseconds - since >= limits.busyMilliseconds
+        else {
             return nil
         }
         return node.scripts.long.withLock { $0?.kind }?.busy

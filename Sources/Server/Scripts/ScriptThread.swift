@@ -1,4 +1,4 @@
-/// The thread for scripts that take long, so that no loop stands still for one.
+/// The thread for scripts and copies that take long, so that no loop stands still for one.
 ///
 /// A loop takes such a script back and hands its command over, EVAL or the EXEC around it. This thread has every loop promise
 /// to keep out of the script's partitions, and only then locks them: so no loop ever sleeps on a lock that a long script holds.
@@ -32,20 +32,18 @@ final class ScriptJob: @unchecked Sendable {
 final class ScriptPost: Sendable {
     fileprivate let wakeUp: WakeUp
     fileprivate let jobs = Guarded<[ScriptJob]>([])
-    /// Loops that have not answered the last `Message.reserve`.
-    fileprivate let loopsAwaited = Atomic<Int>(0)
+    fileprivate let reservation: ReservationPost
 
-    init() throws(SystemError) { wakeUp = try WakeUp() }
+    init() throws(SystemError) {
+        wakeUp = try WakeUp()
+        reservation = try ReservationPost(.scriptThread)
+    }
 
     func post(_ job: ScriptJob) {
         jobs.withLock { $0.append(job) }
         wakeUp.signal()
     }
 
-    func confirmReservation() {
-        loopsAwaited.subtract(1, ordering: .releasing)
-        wakeUp.signal()
-    }
 }
 
 final class ScriptThread {
@@ -107,9 +105,7 @@ final class ScriptThread {
 
     /// Returns when all loops know. Once the process ends, they no longer answer, and no script runs any more.
     private func reserve(_ partitions: PartitionSet?) {
-        post.loopsAwaited.store(shared.mailboxes.count, ordering: .relaxed)
-        for mailbox in shared.mailboxes { mailbox.post(.reserve(partitions)) }
-        while post.loopsAwaited.load(ordering: .acquiring) > 0 { sleep() }
+        post.reservation.reserve(partitions, at: shared.mailboxes)
     }
 
     private func sleep(milliseconds: Int = -1) {

@@ -1,0 +1,64 @@
+/// Partitions that another thread holds for long: for a script, a large copy, or a peer's state.
+///
+/// That thread tells the loops first. A loop then lets the commands wait that need these partitions, and serves all others,
+/// instead of sleeping on a lock with all its clients.
+import Commands
+import Core
+import OS
+import Synchronization
+
+/// What one loop has been told; that loop owns it.
+struct Reservations {
+    enum Holder: Sendable {
+        case scriptThread, peerThread
+    }
+
+    private var ofScripts: PartitionSet?
+    private var ofPeers: PartitionSet?
+    /// Since when the script thread runs a command; nil while it runs none.
+    private(set) var scriptSinceMilliseconds: Int64?
+
+    var isEmpty: Bool { scriptSinceMilliseconds == nil && ofPeers == nil }
+    var partitions: PartitionSet { (ofScripts ?? PartitionSet()).union(ofPeers ?? PartitionSet()) }
+
+    /// Nil when the holder is done.
+    mutating func note(_ partitions: PartitionSet?, by holder: Holder, nowMilliseconds: Int64) {
+        guard holder == .scriptThread else { return ofPeers = partitions }
+        ofScripts = partitions
+        scriptSinceMilliseconds = partitions == nil ? nil : scriptSinceMilliseconds ?? nowMilliseconds
+    }
+}
+
+/// One holder's way of telling the loops.
+final class ReservationPost: Sendable {
+    private let holder: Reservations.Holder
+    private let wakeUp: WakeUp
+    /// Messages that loops have not answered.
+    private let awaited = Atomic<Int>(0)
+
+    init(_ holder: Reservations.Holder) throws(SystemError) {
+        self.holder = holder
+        wakeUp = try WakeUp()
+    }
+
+    /// Returns when all loops know, or when none has answered for so long. Once the process ends, they no longer answer.
+    func reserve(_ partitions: PartitionSet?, at mailboxes: [Mailbox], patienceMilliseconds: Int = -1) {
+        awaited.add(mailboxes.count, ordering: .relaxed)
+        for mailbox in mailboxes { mailbox.post(.reserve(partitions, self)) }
+        let end = patienceMilliseconds < 0 ? .max : SystemClock.monotonicMilliseconds + Int64(patienceMilliseconds)
+        while awaited.load(ordering: .acquiring) > 0, SystemClock.monotonicMilliseconds < end {
+            wakeUp.wait(timeoutMilliseconds: patienceMilliseconds)
+            wakeUp.clear()
+        }
+    }
+
+    /// The loop calls this for each message.
+    func deliver(_ partitions: PartitionSet?, to loop: EventLoop) {
+        loop.reservations.note(partitions, by: holder, nowMilliseconds: loop.steadyMilliseconds)
+        loop.executor.keepOut(of: loop.reservations.partitions)
+        awaited.subtract(1, ordering: .releasing)
+        wakeUp.signal()
+        loop.walksWait = false
+        loop.resumePaused()
+    }
+}
