@@ -133,13 +133,19 @@ extension Cluster {
         notePlace(index, node)
     }
 
-    func sync(_ index: Int, _ node: ClusterNode) {
+    /// Out of turn: a client or a peer waits for it.
+    func syncNow(_ index: Int, _ node: ClusterNode) {
         drain(index)
         guard let disk = slots[index].disk else { return }
         slots[index].disk?.batchesSynced = disk.batchesWritten
         node.core.node.window.log?.noteDurable(upTo: node.core.drainedPosition)
         finishWalk(index, node)
         planTurn(index, in: 0)
+    }
+
+    func sync(_ index: Int, _ node: ClusterNode) {
+        syncNow(index, node)
+        guard let disk = slots[index].disk else { return }
         let milliseconds =
             switch disk.sync {
             case .always: random.below(20)

@@ -293,7 +293,7 @@ public final class Cluster {
         renewLease(index)
         let tookWrites = node.takesWrites
         // The loops' upkeep does this, of deadlines that came while the gate was shut.
-        for partition in Self.watchedPartitions where node.core.partition(partition).pointee.hasOutlived {
+        for partition in Self.watchedPartitions where node.core.partition(partition).pointee.hasAmendments {
             _ = node.core.executor.maintain(partition, bucketsMax: 1)
             drain(index)
         }

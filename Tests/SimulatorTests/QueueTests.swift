@@ -28,12 +28,15 @@ import Testing
     private static let jobCount = 200
 
     /// How often each job was done. Most are pushed in the first region, which cannot keep up: the others help by turns.
-    private func work(_ kind: Kind, seed: UInt64, turn: String = "300", cuts: Bool = false) -> [Int] {
+    private func work(
+        _ kind: Kind, seed: UInt64, turn: String = "300", cuts: Bool = false, prepare: (SimNode) -> Void = { _ in }
+    ) -> [Int] {
         let scenario = Scenario.mesh(3)
         let loops = (0..<3).map { SimulatedLoop(scenario, $0) }
         var random = SeededRandom(seed: seed)
         for loop in loops {
             loop.call("CONFIG", "SET", "pop-turn-ms", turn)
+            prepare(loop.core)
             if kind == .stream { loop.call("XGROUP", "CREATE", "q", "g", "$", "MKSTREAM") }
             loop.send(kind.pop, as: 1)
         }
@@ -92,6 +95,11 @@ import Testing
     }
 
     #if DEBUG
+        @Test("Without the pause between two turns jobs are done twice") func withoutPause() {
+            let done = work(.stream, seed: 1) { $0.node.interest.leavesPauseOut.store(true, ordering: .relaxed) }
+            #expect(done.contains { $0 > 1 })
+        }
+
         @Test("A message waits for a value that comes by repair", arguments: [true, false])
         func messageFollowsData(hasRule: Bool) {
             let scenario = Scenario.mesh(2)

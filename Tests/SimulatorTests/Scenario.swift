@@ -13,6 +13,7 @@ struct Scenario {
     /// `seeds`: of each node, whom it is told of; nodes without an entry are started later.
     init(
         _ seeds: [[Int]], windowBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm,
+        seed: UInt64 = 7,
         adjust: (inout ClusterPlan) -> Void = { _ in }
     ) {
         var plan = ClusterPlan(profile, nodes: seeds.count)
@@ -21,7 +22,7 @@ struct Scenario {
         plan.skewMilliseconds = 5
         plan.windowBytes = windowBytes
         adjust(&plan)
-        cluster = Cluster(seed: 7, plan: plan)
+        cluster = Cluster(seed: seed, plan: plan)
         for (index, seeds) in seeds.enumerated() { cluster.start(index, seeds: seeds) }
     }
 
@@ -49,6 +50,7 @@ struct Scenario {
         pass(milliseconds)
         let node = node(index)
         node.core.setClock(cluster.moment(index).unixMilliseconds)
+        cluster.renewLease(index)
         let reply = node.core.run(command.split(separator: " ").map { Array($0.utf8) })
         cluster.readOwnFrames(index, node)
         cluster.planTurn(index, in: 1)

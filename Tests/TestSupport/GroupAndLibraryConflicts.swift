@@ -65,7 +65,17 @@ public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
         Self(
             "X5", "XADD s 1 f a", "XGROUP CREATE s g 0", "XGROUP CREATE s h 0",
             ["XPENDING s g": "0", "XPENDING s h": "0"]),
-        Self("X6", group, "DEL s", "XGROUP CREATE s h 0", ["XLEN s": "0", "XPENDING s h": "0"]),
+        Self("X6", group, "DEL s", "XGROUP CREATE s h 0", ["EXISTS s": "0"]),
+        Self("replaced", group, "SET s v", read, ["GET s": "v"]),
+        Self(
+            "anew", group, "DEL s; \(group)", read,
+            ["XINFO GROUPS s": state(consumers: 0, pending: 0, last: "0-0", read: "", lag: 1)]),
+        Self(
+            "X7 with CREATE", "XADD s 1 f a", "XGROUP CREATE s g 0; XGROUP DESTROY s g", "XGROUP CREATE s g 0",
+            ["XINFO GROUPS s": ""]),
+        Self(
+            "made twice", "", "XGROUP CREATE s g 0 MKSTREAM", "XGROUP CREATE s h 0 MKSTREAM",
+            ["XPENDING s g": "0", "XPENDING s h": "0"]),
         Self("X7", group, "XGROUP DESTROY s g", read, ["XINFO GROUPS s": "", "EXISTS s": "1"]),
         Self("X8", group, read, "", ["XPENDING s g": "1 1-0 1-0 c 1"]),
         Self("X9", group, "XADD s 2 f b; XADD s 3 f c; \(read); XACK s g 1 3", "", ["XPENDING s g": "1 2-0 2-0 c 1"]),

@@ -77,6 +77,16 @@ public struct Faults: OptionSet, Sendable {
     public static let composesAll = Faults(rawValue: 131072)
     /// What a node has counted alone is a value like any other when it meets others.
     public static let forgetsCounts = Faults(rawValue: 262144)
+    /// A write to one of two types under a key leaves the other there.
+    public static let keepsOtherTypes = Faults(rawValue: 1 << 19)
+    /// What has expired by the clock is forgotten before the settle cut has passed its deadline.
+    public static let reclaimsByClock = Faults(rawValue: 1 << 20)
+    /// A group takes ids for handed out whose entries this node has not seen.
+    public static let spansCoverUnseen = Faults(rawValue: 1 << 21)
+    /// A consumer's cells outlive the stream.
+    public static let keepsOvertakenGroups = Faults(rawValue: 1 << 22)
+    /// No rule is left out, but every collection is walked and freed in slices, as large ones are.
+    public static let takesLargePaths = Faults(rawValue: 1 << 23)
 }
 
 /// The receiver's side of a merge: what it has applied in the partition, and what it remembers of removes

@@ -85,6 +85,14 @@ public final class PeerInterest: Sendable {
         }
     }
 
+    #if DEBUG
+        /// So that a test can show that the pause is needed.
+        public let leavesPauseOut = Atomic<Bool>(false)
+        private var pauses: Bool { !leavesPauseOut.load(ordering: .relaxed) }
+    #else
+        private var pauses: Bool { true }
+    #endif
+
     /// Nil where no peer hands the queue out.
     func turns(of queue: Topic, own: UInt8) -> Turns? {
         let (turn, queue) = (turnMilliseconds.load(ordering: .relaxed), queue.abridged)
@@ -93,7 +101,7 @@ public final class PeerInterest: Sendable {
             guard turn > 0, let delay = others.map(\.delayMilliseconds).max() else { return nil }
             return Turns(
                 nodes: (others.map(\.node) + [own]).sorted(), own: own, turnMilliseconds: turn,
-                pauseMilliseconds: delay + Self.marginMilliseconds,
+                pauseMilliseconds: pauses ? delay + Self.marginMilliseconds : 0,
                 changedMilliseconds: state.own[queue]?.changedMilliseconds ?? 0)
         }
     }

@@ -48,9 +48,9 @@ enum ApplicationNotes {
             [
                 "A consumer group is one group in all regions. It gets every entry, also one that arrives late with a lower id. When "
                     + "a region dies, its pending entries stand in XPENDING elsewhere, and XAUTOCLAIM takes them.",
-                "Let XADD choose the ids. An id that two regions give is two entries, with one place among the pending. XREADGROUP "
-                    + "is a write: stop the consumers of all regions before DEL or SET of the key. Else an empty stream stays, and a "
-                    + "new group of the same name passes over the ids that they have read.",
+                "Let XADD choose the ids. An id that two regions give is two entries, with one place among the pending. DEL and SET of the key "
+                    + "beat what other regions do to its groups at the same time; their new entries stay. A region that catches up by a "
+                    + "state, after a cut that has outlasted the log, keeps its groups and their stream: delete the key again.",
                 "XREAD passes over an entry that arrives behind one with a higher id. XREAD ORDERED, or stream-read ordered, waits "
                     + "until no region can add an earlier one.",
             ]

@@ -35,15 +35,16 @@ extension Executor {
         if outcome == .applied, node.window.log != nil { enter(.foreign, .empty, bytes) }
         tellListeners()
         // Before any peer hears that the deadline is known here: then it could forget the collection.
-        lengthenOutlived(header.partition)
+        writeAmendments(header.partition)
         return outcome
     }
 
-    /// Takes back deadlines that came after this node's clients had gone on writing. The partition is held.
+    /// Takes back deadlines that came after this node's clients had gone on writing, and groups that a peer has removed.
+    /// The partition is held.
     @inline(__always)
-    mutating func lengthenOutlived(_ partition: Int) {
-        guard partitions[partition].pointee.hasOutlived, node.shutGate == nil else { return }
-        partitions[partition].pointee.lengthenOutlived(&context.pointee)
+    mutating func writeAmendments(_ partition: Int) {
+        guard partitions[partition].pointee.hasAmendments, node.shutGate == nil else { return }
+        partitions[partition].pointee.writeAmendments(&context.pointee)
         commitOne(partition)
     }
 }

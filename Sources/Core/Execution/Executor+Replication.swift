@@ -132,7 +132,7 @@ extension Executor {
             if adoptsOwnPast { partitions[partition].pointee.adoptOwnPast() }
             enterState(partition, adoptsOwnPast ? .adoptsOwnPast : [], state)
         }
-        lengthenOutlived(partition)
+        writeAmendments(partition)
         node.report(partitions[partition])
         return outcome
     }

@@ -38,7 +38,7 @@ extension Executor {
     public mutating func maintain(_ index: Int, bucketsMax: Int) -> Bool {
         if reserved.contains(index) { return false }
         lending.acquire(index)
-        lengthenOutlived(index)
+        writeAmendments(index)
         // DEBUG SET-ACTIVE-EXPIRE 0 leaves expired keys where they are; no reader sees them either way.
         let sweeps =
             node.sweepsExpired.load(ordering: .relaxed)

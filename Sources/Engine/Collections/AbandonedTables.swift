@@ -33,7 +33,7 @@ extension Partition {
     /// Frees a table of a collection, with everything in it.
     mutating func abandon(_ table: UnsafeMutablePointer<Table>) {
         var abandoned = AbandonedTable(table: table, bytesPerEntry: table.pointee.bytesPerEntry)
-        if table.pointee.count > Self.entriesFreedAtOnceMax {
+        if table.pointee.count > Self.entriesFreedAtOnceMax || receiver.faults.contains(.takesLargePaths) {
             collections.abandonedBytes += abandoned.bytesPerEntry * table.pointee.count + table.pointee.bucketBytes
             collections.abandoned.append(abandoned)
         } else {

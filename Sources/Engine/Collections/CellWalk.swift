@@ -84,7 +84,9 @@ struct CellCursor: Sendable {
                 guard entry.kind == .collection else {
                     return body(CellPlace(database: database, key: entry.key), entry)
                 }
-                if entry.collection.pointee.table.count <= Self.smallCollectionMax {
+                if entry.collection.pointee.table.count <= Self.smallCollectionMax,
+                    !partition.pointee.receiver.faults.contains(.takesLargePaths)
+                {
                     return partition.pointee.visitCells(of: entry.collection) { body($0, $1.entry) }
                 }
                 let type = entry.collection.pointee.type

@@ -30,6 +30,7 @@ extension Partition {
             }
         }
         if kept.count < collection.pointee.table.count {
+            if collection.pointee.type == .stream, !kept.isEmpty { noteOvertaken(nil, in: collection, by: frame) }
             for (entry, hash) in kept {
                 guard let slot = collection.table.pointee.find(hash, where: { $0.address == entry.address }) else {
                     continue

@@ -154,6 +154,7 @@ extension KeyHandle {
 
     /// Removes what another region wrote under the key's name as another type.
     private func deleteOthers(_ winner: UnsafeMutablePointer<Collection>) {
+        if partition.pointee.receiver.faults.contains(.keepsOtherTypes) { return }
         for type in ValueType.allCases where type != .string && type != winner.pointee.type {
             guard let other = partition.pointee.findCollection(type, database, name, hash) else { continue }
             if other.entry.collection.hasAnythingToRemove {

@@ -12,6 +12,7 @@ struct CollectionList {
     var touched: [UnsafeMutablePointer<Collection>] = []
     /// Deadlines that came from another node after they had passed, of collections that this one has written since.
     var outlived: [DatabaseKey] = []
+    var overtaken: [OvertakenGroups] = []
     /// Hashes that have fields with a deadline.
     var expiringHashes = 0
     /// Tables of large collections that are gone: their entries are freed in slices.
@@ -215,9 +216,15 @@ extension Partition {
                     part: .deadline)))
     }
 
+    /// Writes what peers' frames have left to this node.
+    public mutating func writeAmendments(_ context: inout ExecutionContext) {
+        lengthenOutlived(&context)
+        removeOvertakenGroups(&context)
+    }
+
     /// A client has written after the deadline, of which this node had not heard: what it wrote must not go with the rest.
     /// The rest is removed one by one, and the deadline taken back.
-    public mutating func lengthenOutlived(_ context: inout ExecutionContext) {
+    private mutating func lengthenOutlived(_ context: inout ExecutionContext) {
         let outlived = collections.outlived
         collections.outlived = []
         for key in outlived {
@@ -247,7 +254,7 @@ extension Partition {
     }
 
     @inline(__always)
-    public var hasOutlived: Bool { !collections.outlived.isEmpty }
+    public var hasAmendments: Bool { !collections.outlived.isEmpty || !collections.overtaken.isEmpty }
 
     /// Of several values under one key readers see one, and the table counts one.
     private mutating func showWinner(_ database: Int, _ key: ByteView, _ hash: UInt64) {

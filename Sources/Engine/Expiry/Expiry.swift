@@ -91,7 +91,7 @@ extension Partition {
             return entry.stamp <= settleCut && entry.collection.isExpired(at: settleCut.unixMilliseconds)
         }
         guard let state = entry.unsettledState else {
-            return isSole
+            return isSole || receiver.faults.contains(.reclaimsByClock)
                 || entry.stamp <= settleCut && settleCut.unixMilliseconds >= entry.deadlineMilliseconds
         }
         if isSole { return !state.exists(at: nowMilliseconds) }

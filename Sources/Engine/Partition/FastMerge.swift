@@ -56,7 +56,7 @@ extension Partition {
     private mutating func take(
         _ record: PlainRecord, _ frame: borrowing FrameContext, _ context: inout ExecutionContext
     ) -> Bool {
-        if record.place.part == .whole { return false }
+        if record.place.part == .whole || record.place.groupName != nil { return false }
         return withHandle(of: record, &context) { key in
             guard key.apply(record, frame.stamp, frame, key.slot) else { return false }
             key.announceChange()

@@ -169,6 +169,9 @@ extension Partition {
     ) {
         if key.part == .whole { return mergeClear(of: key, delta, frame, &context) }
         withHandle(key, &context) { handle in
+            if delta.base == nil, let group = handle.place.groupName, let stream = handle.collection {
+                handle.partition.pointee.noteOvertaken(group.array, in: stream, by: frame)
+            }
             if handle.raiseInPlace(delta, stamp: frame.stamp) { return }
             var state = handle.partition.pointee.state(of: handle)
             state.merge(delta, of: key, in: frame, receiver: &handle.partition.pointee.receiver)

@@ -1,0 +1,68 @@
+/// DEL of a stream and XGROUP DESTROY beat what other regions do to the groups at the same time.
+///
+/// A remove takes away only the cells that its author had seen. Reading a group writes cells, so a consumer elsewhere would keep a
+/// deleted stream in existence, and its progress would hide the entries of the next one. The node that has written such cells
+/// removes them when the remove reaches it. That is a write like any other, so nodes agree whether it happens or not: it
+/// does not where the remove comes as part of a state.
+import Base
+import CRDT
+
+struct OvertakenGroups {
+    let stream: DatabaseKey
+    /// Nil for all groups.
+    let group: [UInt8]?
+    /// What this node writes later has seen the remove. A log that is replayed finds the same stamp.
+    let upTo: Stamp
+}
+
+extension Partition {
+    /// A peer's frame has removed the stream, or one of its groups.
+    mutating func noteOvertaken(_ group: [UInt8]?, in stream: UnsafeMutablePointer<Collection>, by frame: FrameContext)
+    {
+        guard frame.origin.node != replica.node, !latestOwnStamp.isZero, !frame.covers(latestOwnStamp) else { return }
+        if receiver.faults.contains(.keepsOvertakenGroups) { return }
+        let key = DatabaseKey(database: stream.pointee.database, key: stream.pointee.owner.key.array)
+        collections.overtaken.append(OvertakenGroups(stream: key, group: group, upTo: latestOwnStamp))
+    }
+
+    mutating func removeOvertakenGroups(_ context: inout ExecutionContext) {
+        for overtaken in exchange(&collections.overtaken, with: []) {
+            withHandle(overtaken.stream, &context) { key in
+                // Not `changeCollection`, which would remove the value that has replaced the stream.
+                guard case .found(let cells) = key.peekCollection(.stream) else { return }
+                let stream = StreamHandle(cells)
+                let names = stream.ownCells(of: overtaken)
+                if !names.isEmpty { key.partition.pointee.touch(cells.collection) }
+                for name in names { name.withView { _ = stream.removeCell($0) } }
+            }
+        }
+    }
+}
+
+extension StreamHandle {
+    fileprivate func ownCells(of overtaken: OvertakenGroups) -> [[UInt8]] {
+        var kinds: [StreamName] = [.group, .progress, .consumer, .pending, .reclaimed]
+        if overtaken.group == nil, length == 0 { kinds.append(.ledger) }
+        var names: [[UInt8]] = []
+        for kind in kinds {
+            let prefix = overtaken.group.map { kind.prefix($0) } ?? [kind.rawValue]
+            cells.visit(places(under: prefix)) { cell in
+                let isOtherGroup = kind == .group && overtaken.group != nil && cell.name.count > prefix.count
+                let writers = cells.element(cell.name).state.cell.bases.map(\.dot)
+                if !isOtherGroup, writers.allSatisfy({ $0.replica == overtaken.upTo.replica && $0 <= overtaken.upTo }) {
+                    names.append(cell.name.array)
+                }
+                return true
+            }
+        }
+        return names
+    }
+}
+
+extension CellPlace {
+    /// Of the cell that makes a consumer group exist; nil for any other.
+    @inline(__always)
+    var groupName: ByteView? {
+        type == .stream && !element.isEmpty && element[0] == StreamName.group.rawValue ? element.dropFirst(1) : nil
+    }
+}

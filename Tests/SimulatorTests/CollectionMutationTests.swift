@@ -1,0 +1,88 @@
+/// The rules of collections and streams: each schedule ends as it should with its rule, and otherwise without.
+#if DEBUG
+    import Base
+    import CRDT
+    import Core
+    import Testing
+
+    @testable import Simulator
+
+    @Suite struct CollectionMutationTests {
+        /// A step is "node command", "0>1" for the frames of one node to another, "sync", or "sweep" for node 0 a second later.
+        struct Rule: Sendable, CustomStringConvertible {
+            let description: String
+            let faults: Faults
+            let steps: [String]
+            let question: String
+            let answer: String
+
+            init(_ name: String, _ faults: Faults, _ steps: String, _ question: String, _ answer: String) {
+                (description, self.faults, self.question, self.answer) = (name, faults, question, answer)
+                self.steps = steps.split(separator: ";").map { String($0.drop { $0 == " " }) }
+            }
+        }
+
+        static let rules = [
+            Rule(
+                "a DEL that comes early is remembered", .noPendingClear, "0 HSET k f v; 0>1; 1 DEL k; 1>2", "EXISTS k",
+                "0"),
+            Rule(
+                "an SREM that comes early is remembered", .noPendingClear, "0 SADD k a b; 0>1; 1 SREM k a; 1>2",
+                "SMEMBERS k", "b"),
+            Rule(
+                "an LTRIM waits for the pushes it saw", .noPendingClear, "0 RPUSH k a b c; 0>1; 1 LTRIM k 2 2; 1>2",
+                "LRANGE k 0 -1", "c"),
+            Rule(
+                "a write to one type removes the other", .keepsOtherTypes, "0 HSET k f v; 1 SADD k a; sync; 0 HDEL k f",
+                "EXISTS k", "0"),
+            Rule(
+                "an expired field stays until the settle cut has passed", .reclaimsByClock,
+                "0 HSET k g v; 0 HSETEX k PX 500 FIELDS 1 f v; sync; 1 HPERSIST k FIELDS 1 f; sweep", "HLEN k", "2"),
+            Rule(
+                "a group passes over no id that may still come", .spansCoverUnseen,
+                "1 XADD k 1 f a; 1 XGROUP CREATE k g 0; sync; 1 XADD k 2 f b; 0 XADD k 3 f c; 0 XREADGROUP GROUP g c STREAMS k >",
+                "XREADGROUP GROUP g c STREAMS k >", "{a}c 2-0 f b"),
+            Rule(
+                "a consumer keeps no deleted stream", .keepsOvertakenGroups,
+                "0 XADD k 1 f a; 0 XGROUP CREATE k g 0; sync; 0 DEL k; 1 XREADGROUP GROUP g c STREAMS k >; sync",
+                "EXISTS k", "0"),
+        ]
+
+        @Test("A rule left out is caught", arguments: rules, [true, false])
+        func caught(rule: Rule, hasRule: Bool) {
+            var plan = SimulationPlan(members: 3)
+            plan.networkFails = false
+            if !hasRule { plan.faults = rule.faults }
+            var regions = Regions(plan)
+            for step in rule.steps + ["sync"] {
+                let digits = step.prefix(3).compactMap(\.wholeNumberValue)
+                if step == "sync" {
+                    regions.deliverAmongMembers()
+                } else if step == "sweep" {
+                    regions.run(0, "PING", later: 1000)
+                    _ = regions.simulation.nodes[0].executor.maintain(Slots.partition(Regions.key), bucketsMax: 100)
+                } else if digits.count == 2 {
+                    while regions.simulation.deliver(from: digits[0], to: digits[1]) {}
+                } else {
+                    regions.run(digits[0], String(step.dropFirst(2)))
+                }
+            }
+            let answers = (0..<3).map { regions.run($0, rule.question).leaves.joined(separator: " ") }
+            #expect((Set(answers) == [rule.answer]) == hasRule, "\(answers)")
+        }
+
+        @Test(
+            "Clusters agree where every collection takes the paths of a large one",
+            arguments: [ClusterPlan.Profile.slow, .partitions, .snapshots])
+        func largePaths(profile: ClusterPlan.Profile) {
+            for seed in 0..<max(ClusterTests.seeds / 3, 1) {
+                var plan = ClusterTests.plan(profile, seed: seed)
+                plan.mergeFaults = .takesLargePaths
+                plan.stateMessageBytesMax = 256
+                let cluster = Cluster(seed: seed, plan: plan)
+                cluster.run()
+                #expect(cluster.failures == [], "seed \(seed)")
+            }
+        }
+    }
+#endif
