@@ -82,7 +82,7 @@ let package = Package(
             name: "EndToEndTests", dependencies: ["Base", "Options", "Replication", "Simulator", "TestSupport"],
             exclude: [
                 "IntendedDifferences.md", "clients.py", "crashes.py", "full_disk.c", "lossy_disk.c", "set_clock.c",
-                "moved_environment.c", "nodes.py", "operation.py", "security.py", "still_disk.c",
+                "moved_environment.c", "nodes.py", "operation.py", "quotas.py", "security.py", "still_disk.c",
             ],
             swiftSettings: settings),
         .target(

@@ -22,9 +22,9 @@ public enum Limits {
     public static let windowFrameBytesMax = 1024 * 1024
     /// Databases that clients select.
     public static let databasesMax = 16
-    /// Behind those stand the system databases: 16 for scripts and libraries, 17 for users. They replicate and persist as
+    /// Behind those stand the system databases: 16 for scripts and libraries, 17 for users, 18 for the ledgers of quotas. They replicate and persist as
     /// the others do; SELECT, FLUSHALL and eviction do not reach them.
-    public static let storedDatabases = 18
+    public static let storedDatabases = 19
 }
 
 extension Limits {

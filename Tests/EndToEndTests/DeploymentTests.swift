@@ -5,7 +5,7 @@ extension EndToEnd {
     @Suite struct Deployment {
         @Test(
             "It runs where others expect it to",
-            arguments: ["gateway", "tokens", "smuggling", "metrics", "cluster_client", "package"])
+            arguments: ["gateway", "tokens", "smuggling", "metrics", "cluster_client", "package", "large_copy"])
         func steps(name: String) throws { try runSteps(name, of: "operation.py") }
     }
 }

@@ -116,4 +116,13 @@ def package():
             assert "--" + name.lower().replace("_", "-") in known, name
 
 
+def large_copy():
+    nodes = [Node()]
+    nodes.append(Node(f"--peer 127.0.0.1:{nodes[0].peer_port}", 2))
+    assert nodes[0].call("SADD large", *(f"{number:060}" for number in range(17_000))) == 17_000
+    for line, reply in ("COPY large copy", 1), ("RENAME copy renamed", b"OK"), ("MOVE large 1", 1), ("DBSIZE", 1):
+        assert nodes[0].call(line) == reply, line
+    until(lambda: [nodes[1].call("SCARD renamed"), nodes[1].call("DBSIZE")] == [17_000, 1])
+
+
 run(globals())

@@ -49,7 +49,8 @@ extension Cluster {
         let core = SimNode(
             replica: disk.replicaAtStart, counted: [disk.replicaAtStart], seed: random.next(),
             windowBytes: plan.windowBytes,
-            start: plan.faultsOfDisk.contains(.reusesPositions) ? 0 : sinceEpoch << 22, keepsLog: true)
+            start: plan.faultsOfDisk.contains(.reusesPositions) ? 0 : sinceEpoch << 22, keepsLog: true,
+            hasQuotas: plan.hasQuotas)
         core.node.window.log?.isSynchronous.store(disk.sync == .always, ordering: .relaxed)
         core.setClock(wall)
         var past = RecoveredPast()
@@ -67,6 +68,8 @@ extension Cluster {
         past.wasLoading = disk.isLoading
         past.incarnation = disk.knownIncarnation
         past.isCopy = disk.isCopy
+        past.meters = disk.isCopy ? .lostWithLog : disk.hasBookedMeters ? .known : .lost
+        disk.hasBookedMeters = false
         if let kept = KeptReplication(disk.members) {
             past.members = kept.members
         } else {
@@ -151,6 +154,7 @@ extension Cluster {
             case .always: random.below(20)
             case .everySecond: random.below(1000)
             case .slow: random.below(5000)
+            case .never: 3_600_000
             }
         queue.insert(.sync(node: index, life: node.life), at: now + 1 + Int64(milliseconds))
     }

@@ -122,7 +122,7 @@ extension Cluster {
     }
 
     /// The process is asked to end.
-    private func restart(_ index: Int) {
+    func restart(_ index: Int) {
         guard let node = slots[index].node else { return }
         note("node \(slots[index].number) ends in order")
         counts.restarts += 1

@@ -201,6 +201,7 @@ public final class Cluster {
                 queue.insert(.disturb, at: now + 1 + Int64(random.below(2 * plan.disturbMilliseconds)))
             }
         case .sync(let index, let life): if let node = running(index, life) { sync(index, node) }
+        case .syncOnce(let index, let life): if let node = running(index, life) { syncNow(index, node) }
         case .walk(let index, let life): if let node = running(index, life) { walk(index, node) }
         case .check:
             check("meanwhile")
@@ -266,6 +267,7 @@ public final class Cluster {
         note("node \(slots[index].number) starts, life \(node.life), seeds \(seeds.map { slots[$0].number })")
         #if DEBUG
             if !plan.mergeFaults.isEmpty { node.core.leaveOut(plan.mergeFaults) }
+            node.replicator.leaveOut(ofQuotas: plan.faultsOfQuotas)
             node.replicator.leaveOut(plan.faultsOfReplication.union(prefersFreedNames ? .prefersFreedNames : []))
         #endif
         node.replicator.start(moment(index))
@@ -275,7 +277,9 @@ public final class Cluster {
 
     /// A process that has nothing to go on from.
     private func bear(_ index: Int, _ settings: ReplicationSettings) -> ClusterNode {
-        ClusterNode(settings: settings, life: slots[index].lives, windowBytes: plan.windowBytes, random: &random)
+        ClusterNode(
+            settings: settings, life: slots[index].lives, windowBytes: plan.windowBytes, hasQuotas: plan.hasQuotas,
+            random: &random)
     }
 
     func planTurn(_ index: Int, in milliseconds: Int64) {
@@ -333,6 +337,8 @@ public final class Cluster {
                     if !plan.faultsOfDisk.contains(.forgetsGeneration) { slots[index].disk?.replica = replica }
                     slots[index].disk?.knownIncarnation = incarnation
                     slots[index].disk?.isUnsure = isUnsure
+                case .syncLog: queue.insert(.syncOnce(node: index, life: node.life), at: now + Int64(random.below(6)))
+                case .noteMetersBooked: slots[index].disk?.hasBookedMeters = true
                 case .keepHome: slots[index].disk?.isCopy = false
                 case .log(let severity, let text):
                     node.lines.append(ClusterNode.Line(severity: severity, text: text))

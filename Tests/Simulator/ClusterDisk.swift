@@ -30,7 +30,7 @@ public struct DiskFaults: OptionSet, Sendable {
 }
 
 struct ClusterDisk {
-    enum Sync: String { case always, everySecond, slow }
+    enum Sync: String { case always, everySecond, slow, never }
 
     /// What was entered between two looks, and what of the watched partitions the node had then.
     struct Batch {
@@ -53,6 +53,7 @@ struct ClusterDisk {
     var resumePoints: [HandshakeFacts.ResumePoint] = []
     var isUnsure = false
     var isLoading = false
+    var hasBookedMeters = true
     var knownIncarnation: UInt128?
     var leaseMilliseconds: Int64 = 0
     /// All that was told to anybody is on the disk.

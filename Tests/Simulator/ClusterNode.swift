@@ -80,9 +80,12 @@ final class ClusterNode {
     /// Its disk had all it ever told anybody.
     var isWhole = false
 
-    convenience init(settings: ReplicationSettings, life: Int, windowBytes: Int, random: inout SeededRandom) {
+    convenience init(
+        settings: ReplicationSettings, life: Int, windowBytes: Int, hasQuotas: Bool = false, random: inout SeededRandom
+    ) {
         let core = SimNode(
-            replica: settings.replica, counted: [settings.replica], seed: random.next(), windowBytes: windowBytes)
+            replica: settings.replica, counted: [settings.replica], seed: random.next(), windowBytes: windowBytes,
+            hasQuotas: hasQuotas)
         self.init(settings: settings, life: life, core: core, recovered: RecoveredPast(), random: &random)
     }
 

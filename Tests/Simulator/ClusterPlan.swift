@@ -2,6 +2,7 @@
 /// that is thrown whenever something is disturbed.
 import CRDT
 import Core
+import Engine
 import Replication
 
 public struct ClusterPlan: Sendable {
@@ -84,6 +85,9 @@ public struct ClusterPlan: Sendable {
     public var walkMilliseconds = 0
     /// Between the slices of the partition of most keys, at most; 0: as between all others.
     public var slowWalkMilliseconds = 0
+    /// Keys with the tag {a} can be quotas.
+    public var hasQuotas = false
+    public var faultsOfQuotas: QuotaFaults = []
     public var faultsOfDisk: DiskFaults = []
     #if DEBUG
         /// Rules left out.

@@ -12,6 +12,8 @@ struct EventQueue {
         case client
         /// A log is synced; a snapshot is written on.
         case sync(node: Int, life: Int)
+        /// The node has asked for it.
+        case syncOnce(node: Int, life: Int)
         case walk(node: Int, life: Int)
         case disturb
         case check

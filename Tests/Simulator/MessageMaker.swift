@@ -1,5 +1,6 @@
 /// Messages between nodes with anything in them, for tests of what reads them.
 import Base
+import CRDT
 import Replication
 
 public struct MessageMaker {
@@ -54,11 +55,27 @@ public struct MessageMaker {
             heardMilliseconds: flag() ? nil : UInt32(truncatingIfNeeded: number()))
     }
 
+    mutating func quotaMessage() -> QuotaMessage {
+        let offer = QuotaOffer(
+            tokens: Double(number() >> 14) / 4, demand: Double(number() >> 14), spent: amount(), isShort: flag())
+        let contents: [QuotaMessage.Content] = [
+            .offer(offer), .answer(offer), .question(life: amount(), wanted: amount(), needed: amount()),
+        ]
+        return QuotaMessage(DatabaseKey(database: random.below(16), key: bytes()), contents[random.below(3)])
+    }
+
+    private mutating func amount() -> Int64 { Int64(number() >> 14) }
+
     mutating func entry() throws -> MemberEntry {
-        MemberEntry(
+        var entry = MemberEntry(
             replica: replica(), incarnation: wide(), name: text(), region: text(), address: try address(),
             status: MemberStatus.allCases[random.below(5)], epoch: number(), cut: stamp(), isForced: flag(),
             isClosed: flag(), isFree: flag(), clientPort: UInt16(truncatingIfNeeded: number()))
+        (entry.shares.forgotMilliseconds, entry.shares.admittedMilliseconds, entry.shares.isOff) = (
+            amount(), amount(), flag()
+        )
+        (entry.shares.restsFromMilliseconds, entry.shares.retiredMilliseconds) = (amount(), amount())
+        return entry
     }
 
     mutating func heartbeat() -> Heartbeat {
@@ -121,6 +138,7 @@ public struct MessageMaker {
                         })
                 case .publish: .publish(channel: Topic(flag() ? .channel : .shardChannel, bytes()), payload: view)
                 case .entrance: .entrance(Entrance(host: "h", port: UInt16(random.below(9)), tlsPort: 1))
+                case .quotas: .quotas(list { $0.quotaMessage() })
                 case .consent: .consent
                 case .greeting: .greeting(version: UInt8(random.below(4)), nonce: wide())
                 case .proof: .proof(proof)

@@ -57,6 +57,8 @@ public final class SimNode {
     public let replica: Replica
     public let node: Node
     public var executor: Executor<PlainLending>
+    /// What the node's monotonic clock shows to a command.
+    public var steadyMilliseconds: Int64 = 0
     public private(set) var sent: [SentFrame] = []
     /// Of each partition, the stamps of all frames sent.
     public private(set) var stamps: [Int: Set<Stamp>] = [:]
@@ -86,7 +88,7 @@ public final class SimNode {
     /// A window that is small is overrun now and then by whoever does not read it.
     public init(
         replica: Replica, counted: [Replica], seed: UInt64, windowBytes: Int = SimNode.windowBytes,
-        start: UInt64 = 0, keepsLog: Bool = false
+        start: UInt64 = 0, keepsLog: Bool = false, hasQuotas: Bool = false
     ) {
         self.replica = replica
         readPosition = start
@@ -100,14 +102,17 @@ public final class SimNode {
             partitions[index].initialize(
                 to: Partition(
                     index: index, replica: replica,
-                    databases: StoredCode.partition == index ? Limits.storedDatabases : Self.databases, hashSeed: seed))
+                    databases: StoredCode.partition == index || hasQuotas && index == Workload.partitions[0]
+                        ? Limits.storedDatabases : Self.databases, hashSeed: seed))
             if counted != [replica] { partitions[index].pointee.startCounting() }
         }
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
+        var process = ProcessInterface()
+        process.steadyMilliseconds = { reader.node?.steadyMilliseconds ?? 0 }
         node = Node(
             replica: replica, databaseCount: Self.databases, partitions: partitions,
             window: Window(capacity: windowBytes, memory: windowMemory, start: start, log: log),
-            statistics: [statistics])
+            statistics: [statistics], process: process)
         executor = Executor(
             node: node, lending: PlainLending(), statistics: statistics, random: SeededRandom(seed: seed))
         #if DEBUG

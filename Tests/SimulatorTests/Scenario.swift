@@ -51,6 +51,7 @@ struct Scenario {
         let node = node(index)
         node.core.setClock(cluster.moment(index).unixMilliseconds)
         cluster.renewLease(index)
+        node.core.steadyMilliseconds = cluster.moment(index).monotonicMilliseconds
         let reply = node.core.run(command.split(separator: " ").map { Array($0.utf8) })
         cluster.readOwnFrames(index, node)
         cluster.planTurn(index, in: 1)

@@ -68,6 +68,7 @@ final class SimulatedLoop {
 
     private func act(_ body: () -> Void) {
         core.setClock(scenario.cluster.moment(index).unixMilliseconds)
+        core.steadyMilliseconds = scenario.cluster.moment(index).monotonicMilliseconds
         body()
         core.drainWindow()
         scenario.cluster.readOwnFrames(index, scenario.node(index))

@@ -6,7 +6,7 @@ enum CommandFacts {
         "SET", "SETEX", "PSETEX", "SETNX", "GETSET", "GETDEL", "GETEX", "MSET", "MSETNX", "APPEND", "SETRANGE", "INCR",
         "DECR", "INCRBY", "DECRBY", "INCRBYFLOAT", "SETBIT", "BITFIELD", "BITOP", "DEL", "UNLINK", "EXPIRE", "PEXPIRE",
         "PERSIST", "RENAME", "COPY", "LPUSH", "RPUSH", "LPOP", "RPOP", "SADD", "SREM", "SPOP", "HSET", "HDEL",
-        "HINCRBY", "ZADD", "ZREM", "ZPOPMIN", "ZPOPMAX", "ZINCRBY", "XADD", "PFADD",
+        "HINCRBY", "ZADD", "ZREM", "ZPOPMIN", "ZPOPMAX", "ZINCRBY", "XADD", "PFADD", "QUOTAINCR",
     ]
 
     static func isWrite(_ command: String) -> Bool { writes.contains(command) }
@@ -101,6 +101,7 @@ public struct CatalogTest: Sendable {
             "xrange", "XRANGE (first 100 entries)", "XRANGE mystream - + COUNT 100", preparation: "xadd",
             isDefault: false),
         CatalogTest("publish", "PUBLISH", "PUBLISH mychannel VALUE", isDefault: false),
+        CatalogTest("quota", "QUOTAINCR", "QUOTAINCR KEY 100000000 1", isDefault: false),
         CatalogTest("lrange_100", "LRANGE_100 (first 100 elements)", "LRANGE mylist 0 99", preparation: "lpush"),
         CatalogTest("lrange_300", "LRANGE_300 (first 300 elements)", "LRANGE mylist 0 299", preparation: "lpush"),
         CatalogTest("lrange_500", "LRANGE_500 (first 500 elements)", "LRANGE mylist 0 499", preparation: "lpush"),
@@ -126,6 +127,7 @@ public struct CatalogTest: Sendable {
         switch name {
         case "incr", "decr", "incrby": "counter:"
         case "setbit", "getbit", "bitcount": "bits:"
+        case "quota": "quota:"
         default: "key:"
         }
     }

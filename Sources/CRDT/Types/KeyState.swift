@@ -12,6 +12,7 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
     case list = 3
     case sortedSet = 4
     case stream = 5
+    case quota = 6
 
     /// As TYPE replies it.
     public var name: StaticString {
@@ -22,6 +23,7 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
         case .list: "list"
         case .sortedSet: "zset"
         case .stream: "stream"
+        case .quota: "quota"
         }
     }
 }

@@ -13,7 +13,7 @@ public enum VisibleValue: Equatable, Sendable {
         switch type {
         case .string, .set: self = .collection(type, cells.map(\.name))
         case .list: self = .collection(type, cells.map(\.value))
-        case .hash, .stream: self = .collection(type, cells.flatMap { [$0.name, $0.value] })
+        case .hash, .stream, .quota: self = .collection(type, cells.flatMap { [$0.name, $0.value] })
         case .sortedSet:
             let scored = cells.map { (score: $0.value.withView { Double(text: $0) } ?? 0, cell: $0) }
             // What is equal stays in the order of its names.
@@ -33,7 +33,7 @@ public enum VisibleValue: Equatable, Sendable {
 
 extension ValueType {
     /// Whether an element is two things to clients: field and value, member and score.
-    public var hasPairs: Bool { self == .hash || self == .sortedSet || self == .stream }
+    public var hasPairs: Bool { self == .hash || self == .sortedSet || self == .stream || self == .quota }
 
     /// Whether elements stand in an order that readers ask for.
     public var isOrdered: Bool { self == .list || self == .sortedSet || self == .stream }

@@ -1,6 +1,7 @@
 /// The node's peers, seen and steered by any client: A2.PEERS tells of them, the others ask the thread that talks
 /// with them for something. What is known of the peers is the last report of replication.
 import Base
+import CRDT
 import Engine
 import RESP
 import Replication
@@ -9,8 +10,9 @@ private let steeringFlags: CommandFlags = [.admin, .noScript, .noMulti, .loading
 
 let peerCommands: [Command] = [
     Command(
-        name: "A2.EXPEL", arity: -2, flags: steeringFlags, arguments: "node-id [FORCE]",
-        summary: "Ends the membership of a node that will not come back; FORCE does not wait for the other members.",
+        name: "A2.EXPEL", arity: -2, flags: steeringFlags, arguments: "node-id [FORCE] [DEAD]",
+        summary:
+            "Ends the membership of a node that will not come back; FORCE does not wait for the other members. DEAD says that it is off, which frees its share of quotas at once.",
         since: "0.1.0", group: "a2",
         conflict: "two regions that expel one node agree; its writes that no other member has are lost",
         handler: expel),
@@ -127,7 +129,7 @@ extension ReplyWriter {
         field("partitions-missing", Int64(peer.partitionsMissing))
     }
 
-    private mutating func field(_ name: StaticString, _ value: String?) {
+    mutating func field(_ name: StaticString, _ value: String?) {
         bulk(name)
         if let value { bulk(value) } else { null() }
     }
@@ -156,12 +158,21 @@ private func sync(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func expel(_ call: inout Invocation) throws(CommandError) {
-    let count = call.arguments.count
-    guard count == 2 || count == 3 && call.arguments.isWord(2, "force") else { throw .syntax }
+    let (arguments, options) = (call.arguments, 2..<call.arguments.count)
+    let (isForced, isDead) = (
+        options.contains { arguments.isWord($0, "force") }, options.contains { arguments.isWord($0, "dead") }
+    )
+    guard options.count == (isForced ? 1 : 0) + (isDead ? 1 : 0) else { throw .syntax }
     if try call.arguments.integer(1) == Int64(call.node.replica.node) {
         throw .fixed("ERR a node cannot expel itself: A2.LEAVE ends its own membership")
     }
-    call.ask(.expel(node: try call.peer(1), isForced: count == 3))
+    // An expelled node has a share until it is retired, so DEAD may follow later.
+    let number = try arguments.integer(1)
+    let holder =
+        isDead ? call.node.quotas.roster.members.first { $0.owner.node == number && $0.retirement == nil } : nil
+    if holder?.isReachable == true { throw .fixed("ERR this node has links with that one: it is not dead") }
+    let node = if let holder { holder.owner.node } else { try call.peer(1) }
+    call.ask(.expel(node: node, isForced: isForced, isDead: isDead))
 }
 
 @Sendable

@@ -6,8 +6,8 @@ public enum PeerRequest: Sendable, Equatable {
     case sync(node: UInt8?)
     /// A2.LINK: how the links with a node are to behave.
     case link(node: UInt8, LinkPolicy)
-    /// A member will not come back; forced, without asking the others.
-    case expel(node: UInt8, isForced: Bool)
+    /// A member will not come back; forced, without asking the others; dead, it is known to be off.
+    case expel(node: UInt8, isForced: Bool, isDead: Bool = false)
     /// This node gives up its membership for good.
     case leave
     /// The process ends: peers are to know that this is meant.

@@ -52,6 +52,7 @@ extension CollectionHandle {
             !isSmall(thresholds.hashEntries, thresholds.hashBytes)
                 ? "hashtable" : hasFieldDeadlines ? "listpackex" : "listpack"
         case .stream: "stream"
+        case .quota: "raw"
         case .sortedSet: isSmall(thresholds.sortedSetEntries, thresholds.sortedSetBytes) ? "listpack" : "skiplist"
         case .set:
             if count <= thresholds.integers, allSatisfy({ $0.name.canonicalInteger != nil }) {

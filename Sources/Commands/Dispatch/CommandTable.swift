@@ -21,7 +21,7 @@ public struct CommandTable: @unchecked Sendable {
         elementScanCommands, keyCommands, sortCommands, expiryCommands,
         payloadCommands, scanCommands, walkCommands,
         transactionCommands, scriptCommands, functionCommands, blockingCommands, pubSubCommands, streamCommands,
-        streamReadCommands, groupCommands, pendingCommands, streamInfoCommands,
+        streamReadCommands, groupCommands, pendingCommands, streamInfoCommands, quotaCommands, spendingCommands,
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, memoryCommands, configurationCommands, infoCommands, debugCommands, accessCommands,
         a2Commands, digestCommands, peerCommands, clusterCommands, metricsCommands,

@@ -18,6 +18,8 @@ public enum Effect {
     indirect case handOver(PartitionSet)
     /// The client waits for keys.
     case block(Waiter)
+    /// Nothing has been spent or replied: the command is to run again.
+    indirect case awaitTokens(TokenWait)
     /// Close the connection once the reply is out.
     case close
 }

@@ -150,7 +150,7 @@ private let sameObject = CommandError.fixed("ERR source and destination objects 
 private func rename(_ call: inout Invocation) throws(CommandError) {
     let source = call.key(1)
     guard source.exists else { throw .noSuchKey }
-    if call.arguments[1] != call.arguments[2] { moveValue(of: source, to: call.key(2)) }
+    if call.arguments[1] != call.arguments[2] { try moveValue(of: source, to: call.key(2)) }
     call.reply.ok()
 }
 
@@ -161,12 +161,13 @@ private func renameIfAbsent(_ call: inout Invocation) throws(CommandError) {
     let destination = call.key(2)
     // The key itself counts as present.
     guard !destination.exists else { return call.reply.integer(0) }
-    moveValue(of: source, to: destination)
+    try moveValue(of: source, to: destination)
     call.reply.integer(1)
 }
 
 /// The destination is written before the source goes: a peer that sees only half of it sees two keys, not none.
-private func moveValue(of source: KeyHandle, to destination: KeyHandle) {
+private func moveValue(of source: KeyHandle, to destination: KeyHandle) throws(CommandError) {
+    guard source.type != .quota else { throw .quotaName }
     let accessWord = source.describe()?.accessWord
     source.copy(to: destination)
     if let accessWord { destination.setAccess(accessWord) }
@@ -197,6 +198,7 @@ private func copy(_ call: inout Invocation) throws(CommandError) {
     guard source.touch() else { return call.reply.integer(0) }
     let destination = call.key(2).inDatabase(database)
     guard replaces || !destination.exists else { return call.reply.integer(0) }
+    guard source.type != .quota else { throw .quotaName }
     source.copy(to: destination)
     destination.notify(.generic, "copy_to")
     call.reply.integer(1)
@@ -209,7 +211,7 @@ private func move(_ call: inout Invocation) throws(CommandError) {
     let source = call.key(1)
     let destination = source.inDatabase(database)
     guard source.exists, !destination.exists else { return call.reply.integer(0) }
-    moveValue(of: source, to: destination)
+    try moveValue(of: source, to: destination)
     call.reply.integer(1)
 }
 

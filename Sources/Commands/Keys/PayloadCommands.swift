@@ -66,7 +66,9 @@ public enum DumpPayload {
             guard RDBString.read(&reader, into: &value) else { throw badFormat }
             return .string(value)
         }
-        guard let form = RDBCollectionForm(type) else { throw badFormat }
+        guard let form = RDBCollectionForm(type == RDBCollectionForm.quota ? RDBCollectionForm.hash : type) else {
+            throw badFormat
+        }
         var parts = NameList()
         let isWhole = try form.read(into: &parts) { () throws(CommandError) in
             guard let length = RDBString.readLength(&reader) else { throw badFormat }
@@ -78,6 +80,12 @@ public enum DumpPayload {
             part.append(reader.view(count))
         }
         guard isWhole, parts.count > 0 else { throw badFormat }
+        if type == RDBCollectionForm.quota {
+            var words: [[UInt8]] = []
+            NameList.forEach(in: parts.view) { words.append($0.array) }
+            guard let image = QuotaImage(parts: words) else { throw badFormat }
+            return .quota(image)
+        }
         return .collection(form.type, partsPerElement: form.partsPerElement, parts)
     }
 
@@ -86,6 +94,7 @@ public enum DumpPayload {
 
 enum RestoredValue: ~Copyable {
     case string(ByteBuffer)
+    case quota(QuotaImage)
     /// As `forEachPart` shows them.
     case collection(ValueType, partsPerElement: Int, NameList)
 }
@@ -101,8 +110,15 @@ private func dump(_ call: inout Invocation) throws(CommandError) {
             DumpPayload.finish(&payload, version: DumpPayload.versionOfFieldDeadlines)
             return call.reply.bulk(payload.view)
         }
-        RDBCollectionForm.append(collection.type, parts: collection.partCount, to: &payload) {
-            collection.forEachPart($0)
+        if let quota = call.quota(key) {
+            let parts = QuotaImage(quota.rule, left: quota.remaining).parts
+            RDBCollectionForm.append(.quota, parts: parts.count, to: &payload) { show in
+                for part in parts { part.withView(show) }
+            }
+        } else {
+            RDBCollectionForm.append(collection.type, parts: collection.partCount, to: &payload) {
+                collection.forEachPart($0)
+            }
         }
         DumpPayload.finish(&payload)
         return call.reply.bulk(payload.view)
@@ -166,7 +182,7 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
     if let deadline, deadline <= call.nowMilliseconds {
         key.deleteAndNotify()
     } else {
-        try key.write(value, deadline: deadline)
+        try key.write(value, deadline: deadline, for: call)
         key.notify(.generic, "restore")
         if let seconds = options.idleSeconds { key.setIdle(seconds: seconds) }
         if let frequency = options.frequency { key.setFrequency(frequency) }
@@ -176,8 +192,13 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
 
 extension KeyHandle {
     /// Puts a restored value in the place of whatever is there.
-    fileprivate func write(_ value: consuming RestoredValue, deadline: Int64?) throws(CommandError) {
+    fileprivate func write(_ value: consuming RestoredValue, deadline: Int64?, for call: borrowing Invocation)
+        throws(CommandError)
+    {
         switch consume value {
+        case .quota(let image):
+            try call.define(self, image.rule, left: image.left)
+            if let deadline { setDeadline(milliseconds: deadline) } else { _ = persist() }
         case .string(let bytes): set(.bytes(bytes.view), deadline: deadline.map { .at(milliseconds: $0) } ?? .none)
         case .collection(let type, let partsPerElement, let parts):
             context.pointee.drafts = true

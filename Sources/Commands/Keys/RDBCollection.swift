@@ -39,7 +39,9 @@ public struct RDBCollectionForm: Sendable {
 
     private static let list: UInt8 = 1
     private static let set: UInt8 = 2
-    private static let hash: UInt8 = 4
+    static let hash: UInt8 = 4
+    /// Only in a DUMP, which only a2 restores: a `QuotaImage`, laid out as a hash.
+    static let quota: UInt8 = 0xA2
     private static let sortedSet: UInt8 = 5
     private static let expiringHash: UInt8 = 24
 
@@ -214,6 +216,7 @@ public struct RDBCollectionForm: Sendable {
         case .list: output.append(list)
         case .set, .string: output.append(set)
         case .hash: output.append(hash)
+        case .quota: output.append(quota)
         case .sortedSet: output.append(sortedSet)
         case .stream:
             var cells = NameList()
@@ -311,7 +314,7 @@ extension CollectionHandle {
             case .list: push(.bytes(part), .right)
             case .hash where isSecond, .stream where isSecond: elementToChange(name).set(.bytes(part))
             case .sortedSet where isSecond: setScore(Double(text: part) ?? 0, of: name)
-            case .hash, .sortedSet, .stream: name = part
+            case .hash, .sortedSet, .stream, .quota: name = part
             }
         }
     }

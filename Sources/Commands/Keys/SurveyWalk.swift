@@ -21,6 +21,7 @@ struct KeyspaceSurvey {
 
     var databases: [Database]
     var spanBytes = 0
+    var quotas = QuotaCounts()
     /// The oldest settle cut of a partition with writes that not every member has.
     var oldestUnsettledMilliseconds: Int64?
     /// Of each replica the latest write that has been applied anywhere.
@@ -38,6 +39,7 @@ struct KeyspaceSurvey {
             }
         }
         spanBytes += partition.spanBytes
+        quotas.add(partition.quotas.counts)
         latest.formUnion(partition.versions)
         if partition.latestOwnStamp > partition.settleCut {
             let settled = partition.settleCut.unixMilliseconds

@@ -21,7 +21,8 @@ public enum CommandPages {
     private static func title(of group: String) -> String {
         switch group {
         case "hash": "Hashes"
-        case "string", "bitmap", "list", "set", "stream": group.prefix(1).uppercased() + group.dropFirst() + "s"
+        case "string", "bitmap", "list", "set", "stream", "quota":
+            group.prefix(1).uppercased() + group.dropFirst() + "s"
         case "sorted-set": "Sorted sets"
         case "generic": "Keys"
         case "pubsub": "Publish and subscribe"

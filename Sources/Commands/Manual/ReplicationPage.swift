@@ -14,7 +14,7 @@ public enum ReplicationPage {
         text += ".Sh OPERATION\n"
         for (title, texts) in operation { text += ".Ss \(title)\n" + Mdoc.paragraphs(texts) }
         text += ".Sh CONFLICTS\n" + Mdoc.paragraphs(conflictIntroduction) + Mdoc.list(conflicts)
-        text += ApplicationNotes.manual + SecurityNotes.manual
+        text += ApplicationNotes.manual + QuotaNotes.manual + SecurityNotes.manual
         text += ".Sh MONITORING\n" + Mdoc.list(monitoring)
         text += ".Sh DIFFERENCES FROM REDIS\n" + Mdoc.list(differences)
         text += ".Sh EXAMPLES\n" + Mdoc.paragraphs(["Three nodes on one machine:"])

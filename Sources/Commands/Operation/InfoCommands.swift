@@ -17,11 +17,12 @@ let infoCommands: [Command] = [
 
 /// In the order in which they are told, whatever the order they are asked for in.
 enum InfoSection: String, CaseIterable {
-    case server, clients, memory, persistence, stats, replication, a2, crdt, cpu, modules, commandstats, errorstats
+    case server, clients, memory, persistence, stats, replication, a2, crdt, quotas, cpu, modules, commandstats,
+        errorstats
     case latencystats, cluster, keyspace
 
     /// Told by INFO without arguments.
-    var isDefault: Bool { self != .crdt && self != .commandstats && self != .latencystats }
+    var isDefault: Bool { self != .crdt && self != .quotas && self != .commandstats && self != .latencystats }
 
     var title: String {
         switch self {
@@ -96,6 +97,7 @@ struct InfoReport {
         case .stats: statistics
         case .replication: replication
         case .a2: ours
+        case .quotas: quotas
         case .crdt: enterprise
         case .cpu: processor
         case .modules: []

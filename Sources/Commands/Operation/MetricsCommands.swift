@@ -103,6 +103,10 @@ private struct Metrics {
         addCommands(report.node)
         addReplication(report)
         addTroubles(report)
+        for (field, value) in report.quotas {
+            let isLevel = ["keys", "off", "owners", "joining", "isolated"].contains { field.hasSuffix($0) }
+            add(isLevel ? field : field + "_total", "\(field) of INFO quotas.", value)
+        }
         addDisk(report.node.persistence.withLock { $0 })
     }
 

@@ -24,6 +24,7 @@ public final class Node: Sendable {
     public let users = UserDirectory()
     public let audience = Audience()
     public let interest = PeerInterest()
+    public let quotas: QuotaDesk
     public let post: PostOffice
     public let channels: ChannelTable
     public let tracking: TrackingTable
@@ -86,6 +87,7 @@ public final class Node: Sendable {
         self.statistics = statistics
         self.identity = identity
         self.process = process
+        quotas = QuotaDesk(node: replica.node)
         post = PostOffice(loopCount: identity.loopCount)
         channels = ChannelTable(post, interest)
         tracking = TrackingTable(audience)
@@ -303,6 +305,7 @@ public final class Node: Sendable {
     /// Takes over what commands look at without a lock.
     private func adopt(_ settings: Settings) {
         users.adopt(settings)
+        quotas.waitMilliseconds.store(Int64(settings.integer(.quotaWait)), ordering: .relaxed)
         memoryLimitBytes.store(settings.integer(.maxmemory), ordering: .relaxed)
         evictionSamplesNumber.store(settings.integer(.maxmemorySamples), ordering: .relaxed)
         policyNumber.store(Self.policy(named: settings.text(.maxmemoryPolicy)).rawValue, ordering: .relaxed)

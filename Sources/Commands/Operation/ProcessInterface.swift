@@ -63,6 +63,8 @@ public struct ProcessInterface: Sendable {
     public var traffic: @Sendable () -> (inputBytes: UInt64, outputBytes: UInt64) = { (0, 0) }
     /// Unix microseconds now, finer than the time of the loop's turn; 0 where there is no such clock.
     public var wallMicroseconds: @Sendable () -> Int64 = { 0 }
+    /// Of the monotonic clock, now.
+    public var steadyMilliseconds: @Sendable () -> Int64 = { 0 }
     /// Before CONFIG SET takes effect: why the process cannot follow these settings, of which some have changed.
     public var objection: @Sendable (Settings, [Option]) -> ChangeError? = { _, _ in nil }
     /// After CONFIG SET: the settings as they are now, and which of them changed.

@@ -61,7 +61,8 @@ private func add(_ amount: Int64, _ call: inout Invocation) throws(CommandError)
         call.reply.integer(try call.key(1).increment(by: amount))
         call.notify(.string, "incrby")
     } catch {
-        throw CommandError(error)
+        guard error == .wrongType else { throw CommandError(error) }
+        try call.addToQuota(amount)
     }
 }
 

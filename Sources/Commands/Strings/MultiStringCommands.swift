@@ -32,7 +32,7 @@ private func getMany(_ call: inout Invocation) throws(CommandError) {
         let key = call.key(index)
         let value = key.read()
         if case .wrongType = value {
-            call.reply.null()
+            if !call.replyRemaining(key) { call.reply.null() }
         } else {
             try call.replyValue(key, value)
         }

@@ -58,7 +58,9 @@ let stringCommands: [Command] = [
 @Sendable
 private func get(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
-    try call.replyValue(key, key.read())
+    let value = key.read()
+    if case .wrongType = value, call.replyRemaining(key) { return }
+    try call.replyValue(key, value)
 }
 
 extension Invocation {

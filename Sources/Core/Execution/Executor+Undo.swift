@@ -10,6 +10,7 @@ extension Executor {
         _ named: PartitionSet, _ reply: UnsafeMutablePointer<ReplyWriter>, to mark: ReplyWriter.Mark
     ) {
         named.forEach { partitions[$0].pointee.undoDraft(&context.pointee) }
+        context.pointee.quotas.undoDraft()
         context.pointee.endDraft()
         reply.pointee.truncate(to: mark)
         monitoredCalls?.removeAll()

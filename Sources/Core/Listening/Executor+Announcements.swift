@@ -1,5 +1,6 @@
 /// Handing out what the engine has announced: to caches, subscribers and blocked clients. The partitions are still held.
 import Base
+import CRDT
 import Commands
 import Engine
 import Replication
@@ -19,6 +20,10 @@ extension Executor {
             switch announcement {
             case .written(StoredUsers.database, _): readUsers()
             case .written(StoredCode.database, _): node.scripts.noteChange()
+            case .written(QuotaLedger.database, let key):
+                if !node.quotas.isUsed.load(ordering: .relaxed) { node.quotas.isUsed.store(true, ordering: .relaxed) }
+                // Caches hold what remains of a budget under the same name.
+                tell(WaitedKey(database: QuotaLedger.database, name: key), true)
             case .written(let database, let key): tell(WaitedKey(database: database, name: key), hasServed)
             case .flushed(let partition):
                 let listeners = node.listeners[partition]

@@ -1,13 +1,13 @@
 /// What the replication of a node keeps in its identity, as bytes.
 ///
-///     version    u8 3
+///     version    u8 4
 ///     members    the member table, as the messages that tell it to peers, and one without a row
 ///     points     varint count, then replica(2) incarnation(16) position(8) each: how far of a peer's window everything is
 ///                on this disk
 ///     places     varint count, then window(8) log(8) each: where former positions of this node's own window stand in
 ///                its log
 ///     flags      u8; 1: it took writes before all peers had said whether its name had been used before; 2: its peers
-///                have not yet told it all they had when it began with nothing
+///                have not yet told it all they had when it began with nothing; 4: it booked its quotas' meters before it ended
 ///     known      incarnation(16): as what the node is known; 0: as its directory says
 ///     home       u64: where the identity lay when it was written, see `Disk.home`; 0: unknown
 ///
@@ -21,11 +21,12 @@ public struct KeptReplication: Equatable, Sendable {
     public var places: [LogPlace]
     public var isUnsure: Bool
     public var isLoading: Bool
+    public var hasBookedMeters = false
     /// Nil: that of the directory.
     public var incarnation: UInt128?
     public var home: UInt64
 
-    private static let version: UInt8 = 3
+    private static let version: UInt8 = 4
     private static let pointBytes = 26
     private static let placeBytes = 16
 
@@ -59,7 +60,7 @@ public struct KeptReplication: Equatable, Sendable {
             bytes.append(littleEndian: place.window)
             bytes.append(littleEndian: place.log)
         }
-        bytes.append(UInt8((isUnsure ? 1 : 0) | (isLoading ? 2 : 0)))
+        bytes.append(UInt8((isUnsure ? 1 : 0) | (isLoading ? 2 : 0)) | UInt8(hasBookedMeters ? 4 : 0))
         bytes.append(littleEndian: incarnation ?? 0)
         bytes.append(littleEndian: home)
         return bytes.array
@@ -78,8 +79,9 @@ public struct KeptReplication: Equatable, Sendable {
             home = reader.littleEndian(UInt64.self)
             isUnsure = flags & 1 != 0
             isLoading = flags & 2 != 0
+            hasBookedMeters = flags & 4 != 0
             incarnation = known == 0 ? nil : known
-            return reader.isValid && reader.isAtEnd && flags < 4
+            return reader.isValid && reader.isAtEnd && flags < 8
         }
         guard isRead else { return nil }
     }

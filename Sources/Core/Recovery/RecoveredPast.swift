@@ -22,12 +22,24 @@ public struct RecoveredPast: Sendable {
     public var incarnation: UInt128?
     /// Its directory was copied from one that may have been written to since, under names of which it knows nothing.
     public var isCopy: Bool
+    public var meters: Meters
+
+    /// What is left of the tokens that the process before has spent.
+    public enum Meters: Sendable {
+        /// It booked them all, or there was none before.
+        case known
+        /// The bookings and sales are there.
+        case lost
+        /// The log lacks what had been durable.
+        case lostWithLog
+    }
 
     public init(
         members: [MemberEntry] = [], cut: Stamp = .zero, settleCut: Stamp = .zero, isWhole: Bool = false,
         resumePoints: [HandshakeFacts.ResumePoint] = [], isUnsure: Bool = false, wasLoading: Bool = false,
-        incarnation: UInt128? = nil, isCopy: Bool = false
+        incarnation: UInt128? = nil, isCopy: Bool = false, meters: Meters = .known
     ) {
+        self.meters = meters
         self.members = members
         self.resumePoints = resumePoints
         self.cut = cut

@@ -25,6 +25,10 @@ public enum PeerAction: Sendable {
     case keepReplica(Replica, incarnation: UInt128, isUnsure: Bool)
     /// The directory is no copy any more: all that was ever written under its names is in it, or known to be lost.
     case keepHome
+    /// Frames wait for the disk, whatever the fsync policy.
+    case syncLog
+    /// The log has all meters of quotas, if it ends in order.
+    case noteMetersBooked
     /// One line.
     case log(LogSeverity, String)
 }

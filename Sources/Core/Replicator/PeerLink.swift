@@ -92,6 +92,10 @@ final class PeerLink {
         /// `heartbeatBulkEnd`.
         var heartbeat: Heartbeat?
         var heartbeatBulkEnd: UInt64 = 0
+        /// When the heartbeats left that the peer has not acknowledged.
+        var unechoed: [Moment] = []
+        /// Each waits for the frames before its position.
+        var quotaMessages: [(position: UInt64, message: QuotaMessage)] = []
         /// Where in the bulk lane the last state ends.
         var stateEnd: UInt64 = 0
         /// States asked for, served one after the other.
@@ -144,6 +148,8 @@ final class PeerLink {
         /// The stream goes on where it broke off, or we have compared with the peer since it began: nothing of the peer's
         /// own is missing that is not asked for or on its way.
         var isResumed = false
+        /// Of the last heartbeat that counted.
+        var shareReport: ShareReport?
         /// A heartbeat that waits until nothing of the peer's own is missing.
         var heartbeat: Heartbeat?
         /// The peer's fences when it told its versions: ours too, once all it led in is repaired.

@@ -271,6 +271,7 @@ extension Replicator {
             if let peer = link.peer { held.removeAll(origin: peer.replica) }
             link.receiving.receivedPosition = position
         case .heartbeat(let heartbeat): receive(heartbeat, link, now)
+        case .quotas(let messages): receive(messages, link, now)
         case .entrance(let entrance): link.entrance = entrance
         case .interest(let changes): receive(interest: changes, link, now)
         case .publish(let channel, let payload): receive(message: payload, on: channel, link)

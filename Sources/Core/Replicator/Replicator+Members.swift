@@ -124,8 +124,10 @@ extension Replicator {
     /// The node takes no more writes. It is gone once it has handed over all that it wrote.
     func leave(_ now: Moment) {
         guard !standing.isOut else { return }
+        let mayWrite = mayWrite(now)
         standing.leave()
         barWrites("this node leaves the cluster and takes no writes")
+        if mayWrite { bequeathBudgets(now) }
         log(.notice, "this node leaves the cluster")
     }
 
@@ -146,6 +148,7 @@ extension Replicator {
         guard isTold, !others.isEmpty || isLast else { return }
         standing.goOut()
         guard members.leave(replica) else { return }
+        noteOff(replica.node)
         log(.notice, "every member in reach has what this node wrote: it has left the cluster")
         tellTable()
         recount()
@@ -155,6 +158,11 @@ extension Replicator {
     private func hasAll(_ other: Replica) -> Bool {
         guard let leavingFence = standing.leavingFence else { return false }
         return stability.applied(by: other)[replica] >= leavingFence
+    }
+
+    /// The node spends no tokens any more, so the members need not wait for `quota-isolation`.
+    private func noteOff(_ number: UInt8) {
+        members.raiseShares(where: { $0.replica.node == number }) { $0.isOff = true }
     }
 
     func expel(_ number: UInt8, isForced: Bool, _ now: Moment) {
@@ -181,7 +189,9 @@ extension Replicator {
                 if number == nil || link.peer?.replica.node == number { startComparison(link, now) }
             }
         case .link(let number, let policy): setPolicy(number, policy, now)
-        case .expel(let number, let isForced): expel(number, isForced: isForced, now)
+        case .expel(let number, let isForced, let isDead):
+            if isDead { noteOff(number) }
+            expel(number, isForced: isForced, now)
         case .leave: leave(now)
         case .goodbye: goodbye(now)
         }
@@ -208,6 +218,7 @@ extension Replicator {
 
     /// The process ends: everything written goes out before the links close.
     private func goodbye(_ now: Moment) {
+        bookMeters(now)
         beat(now)
         for link in links where link.isEstablished && link.isUpstream {
             _ = fill(link, now)

@@ -38,7 +38,8 @@ extension Replicator {
             }
             let hasFrames = link.stream.isEmpty ? sendNextFrames(link, now) : sendPiece(of: .stream, link)
             let hasState = link.bulk.isEmpty ? serveState(link) : sendPiece(of: .bulk, link)
-            if !sendMessages(link), !hasFrames, !hasState { return false }
+            let hasQuotaMessages = sendQuotaMessages(link)
+            if !sendMessages(link), !hasQuotaMessages, !hasFrames, !hasState { return false }
         }
         return true
     }
@@ -77,6 +78,7 @@ extension Replicator {
         heartbeat.unixMilliseconds = now.unixMilliseconds
         heartbeat.counted = ownCounted
         link.send(.heartbeat(heartbeat))
+        link.sending.unechoed = link.sending.unechoed.suffix(63) + [now]
     }
 
     private func isHeartbeatNext(_ link: PeerLink) -> Bool {
@@ -87,7 +89,7 @@ extension Replicator {
 
     /// How far peers may be told of the window, in whatever form: with `fsync always` as far as it would survive a crash.
     private var tellableEnd: UInt64 {
-        guard let log = node.window.log, log.isSynchronous.load(ordering: .relaxed) || !hasKeptNames else {
+        guard let log = node.window.log, log.tellsOnlyDurable || !hasKeptNames else {
             return node.window.end
         }
         return min(log.durablePosition, node.window.end)
@@ -223,6 +225,12 @@ extension Replicator {
         node.acknowledgements.note(
             .durable, node: peer.replica.node,
             upTo: min(acknowledgement.durablePosition, link.sending.acknowledged))
+        if let place = link.sending.unechoed.firstIndex(where: {
+            $0.unixMilliseconds == acknowledgement.echoedUnixMilliseconds
+        }) {
+            notePromise(of: peer.replica, since: link.sending.unechoed[place], now)
+            link.sending.unechoed.removeFirst(place + 1)
+        }
         if acknowledgement.echoedUnixMilliseconds > 0 {
             let trip = max(now.unixMilliseconds - acknowledgement.echoedUnixMilliseconds, 0)
             link.sending.roundTripMilliseconds = trip

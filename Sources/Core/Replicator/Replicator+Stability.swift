@@ -17,6 +17,7 @@ extension Replicator {
     /// was written before.
     func beat(_ now: Moment) {
         pace.beat(position: node.window.end, framesApplied: counters.framesApplied, settings, now)
+        reviewShares(now)
         guard isCounting else { return }
         raiseFences(now)
         clock.latestMomentMilliseconds = executor.latestMomentMilliseconds()
@@ -39,6 +40,7 @@ extension Replicator {
         heartbeat.applied = announced.stamps.map { AppliedFence($0.replica, tick: $0.tick) }
         heartbeat.cut = announcedCut
         heartbeat.counted = ownCounted
+        heartbeat.shares = shareReport(now)
         heartbeat.isShutOut = !standing.farewells.isEmpty
         heartbeat.detectorIncarnation = detector.incarnation
         heartbeat.reports = detector.reports(now)
@@ -144,6 +146,8 @@ extension Replicator {
             now.unixMilliseconds - (behind.isZero ? heartbeat.unixMilliseconds : behind.unixMilliseconds), 0)
         link.receiving.lagMilliseconds = lag
         askAboutLeads(applied, link, now)
+        if !heartbeat.shares.nodes.isEmpty { link.receiving.shareReport = heartbeat.shares }
+        reviewSharesIfHindered(now)
     }
 
     /// What is announced is on the disk, and so are the fences themselves: others settle by them, and after a crash this

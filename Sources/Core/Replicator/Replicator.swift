@@ -11,6 +11,7 @@ import CRDT
 import Commands
 import Engine
 import Replication
+import Synchronization
 
 public final class Replicator<Lending: PartitionLending> {
     let settings: ReplicationSettings
@@ -61,6 +62,8 @@ public final class Replicator<Lending: PartitionLending> {
     var nextReportMilliseconds: Int64 = 0
     var complaints = Complaints()
     var policies = LinkPolicies()
+    var shares: Shares
+    var gifts = Gifts()
 
     public init(
         node: Node, lending: Lending, settings: ReplicationSettings, statistics: LoopStatistics, random: SeededRandom,
@@ -76,6 +79,7 @@ public final class Replicator<Lending: PartitionLending> {
             own: node.replica, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
         held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
         past = OwnPast(recovered)
+        shares = Shares(roster: QuotaRoster(alone: node.replica.node, isAdmitted: false), meters: recovered.meters)
         loading = recovered.wasLoading ? .cutOff : .done
         self.random = random
         resume(recovered)
@@ -108,6 +112,7 @@ public final class Replicator<Lending: PartitionLending> {
             node.isLoading = false
         }
         noteOwnEntry(now)
+        startShares(now)
         pace.start(now)
         publishReport(now)
     }
@@ -130,6 +135,7 @@ public final class Replicator<Lending: PartitionLending> {
         checkLoading(now)
         leaveWhenTold()
         acknowledgeWhatIsDurable()
+        shareQuotas(now)
         passOnNews()
         var hasMore = false
         for link in links where link.isEstablished {
@@ -160,6 +166,7 @@ public final class Replicator<Lending: PartitionLending> {
     private func nextDeadline(_ now: Moment) -> Int64 {
         if past.phase == .opening { return now.monotonicMilliseconds }
         var next = min(pace.nextMilliseconds, nextReportMilliseconds)
+        if node.quotas.isUsed.load(ordering: .relaxed) { next = min(next, gifts.nextTickMilliseconds) }
         for target in targets where target.state == .waiting && isWorthDialling(target) {
             next = min(next, target.nextDialMilliseconds)
         }

@@ -19,6 +19,7 @@ extension ValueType {
         case .list: .list
         case .sortedSet: .sortedSet
         case .stream: .stream
+        case .quota: .generic
         }
     }
 }
@@ -111,6 +112,7 @@ extension Delta {
         case .hash: sets ? "hset" : adds ? "hincrby" : "hdel"
         case .sortedSet: sets ? "zadd" : adds ? "zincr" : "zrem"
         case .stream: !cell.element.withView(StreamName.isOfEntry) ? nil : sets ? "xadd" : "xdel"
+        case .quota: sets ? "quotaset" : nil
         case .list: !sets ? "lrem" : cell.element.first == ListName.before ? "lpush" : "rpush"
         }
     }

@@ -11,6 +11,7 @@ extension Partition {
     mutating func release(_ collection: UnsafeMutablePointer<Collection>) {
         if collection.pointee.isTouched { collections.touched.removeAll { $0 == collection } }
         collections.count -= 1
+        if collection.pointee.type == .quota { quotas.counts.keys -= 1 }
         ownedBytes -= Collection.bytes
         releaseOrder(of: collection)
         let table = UnsafeMutablePointer<Table>.allocate(capacity: 1)

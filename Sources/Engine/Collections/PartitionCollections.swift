@@ -88,6 +88,7 @@ extension Partition {
         ownedBytes += Collection.bytes
         if type.isOrdered { makeOrder(of: collection) }
         collections.count += 1
+        if type == .quota { quotas.counts.keys += 1 }
         let table = changeableTable(database)
         hang(owner, table, hash)
         table.pointee.setGone(owner, true)
@@ -141,6 +142,9 @@ extension Partition {
     private mutating func updateTouched(_ stamp: Stamp, _ writtenMilliseconds: Int64) {
         while let collection = collections.touched.popLast() {
             collection.pointee.isTouched = false
+            if collection.pointee.type == .quota || collection.pointee.database == QuotaLedger.database {
+                quotas.noteChange(hash: hash(of: collection.pointee.owner.key))
+            }
             collection.pointee.draftedCells = Chain()
             collection.pointee.isFlushed = false
             collection.pointee.writes = .none

@@ -38,6 +38,8 @@ extension Partition {
                         let entry = slot.entry
                         // What is gone already frees nothing.
                         if sampled >= keysMax || entry.isGone { return }
+                        // Without its quota INCR would count without a limit.
+                        if entry.kind == .collection, entry.collection.pointee.type == .quota { return }
                         if policy.considersVolatileOnly, !entry.hasDeadline { return }
                         sampled += 1
                         let score = evictionScore(entry, policy, context.access, &context.random)

@@ -14,6 +14,7 @@ public struct ExecutionContext: ~Copyable {
     /// Several commands or keys share a frame: what they write goes into the draft.
     public var drafts = false
     var draft = Draft()
+    public var quotas = QuotaContext()
     public var announcements: [Announcement] = []
     public let audience: Audience
     public var random: SeededRandom
@@ -45,6 +46,7 @@ public struct ExecutionContext: ~Copyable {
     public mutating func endDraft() {
         drafts = false
         if !draft.isEmpty { draft.removeAll() }
+        if !quotas.drafted.isEmpty { quotas.drafted.removeAll() }
     }
 }
 

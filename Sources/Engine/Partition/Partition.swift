@@ -77,6 +77,7 @@ public struct Partition: ~Copyable {
     /// Where the expiry sweep stands.
     var sweep = ExpirySweep()
     var sample = DeadlineSample()
+    public var quotas = QuotaBook()
 
     public init(
         index: Int, replica: Replica, databases: Int = Limits.storedDatabases, hashSeed: UInt64,
@@ -133,7 +134,7 @@ public struct Partition: ~Copyable {
     /// The same with it.
     public var footprintBytes: Int {
         arena.liveBytes + tableBytes + ownedBytes + shownBytes + unsettled.footprintBytes
-            + waitingCounters.footprintBytes
+            + waitingCounters.footprintBytes + quotas.footprintBytes
     }
 
     /// What the footprint has changed by since this was last asked: what is to be added to the node's sum.

@@ -134,7 +134,9 @@ final class StateFromJSON {
 extension JSONObject {
     fileprivate func database() throws(ToolFailure) -> Int {
         let database = try integer("db")
-        guard 0..<Limits.storedDatabases ~= database else { throw wrong("db", "between 0 and 17") }
+        guard 0..<Limits.storedDatabases ~= database else {
+            throw wrong("db", "between 0 and \(Limits.storedDatabases - 1)")
+        }
         return database
     }
 

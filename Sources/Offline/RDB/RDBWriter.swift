@@ -72,6 +72,12 @@ final class RDBWriter {
     /// `parts`: members, or fields and values in turns.
     func collection(_ key: VisibleKey, _ type: ValueType, _ parts: [[UInt8]]) throws(ToolFailure) {
         if key.isOfSystem { return try libraries(key.name == StoredCode.libraries.key ? key.storedTexts : []) }
+        if type == .quota, let left = parts.last {
+            // Redis has no quotas: it gets the number that is left.
+            return try left.withView { (left) throws(ToolFailure) in
+                try string(key.name, left, database: key.database, deadline: key.deadline)
+            }
+        }
         begin(key.database, deadline: key.deadline)
         let keepsDeadlines = version >= Int(DumpPayload.versionOfFieldDeadlines) && !key.fieldDeadlines.isEmpty
         // The name stands between the type and the value.

@@ -114,7 +114,7 @@ struct SnapshotSurvey {
     private var keysByType: [(name: StaticString, count: Int)] {
         let types: [(StaticString, ValueType)] = [
             ("strings", .string), ("sets", .set), ("hashes", .hash), ("lists", .list), ("zsets", .sortedSet),
-            ("streams", .stream),
+            ("streams", .stream), ("quotas", .quota),
         ]
         return types.map { ($0, digest.keys(of: $1)) }
     }

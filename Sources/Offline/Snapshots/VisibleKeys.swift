@@ -56,7 +56,10 @@ enum VisibleKeys {
         // Of several types under one name the last shows: Redis refuses a dump that has a name twice.
         var shown: Set<DatabaseKey> = []
         for (key, collection) in gathered.sorted(by: { $0.key > $1.key }) {
-            guard let value = collection.value(key.type) else { continue }
+            // A ledger shows as what is left of its quota.
+            if key.database == QuotaLedger.database { continue }
+            guard let value = key.type == .quota ? collection.quota(key, gathered, at: now) : collection.value(key.type)
+            else { continue }
             if let deadline = collection.deadline, deadline <= now {
                 losses.expired += 1
             } else if !shown.insert(DatabaseKey(database: key.database, key: key.key)).inserted {
@@ -139,6 +142,17 @@ private struct GatheredCollection {
             elements[cell.place.element.array] = cell.value
             if let deadline = cell.deadline { fieldDeadlines[cell.place.element.array] = deadline }
         }
+    }
+
+    /// As a `QuotaImage`. Its ledger is among the other collections of the partition.
+    func quota(_ key: DatabaseKey, _ others: [DatabaseKey: GatheredCollection], at now: Int64) -> VisibleValue? {
+        guard let rule = elements[QuotaRule.cellName.array]?.withView({ QuotaRule(text: $0) }) else { return nil }
+        var (place, ledger) = (key, QuotaLedger())
+        (place.database, place.type) = (QuotaLedger.database, .hash)
+        for (name, value) in others[place]?.elements ?? [:] {
+            name.withView { name in value.withView { ledger.add(name: name, value: $0, database: key.database) } }
+        }
+        return .collection(.quota, QuotaImage(rule, left: ledger.left(of: rule, at: now)).parts)
     }
 
     /// Nil where nothing is in it.
@@ -251,7 +265,7 @@ extension ValueType {
         case .hash: "HSET"
         case .list: "RPUSH"
         case .sortedSet: "ZADD"
-        case .stream: nil
+        case .stream, .quota: nil
         }
     }
 

@@ -51,7 +51,7 @@ extension Subcommand {
         "ping_inline, ping_mbulk, set, get, incr, decr, incrby, append, strlen, getrange, setrange, setnx, getset, "
         + "setbit, getbit, bitcount, exists, del, expire, ttl, script_load, eval, "
         + "lpush, rpush, lpop, rpop, sadd, hset, spop, zadd, "
-        + "zpopmin, xadd, xrange, publish, lrange_100, lrange_300, lrange_500, lrange_600, mset, mget"
+        + "zpopmin, xadd, xrange, publish, quota, lrange_100, lrange_300, lrange_500, lrange_600, mset, mget"
 
     private static let benchRun = Subcommand(
         "run", "Send requests and measure how fast they are answered.", operands: "[COMMAND [ARGUMENT...]]",

@@ -17,6 +17,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, logSegmentBytes, repairFromPeers
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
+    case quotaWait, quotaIsolation
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
     case streamNodeMaxEntries, streamRead, streamOrderedWait
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
@@ -41,6 +42,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "log-segment-bytes", "repair-from-peers",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
+        "quota-wait", "quota-isolation",
         "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
         "stream-node-max-entries", "stream-read", "stream-ordered-wait",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
@@ -275,6 +277,13 @@ public enum OptionTable {
             .busyReplyThreshold, section: "server", .integer(0...natural.upperBound), "5000", alias: "lua-time-limit",
             changeable: true,
             "Milliseconds of a script after which PING, and commands that need its keys, get BUSY."),
+        OptionRow(
+            .quotaWait, section: "server", .integer(0...3_600_000), "300", changeable: true,
+            "Milliseconds that a request for tokens may wait while this node asks a peer for them; 0 for never."),
+        OptionRow(
+            .quotaIsolation, section: "server", .integer(2...31_536_000), "600",
+            "Seconds without a majority after which a node denies strict rates, and the others may have an expelled node's share."
+        ),
         OptionRow(
             .popTurnMilliseconds, section: "server", .integer(0...3_600_000), "1000", changeable: true,
             "Where several nodes hand out one queue, how long an element belongs to each; 0 for no turns. The same on all nodes."

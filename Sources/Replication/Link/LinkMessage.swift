@@ -31,6 +31,7 @@ public enum LinkMessage: Equatable {
     case publish(channel: Topic, payload: ByteView)
     /// Once on each link.
     case entrance(Entrance)
+    case quotas([QuotaMessage])
 
     // From the downstream.
     case acknowledgement(Acknowledgement)
@@ -56,7 +57,7 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case hello = 1
     case challenge, consent, welcome, refuse, greeting, proof
     case frames = 16
-    case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance
+    case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance, quotas
     case members = 32
     case versionsRequest, versions, stateRequest, state, digestRequest, digestReply, keyStatesRequest
     case keyStates, probe, probeReply
@@ -189,6 +190,7 @@ public struct Heartbeat: Equatable, Sendable {
     public var reports: [PeerReport]
     /// The sender's maxmemory; 0 for none.
     public var memoryLimitBytes: UInt64
+    public var shares = ShareReport()
 
     public init(
         fenceTick: UInt64 = 0, unixMilliseconds: Int64, position: UInt64 = 0, applied: [AppliedFence] = [],
@@ -215,6 +217,7 @@ extension Heartbeat {
         sign.fenceTick = 0
         sign.applied = []
         sign.cut = .zero
+        sign.shares = ShareReport()
         return sign
     }
 }

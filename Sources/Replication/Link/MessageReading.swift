@@ -76,6 +76,7 @@ extension LinkMessage {
                 return nil
             }
             return .publish(channel: channel, payload: reader.rest())
+        case .quotas: return reader.list(atMost: QuotaMessage.perMessageMax) { QuotaMessage(&$0) }.map { .quotas($0) }
         case .entrance: return reader.entrance().map { .entrance($0) }
         case .versionsRequest: return .versionsRequest
         case .versions:
@@ -247,10 +248,12 @@ extension ByteReader {
         let cut = stamp()
         let flags = byte()
         guard flags < 8 else { return nil }
-        return MemberEntry(
+        var entry = MemberEntry(
             replica: replica, incarnation: incarnation, name: name, region: region, address: address, status: status,
             epoch: epoch, cut: cut, isForced: flags & 1 != 0, isClosed: flags & 2 != 0,
             isFree: flags & 4 != 0, clientPort: clientPort)
+        entry.shares = ShareStanding(&self)
+        return entry
     }
 
     /// Ascending by replica, as `Versions` has them.
@@ -299,6 +302,7 @@ extension ByteReader {
         guard let reports = list({ $0.peerReport() }) else { return nil }
         heartbeat.reports = reports
         heartbeat.memoryLimitBytes = varint()
+        heartbeat.shares = ShareReport(&self)
         return heartbeat
     }
 

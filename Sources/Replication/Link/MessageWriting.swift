@@ -108,6 +108,9 @@ extension ByteBuffer {
         case .heartbeat(let heartbeat): append(heartbeat)
         case .interest(let changes): append(interest: changes)
         case .entrance(let entrance): append(entrance)
+        case .quotas(let messages):
+            append(varint: messages.count)
+            for message in messages { message.encode(to: &self) }
         case .publish(let channel, let payload):
             append(channel)
             append(payload)
@@ -216,6 +219,7 @@ extension ByteBuffer {
         append(varint: heartbeat.reports.count)
         for report in heartbeat.reports { append(report) }
         append(varint: heartbeat.memoryLimitBytes)
+        heartbeat.shares.encode(to: &self)
     }
 
     private mutating func append(_ entrance: Entrance) {
@@ -235,6 +239,7 @@ extension ByteBuffer {
         append(varint: entry.epoch)
         append(littleEndian: entry.cut.rawValue)
         append(UInt8(entry.isForced ? 1 : 0) | UInt8(entry.isClosed ? 2 : 0) | UInt8(entry.isFree ? 4 : 0))
+        entry.shares.encode(to: &self)
     }
 
     private mutating func append(_ identity: PeerIdentity) {
@@ -309,6 +314,7 @@ extension LinkMessage {
         case .interest: .interest
         case .publish: .publish
         case .entrance: .entrance
+        case .quotas: .quotas
         case .probeReply: .probeReply
         }
     }

@@ -63,6 +63,7 @@ public struct MemberEntry: Equatable, Sendable {
     public var isFree: Bool
     /// Where clients reach the node, on the same host; 0: not told.
     public var clientPort: UInt16
+    public var shares = ShareStanding()
 
     public init(
         replica: Replica, incarnation: UInt128, name: String, region: String, address: PeerAddress,
@@ -114,6 +115,7 @@ public struct MemberEntry: Equatable, Sendable {
         isForced = isForced || other.isForced
         isClosed = isClosed || other.isClosed
         isFree = isFree || other.isFree
+        shares.formJoin(other.shares)
     }
 
     private func isDetailsOlder(than other: MemberEntry) -> Bool {

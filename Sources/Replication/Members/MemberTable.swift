@@ -113,6 +113,7 @@ public struct MemberTable: Equatable, Sendable {
             guard !present.status.isGone else { return false }
             var changed = othersOfTheNode(identity)
             var entry = MemberEntry(identity, status: present.status, epoch: present.epoch)
+            entry.shares = present.shares
             if entry != present {
                 entry.epoch = Self.next(present.epoch)
                 changed.append(entry)

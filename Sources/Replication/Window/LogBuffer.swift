@@ -23,6 +23,7 @@ public final class LogBuffer: Sendable {
     private let durable = Atomic<UInt64>(0)
     /// Nothing is answered or sent before it is durable: `fsync always`.
     public let isSynchronous = Atomic<Bool>(false)
+    private let withheld = Atomic<UInt64>(0)
     private let lease = Atomic<Int64>(.max)
     private let besideBytes = Atomic<Int>(0)
     private let beside = Guarded<[(position: UInt64, body: LargeBody)]>([])
@@ -70,6 +71,17 @@ public final class LogBuffer: Sendable {
 
     /// Everything of the window before this position would be there after a crash.
     public var durablePosition: UInt64 { durable.load(ordering: .acquiring) }
+
+    /// Peers are to hear nothing of what stands before this position until it is durable, whatever the fsync policy.
+    public func withhold(upTo position: UInt64) { withheld.store(position, ordering: .relaxed) }
+
+    /// Nil where the disk has caught up with it.
+    public var withheldPosition: UInt64? {
+        let position = withheld.load(ordering: .relaxed)
+        return position > durablePosition ? position : nil
+    }
+
+    public var tellsOnlyDurable: Bool { isSynchronous.load(ordering: .relaxed) || withheldPosition != nil }
 
     /// Bytes that wait to be written, where the window ends at `end`.
     public func backlogBytes(end: UInt64) -> Int {
@@ -126,7 +138,7 @@ public final class LogBuffer: Sendable {
 
     /// How far peers may be served from the log: with `fsync always` as far as it would survive a crash.
     public var servedEnd: LogPlace? {
-        let durable = isSynchronous.load(ordering: .relaxed) ? durablePosition : .max
+        let durable = tellsOnlyDurable ? durablePosition : .max
         return places.withLock { $0.place(before: durable) }
     }
 

@@ -54,6 +54,8 @@ struct Connection: ~Copyable {
     var isScheduled = false
     /// Where the window ended when the latest reply was made: it goes out once the log is durable up to there.
     var replyPosition: UInt64 = 0
+    /// The same under every fsync policy, of a reply that hands out tokens of a quota; 0 where there was none.
+    var spendingPosition: UInt64 = 0
     /// Its replies wait for that. Nothing more is read and run until they are out: a client that never stops asking would move the
     /// position on and on, and never hear anything.
     var isWithheld = false
@@ -83,10 +85,20 @@ struct Connection: ~Copyable {
         case peers(PeerWait)
         /// BLPOP and its kin.
         case blocked(Waiter)
+        /// A peer has been asked for tokens of a quota.
+        case tokens(Transaction, news: UInt64, untilMilliseconds: Int64)
+
+        /// The peer thread wakes the loop for it.
+        var awaitsPeers: Bool {
+            switch self {
+            case .peers, .tokens: true
+            default: false
+            }
+        }
 
         var deadlineMilliseconds: Int64? {
             switch self {
-            case .timer(let until): until
+            case .timer(let until), .tokens(_, _, let until): until
             case .peers(let wait): wait.untilMilliseconds
             case .none, .paused, .walk, .gathering, .blocked: nil
             }
@@ -140,7 +152,7 @@ struct Connection: ~Copyable {
     var countsAsBlocked: Bool {
         switch hold {
         case .none, .walk, .gathering: false
-        case .paused, .timer, .peers, .blocked: true
+        case .paused, .timer, .peers, .blocked, .tokens: true
         }
     }
 
@@ -154,7 +166,7 @@ struct Connection: ~Copyable {
     var defersPushes: Bool {
         if isWithheld || unwantedReplies != nil { return true }
         switch hold {
-        case .none, .paused, .blocked, .peers: return false
+        case .none, .paused, .blocked, .peers, .tokens: return false
         case .walk, .gathering, .timer: return true
         }
     }

@@ -77,7 +77,7 @@ extension EventLoop {
     /// Writes wait for the disk. A full one is no reason to wait, but to be told so.
     private var waitsForDisk: Bool { holdsWrites && node.diskGate == nil }
 
-    private func isHeldBack(_ command: Command.Reference, _ session: UnsafeMutablePointer<Session>) -> Bool {
+    func isHeldBack(_ command: Command.Reference, _ session: UnsafeMutablePointer<Session>) -> Bool {
         if command.pointee.flags.contains([.pubsub, .mayReplicate]), node.post.isCrowded { return true }
         let pause = shared.pause(steadyMilliseconds)
         guard pause.isActive || waitsForDisk, !command.pointee.flags.contains(.allowBusy) else { return false }
@@ -118,6 +118,7 @@ extension EventLoop {
         case .host(let request): serve(request, slot, connection)
         case .block(let waiter): block(waiter, slot, connection)
         case .handOver(let partitions): handOver(Transaction(keeping: command, arguments), partitions, slot, connection)
+        case .awaitTokens(let wait): awaitTokens(wait, Transaction(keeping: command, arguments), slot, connection)
         case .hostList(let requests):
             connection.pointee.owed = requests
             payOwed(slot, connection)
@@ -131,7 +132,7 @@ extension EventLoop {
         if connection.pointee.countsAsBlocked { counters.blockedClients.add(1, ordering: .relaxed) }
         // There may be ten thousand of them, so they stand in no list.
         if case .blocked = hold { return }
-        if case .peers = hold { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
+        if hold.awaitsPeers { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
         if let deadline = hold.deadlineMilliseconds {
             nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)
         }

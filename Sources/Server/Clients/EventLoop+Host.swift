@@ -126,7 +126,9 @@ extension EventLoop {
         isStopping = true
         for (slot, place) in connections.slots.enumerated() {
             guard let connection = place else { continue }
+            lookAfterTokens(slot, connection)
             connection.pointee.isWithheld = false
+            executor.context.pointee.quotas.attempt = .only
             receive(slot, connection)
             execute(slot, connection)
             abandonWait(slot, connection)

@@ -25,7 +25,7 @@ extension EventLoop {
             let slot = scheduled[position]
             position += 1
             guard let connection = connections[slot] else { continue }
-            if withholds, !isDurable(connection) {
+            if awaitsDisk(connection) {
                 connection.pointee.isWithheld = true
                 withheld.append(slot)
                 continue
@@ -38,9 +38,9 @@ extension EventLoop {
 
     // MARK: Replies that wait for the disk
 
-    private func isDurable(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
-        guard let log = node.window.log else { return true }
-        return connection.pointee.replyPosition <= log.durablePosition
+    private func awaitsDisk(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
+        let position = max(withholds ? connection.pointee.replyPosition : 0, connection.pointee.spendingPosition)
+        return position > 0 && position > node.window.log?.durablePosition ?? .max
     }
 
     /// Goes to the disk for what they wait for, or has the log thread go where that would keep this loop away for long.
@@ -49,7 +49,10 @@ extension EventLoop {
         counters.repliesWithheld.store(withheld.count, ordering: .sequentiallyConsistent)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let end = node.window.end
-        if let pump, pump.isDiskQuick.load(ordering: .relaxed), node.diskGate == nil {
+        if !withholds {
+            // Only replies of quotas wait, and the loop's other clients are not to wait with them.
+            if node.diskGate == nil { shared.log?.post(.sync) }
+        } else if let pump, pump.isDiskQuick.load(ordering: .relaxed), node.diskGate == nil {
             counters.isAtDisk.store(true, ordering: .relaxed)
             pump.commit(for: index)
         } else {
@@ -66,7 +69,7 @@ extension EventLoop {
         for position in withheld.indices {
             let slot = withheld[position]
             guard let connection = connections[slot] else { continue }
-            if withholds, !isDurable(connection) {
+            if awaitsDisk(connection) {
                 withheld[waiting] = slot
                 waiting += 1
                 continue

@@ -51,6 +51,8 @@ extension EventLoop {
             if case .peers(let wait) = connection.pointee.hold, deadline <= now || isSatisfied(wait) {
                 tell(wait, connection)
                 letGo(slot, connection)
+            } else if case .tokens = connection.pointee.hold {
+                lookAfterTokens(slot, connection)
             } else if case .timer = connection.pointee.hold, deadline <= now {
                 connection.reply.pointee.ok()
                 letGo(slot, connection)
@@ -63,7 +65,7 @@ extension EventLoop {
     /// The connection is about to go on, or to end.
     func forgetWaiting(_ connection: UnsafeMutablePointer<Connection>) {
         if connection.pointee.countsAsBlocked { counters.blockedClients.subtract(1, ordering: .relaxed) }
-        guard case .peers = connection.pointee.hold else { return }
+        guard connection.pointee.hold.awaitsPeers else { return }
         counters.clientsWaiting.subtract(1, ordering: .relaxed)
     }
 }

@@ -96,6 +96,7 @@ final class EventLoop {
             node: node, lending: shared.locks, statistics: node.statistics[index],
             random: SeededRandom(seed: Entropy.seed))
         executor.longScripts = .handOver
+        executor.context.pointee.quotas.attempt = .first
         try poller.add(shared.mailboxes[index].wakeUp.descriptor, token: Self.mailboxToken, for: .read)
         try watchListeners()
     }
@@ -143,7 +144,7 @@ final class EventLoop {
     @inline(__always)
     private func ringForListeners() {
         shared.ringForLetters(except: index)
-        if node.interest.hasNews { shared.peers.wakeUp.signal() }
+        if node.interest.hasNews || node.quotas.hasCalls { shared.peers.wakeUp.signal() }
     }
 
     /// While replies wait for the disk, nothing that arrives can be answered before those are. What the sockets get until
@@ -151,7 +152,9 @@ final class EventLoop {
     /// told that the disk is full.
     private func awaitEvents() -> Int {
         let pause = waitMilliseconds
-        if withheld.isEmpty || pause == 0 || node.diskGate != nil { return poller.wait(timeoutMilliseconds: pause) }
+        if withheld.isEmpty || !withholds || pause == 0 || node.diskGate != nil {
+            return poller.wait(timeoutMilliseconds: pause)
+        }
         shared.mailboxes[index].wakeUp.wait(timeoutMilliseconds: min(pause, Self.disregardMillisecondsMax))
         return poller.wait(timeoutMilliseconds: 0)
     }
@@ -234,6 +237,7 @@ final class EventLoop {
     func execute(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let framesBefore = executor.context.pointee.framesWritten
         batch.execute(slot, connection, self)
+        noteSpending(connection)
         // One of them may have made it `always`.
         if let log = shared.log { withholds = log.buffer.isSynchronous.load(ordering: .relaxed) }
         // On a full disk nothing is written here, and what peers' frames wait for is not to be waited for by readers.

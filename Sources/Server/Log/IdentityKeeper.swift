@@ -28,6 +28,7 @@ final class IdentityKeeper: @unchecked Sendable {
         self.file = file
         // What cannot be read is refused before anything is written.
         kept = KeptReplication(self.file.identity.members) ?? KeptReplication()
+        kept.hasBookedMeters = false
         let home = self.file.home
         isCopy = kept.home != 0 && kept.home != home
         isAtHome = !isCopy
@@ -67,6 +68,8 @@ final class IdentityKeeper: @unchecked Sendable {
     }
 
     func note(_ places: [LogPlace]) { lock.withLock { _ in kept.places = places } }
+
+    func noteMetersBooked() { lock.withLock { _ in kept.hasBookedMeters = true } }
 
     func note(isLoading: Bool) { lock.withLock { _ in kept.isLoading = isLoading } }
 

@@ -210,7 +210,10 @@ final class Store: Sendable {
             members: kept.members, cut: load.cut, settleCut: load.settleCut,
             isWhole: identity.ending != .mayHaveLost && !keeper.isCopy && log.repair == nil,
             resumePoints: log.repair == nil ? kept.resumePoints : [], isUnsure: kept.isUnsure,
-            wasLoading: kept.isLoading, incarnation: kept.incarnation, isCopy: keeper.isCopy)
+            wasLoading: kept.isLoading, incarnation: kept.incarnation, isCopy: keeper.isCopy,
+            meters: keeper.isCopy || log.repair != nil
+                ? .lostWithLog
+                : directory.value.isNew || identity.ending == .clean && kept.hasBookedMeters ? .known : .lost)
     }
 
     private func report(_ start: StartingPoint, _ log: RecoveredLog, _ load: StoreLoad, _ shared: ProcessState) {

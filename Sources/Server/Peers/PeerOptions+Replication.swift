@@ -16,6 +16,7 @@ extension PeerOptions {
         result.demandsEncryption = encrypts
         result.timing.antiEntropyMilliseconds = Int64(repairIntervalSeconds) * 1000
         result.timing.stabilityMilliseconds = Int64(stabilityTimeoutSeconds) * 1000
+        result.timing.quotaIsolationMilliseconds = Int64(settings.integer(.quotaIsolation)) * 1000
         // Frames take half of it, so that a link full of them is still read: see PeerThread+Transfer.
         result.bounds.linkOutputBytesMax = bufferBytes / 2
         return result

@@ -189,6 +189,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .keepReplica(let replica, let incarnation, let isUnsure):
                     shared.log?.keep(replica, incarnation: incarnation, isUnsure: isUnsure)
                 case .keepHome: shared.log?.keepHome()
+                case .syncLog: shared.log?.post(.sync)
+                case .noteMetersBooked: shared.log?.keeper.noteMetersBooked()
                 case .log(let severity, let text): log(severity, text)
                 }
             }
@@ -222,7 +224,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
 
     /// Tells the loops in which clients wait that peers have acknowledged something.
     private func wakeThoseWhoWait() {
-        let count = shared.node.acknowledgements.noteCount
+        let count =
+            shared.node.acknowledgements.noteCount &+ shared.node.quotas.news.load(ordering: .sequentiallyConsistent)
         guard count != noteCountSeen else { return }
         noteCountSeen = count
         for (index, counters) in shared.counters.enumerated()

@@ -51,6 +51,7 @@ extension ProcessInterface {
             return sum
         }
         wallMicroseconds = { SystemClock.wallMicroseconds }
+        steadyMilliseconds = { SystemClock.monotonicMilliseconds }
         reserveForJoin = { partition in
             guard let shared = box.shared else { return }
             // The lock protects the partition from a loop that is late.

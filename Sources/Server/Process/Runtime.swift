@@ -180,6 +180,8 @@ final class Runtime {
             shared.node.isLoading = true
         }
         shared.log?.knowsOwnPast.store(!hasPeers || recovered.isWhole, ordering: .releasing)
+        shared.node.quotas.roster = QuotaRoster(
+            alone: shared.node.replica.node, isAdmitted: !hasPeers && recovered.meters == .known)
         try startLog()
         try startLoops()
         threads.append(

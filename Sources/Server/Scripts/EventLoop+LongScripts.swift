@@ -38,6 +38,7 @@ extension EventLoop {
         reply.pointee.buffer.append(job.standIn.reply.pointee.takeAll())
         reply.pointee.protocolVersion = job.standIn.reply.pointee.protocolVersion
         connection.pointee.replyPosition = node.window.end
+        if job.needsDisk { connection.pointee.spendingPosition = node.window.end }
         if case .hostList(let requests) = job.effect { connection.pointee.owed = requests }
         renewUser(connection)
         letGo(job.client.slot, connection)

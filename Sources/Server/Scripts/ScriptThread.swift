@@ -19,6 +19,8 @@ final class ScriptJob: @unchecked Sendable {
     /// Has the client's own session meanwhile.
     let standIn: StandIn
     var effect = Effect.none
+    /// It has spent tokens of a quota that the disk has to know of.
+    var needsDisk = false
 
     init(_ client: ClientAddress, _ command: Transaction, _ partitions: PartitionSet) {
         self.client = client
@@ -72,6 +74,7 @@ final class ScriptThread {
             run(job, in: job.partitions)
             if case .handOver(let more) = job.effect { run(job, in: more.union(job.partitions)) }
             if case .handOver = job.effect { run(job, in: .all) }
+            job.needsDisk = exchange(&executor.context.pointee.quotas.needsDisk, with: false)
             executor.lookAfterScripts()
             executor.publishCounters()
             reserve(nil)

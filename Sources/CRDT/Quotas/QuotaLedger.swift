@@ -1,0 +1,198 @@
+/// Which node holds how much of a quota: a hash under the quota's name in a system database, so that it outlives DEL.
+///
+///     name                           value
+///     database, "p", node            a counter: parts of a rate that the node has received, less those it has given
+///     database, "s", node, life      a counter: the same in tokens of a budget, less those it has sold
+///     database, "b", node            `QuotaBooking`
+///     database, "d", (node, life)…   nothing: a *deal*, the owners among whom a budget was divided
+///
+/// A gift is one frame that lowers one counter and raises another, so the counters of a rate add up to 0 on every node. Only
+/// its owner lowers a counter. So an owner never sees more than it has, whichever frames are still on their way.
+import Base
+
+public struct QuotaOwner: Equatable, Sendable {
+    public let node: UInt8
+    /// Changes when the node loses its memory of what it has sold. Always 0 for a rate.
+    public let life: Int64
+
+    public init(_ node: UInt8, life: Int64 = 0) { (self.node, self.life) = (node, life) }
+}
+
+public enum LedgerCell: Equatable, Sendable {
+    case parts(UInt8)
+    case stock(QuotaOwner)
+    case booking(UInt8)
+    case deal([QuotaOwner])
+
+    public func name(database: Int) -> [UInt8] {
+        let (letter, owners): (Unicode.Scalar, [QuotaOwner]) =
+            switch self {
+            case .parts(let node): ("p", [QuotaOwner(node)])
+            case .stock(let owner): ("s", [owner])
+            case .booking(let node): ("b", [QuotaOwner(node)])
+            case .deal(let owners): ("d", owners)
+            }
+        var name = ByteBuffer(capacity: 32)
+        name.append(UInt8(database))
+        name.append(UInt8(ascii: letter))
+        for owner in owners {
+            name.append(owner.node)
+            name.append(zigzag: owner.life)
+        }
+        return name.array
+    }
+
+    init?(_ name: ByteView, database: Int) {
+        var reader = ByteReader(name)
+        guard Int(reader.byte()) == database else { return nil }
+        let letter = Unicode.Scalar(reader.byte())
+        var owners: [QuotaOwner] = []
+        while reader.isValid, !reader.isAtEnd { owners.append(QuotaOwner(reader.byte(), life: reader.zigzag())) }
+        guard reader.isValid, let first = owners.first else { return nil }
+        switch letter {
+        case "p": self = .parts(first.node)
+        case "s": self = .stock(first)
+        case "b": self = .booking(first.node)
+        case "d": self = .deal(owners)
+        default: return nil
+        }
+    }
+}
+
+/// No less than a node has spent: what it rests after a restart, and what other nodes know of its use.
+public struct QuotaBooking: Sendable {
+    public struct Run: Sendable {
+        /// None of these tokens was spent later.
+        public var lastUnixMilliseconds: Int64
+        public var count: Int64
+
+        public init(last: Int64, count: Int64) { (lastUnixMilliseconds, self.count) = (last, count) }
+    }
+
+    /// The key may have another rule by now, or none.
+    public let rule: QuotaRule
+    public var runs: [Run] = []
+
+    public init(_ rule: QuotaRule) { self.rule = rule }
+
+    init?(_ value: ByteView) {
+        var reader = ByteReader(value)
+        guard let rule = QuotaRule(text: reader.lengthPrefixed()), rule.kind != .budget else { return nil }
+        self.rule = rule
+        while reader.isValid, !reader.isAtEnd, runs.count < 32 {
+            runs.append(
+                Run(last: QuotaLedger.bounded(reader.zigzag()), count: max(QuotaLedger.bounded(reader.zigzag()), 0)))
+        }
+    }
+
+    public var encoded: [UInt8] {
+        var value = ByteBuffer(capacity: 128)
+        let text = rule.text
+        value.append(varint: text.count)
+        value.append(text)
+        for run in runs {
+            value.append(zigzag: run.lastUnixMilliseconds)
+            value.append(zigzag: run.count)
+        }
+        return value.array
+    }
+
+    /// How many of the tokens are not back at a time of the writer's clock.
+    public func spent(at unixMilliseconds: Int64) -> Int64 {
+        let sum = runs.reduce(Int64(0)) { sum, run in
+            let passed = max(Double(unixMilliseconds - run.lastUnixMilliseconds) / rule.periodMilliseconds, 0)
+            switch rule.kind {
+            case .fixed: return sum + (unixMilliseconds < rule.windowEnd(at: run.lastUnixMilliseconds) ? run.count : 0)
+            case .bucket: return sum + Int64((Double(run.count) * max(1 - passed, 0)).rounded(.up))
+            case .sliding, .budget: return sum + (passed < 1 ? run.count : 0)
+            }
+        }
+        return QuotaLedger.bounded(sum)
+    }
+}
+
+/// The cells of one key of one database, read.
+public struct QuotaLedger: Sendable {
+    public static let database = Limits.databasesMax + 2
+
+    public private(set) var parts: [(node: UInt8, change: Int64)] = []
+    public private(set) var stock: [(owner: QuotaOwner, change: Int64)] = []
+    public private(set) var bookings: [(node: UInt8, booking: QuotaBooking)] = []
+    public private(set) var deals: [[QuotaOwner]] = []
+
+    public init() {}
+
+    /// Sums of such numbers do not overflow, whatever a peer has written.
+    public static func bounded(_ number: Int64) -> Int64 { min(max(number, -QuotaRule.tokensMax), QuotaRule.tokensMax) }
+
+    /// Takes in a cell of the hash; those of other databases do not count.
+    public mutating func add(name: ByteView, value: ByteView, database: Int) {
+        guard parts.count + stock.count + bookings.count < 2048 else { return }
+        switch LedgerCell(name, database: database) {
+        case .parts(let node): parts.append((node, Self.bounded(value.canonicalInteger ?? 0)))
+        case .stock(let owner): stock.append((owner, Self.bounded(value.canonicalInteger ?? 0)))
+        case .booking(let node): if let booking = QuotaBooking(value) { bookings.append((node, booking)) }
+        case .deal(let owners): deals.append(owners)
+        case nil: break
+        }
+    }
+
+    public func change(of node: UInt8) -> Int64? { parts.first { $0.node == node }?.change }
+    public func booking(of node: UInt8) -> QuotaBooking? { bookings.first { $0.node == node }?.booking }
+    public var budgetCells: [LedgerCell] { stock.map { .stock($0.owner) } + deals.map { .deal($0) } }
+
+    public struct Holding: Sendable {
+        public let owner: QuotaOwner
+        /// Below 0 where the owner has given or sold more than a join, or a lower limit, has left it.
+        public var parts: Int64
+    }
+
+    /// Of a rate. The nodes have equal shares of the whole, and of what nodes that count no more had received.
+    public func holdings(among nodes: [UInt8]) -> [Holding] {
+        let pool = parts.reduce(QuotaRule.wholeParts) { nodes.contains($1.node) ? $0 : $0 + $1.change }
+        return nodes.map { Holding(owner: QuotaOwner($0), parts: pool / Int64(nodes.count) + (change(of: $0) ?? 0)) }
+    }
+
+    /// Of a budget. Where regions have made it at once under different deals, the nodes that stand in all of them own it: a
+    /// node that has not heard of a newcomer may have sold its larger share.
+    public func holdings(ofBudget amount: Int64) -> [Holding] {
+        let deals = deals.sorted { $0.map(\.node).lexicographicallyPrecedes($1.map(\.node)) }
+        var owners: [QuotaOwner] = (deals.first ?? []).compactMap { owner in
+            let lives = deals.compactMap { $0.first { $0.node == owner.node }?.life }
+            return lives.count == deals.count ? QuotaOwner(owner.node, life: lives.min() ?? 0) : nil
+        }
+        // Each was made by a node that was alone.
+        if owners.isEmpty { owners = deals.first ?? [] }
+        var holdings = owners.enumerated().map { place, owner in
+            Holding(owner: owner, parts: (amount + Int64(owners.count - 1 - place)) / Int64(owners.count))
+        }
+        for (owner, change) in stock {
+            if !holdings.contains(where: { $0.owner == owner }) { holdings.append(Holding(owner: owner, parts: 0)) }
+            for place in holdings.indices where holdings[place].owner == owner { holdings[place].parts += change }
+        }
+        return holdings
+    }
+
+    /// What is left by the ledger alone, for tools that read a snapshot.
+    public func left(of rule: QuotaRule, at unixMilliseconds: Int64) -> Int64 {
+        if rule.kind == .budget { return max(stock.reduce(rule.limit) { $0 + $1.change }, 0) }
+        return max(bookings.reduce(rule.size) { $0 - $1.booking.spent(at: unixMilliseconds) }, 0)
+    }
+}
+
+/// A quota away from its node, in a DUMP or a list of commands: as a hash of two fields.
+public struct QuotaImage {
+    public let rule: QuotaRule
+    public let left: Int64
+
+    public init(_ rule: QuotaRule, left: Int64) { (self.rule, self.left) = (rule, left) }
+
+    public init?(parts: [[UInt8]]) {
+        guard parts.count == 4, let rule = parts[1].withView({ QuotaRule(text: $0) }),
+            let left = parts[3].withView({ $0.canonicalInteger }), 0...QuotaRule.tokensMax ~= left
+        else { return nil }
+        self.init(rule, left: left)
+    }
+
+    public var parts: [[UInt8]] { [QuotaRule.cellName.array, rule.text, Array("left".utf8), Array("\(left)".utf8)] }
+}

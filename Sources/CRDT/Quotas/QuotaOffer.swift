@@ -1,0 +1,34 @@
+/// What a node tells its peers of a quota of which one of them is short. Nothing in it can break a limit.
+import Base
+
+public struct QuotaOffer: Equatable, Sendable {
+    /// What the sender can spare.
+    public var tokens: Double
+    /// What its clients have asked for in a period, lately.
+    public var demand: Double
+    public var spent: Int64
+    /// The sender itself was short lately, and wants to hear offers.
+    public var isShort: Bool
+
+    /// Less is not worth a frame.
+    public static let tokensMin = 0.002
+    private static let steps = 4096.0
+
+    public init(tokens: Double, demand: Double, spent: Int64, isShort: Bool) {
+        (self.tokens, self.demand, self.spent, self.isShort) = (tokens, demand, spent, isShort)
+    }
+
+    public init(_ reader: inout ByteReader) {
+        func bounded(_ number: UInt64) -> Double { min(Double(number) / Self.steps, Double(QuotaRule.tokensMax)) }
+        (tokens, demand) = (bounded(reader.varint()), bounded(reader.varint()))
+        let last = reader.varint()
+        (spent, isShort) = (QuotaLedger.bounded(Int64(last >> 1)), last & 1 == 1)
+    }
+
+    public func encode(to out: inout ByteBuffer) {
+        for number in [tokens, demand] {
+            out.append(varint: UInt64((min(max(number, 0), Double(QuotaRule.tokensMax)) * Self.steps).rounded(.up)))
+        }
+        out.append(varint: UInt64(max(spent, 0)) << 1 | (isShort ? 1 : 0))
+    }
+}

@@ -1,0 +1,100 @@
+/// What a quota allows: the one cell of a key of type `quota`. Of two rules that regions set at once the later counts.
+///
+///     "sliding 100 60000 0 strict"     kind, limit, window in milliseconds, burst, mode
+import Base
+
+public struct QuotaRule: Equatable, Sendable {
+    public enum Kind: String, Sendable, CaseIterable {
+        /// A token is back one window after its use.
+        case sliding
+        /// All tokens are back when the clock enters the next window.
+        case fixed
+        /// Tokens come back evenly, and at most `burst` lie ready.
+        case bucket
+        /// Nothing comes back.
+        case budget
+    }
+
+    public let kind: Kind
+    public let limit: Int64
+    public let windowMilliseconds: Int64
+    /// 0 for all kinds but a bucket.
+    public let burst: Int64
+    public let isApproximate: Bool
+
+    public static var cellName: ByteView { ByteView("rule") }
+    public static let tokensMax: Int64 = 1 << 50
+    public static let periodMillisecondsMax: Int64 = 3660 * 86_400_000
+    /// Uses are booked on disk where the period is longer. With a shorter one a node rests after a crash.
+    public static let unbookedMillisecondsMax: Int64 = 10_000
+    /// Two clocks that are 500 ppm wrong each, twice over.
+    public static let driftFactor = 1.0021
+
+    /// Nil where a number is out of range.
+    public init?(_ kind: Kind, limit: Int64, windowMilliseconds: Int64, burst: Int64 = 0, isApproximate: Bool = false) {
+        guard 0...Self.tokensMax ~= limit, 0...Self.tokensMax ~= burst,
+            0...Self.periodMillisecondsMax ~= windowMilliseconds,
+            (kind == .budget) == (windowMilliseconds == 0), kind == .bucket ? burst > 0 && limit > 0 : burst == 0
+        else { return nil }
+        (self.kind, self.limit, self.windowMilliseconds) = (kind, limit, windowMilliseconds)
+        (self.burst, self.isApproximate) = (burst, isApproximate)
+        if periodMilliseconds > Double(Self.periodMillisecondsMax) { return nil }
+    }
+
+    public init?(text: ByteView) {
+        let words = text.raw.split(separator: UInt8(ascii: " "), maxSplits: 5).map {
+            String(decoding: $0, as: UTF8.self)
+        }
+        guard words.count == 5, let kind = Kind(rawValue: words[0]), let limit = Int64(words[1]),
+            let window = Int64(words[2]), let burst = Int64(words[3])
+        else { return nil }
+        self.init(kind, limit: limit, windowMilliseconds: window, burst: burst, isApproximate: words[4] == "approx")
+    }
+
+    public var text: [UInt8] { Array("\(kind.rawValue) \(limit) \(windowMilliseconds) \(burst) \(mode)".utf8) }
+    public var mode: String { isApproximate ? "approx" : "strict" }
+
+    /// How many tokens there are.
+    public var size: Int64 { kind == .bucket ? burst : limit }
+
+    /// After so long without a use all tokens are back.
+    public var periodMilliseconds: Double {
+        Double(windowMilliseconds) * (kind == .bucket ? Double(burst) / Double(limit) : 1)
+    }
+
+    public var isBooked: Bool { periodMilliseconds > Double(Self.unbookedMillisecondsMax) }
+
+    /// Of the fixed window that a time lies in.
+    public func windowEnd(at unixMilliseconds: Int64) -> Int64 {
+        (unixMilliseconds / windowMilliseconds + 1) * windowMilliseconds
+    }
+
+    // MARK: parts
+
+    /// Nodes own a rate in parts, so that a new limit divides nothing anew. They own a budget in tokens.
+    public static let wholeParts: Int64 = 1 << 40
+    /// Makes up for parts that were rounded down. Over 255 nodes it stays below one token.
+    private static let slack: Int128 = 1 << 29
+
+    public func tokens(inParts parts: Int64) -> Int64 {
+        if kind == .budget || parts <= 0 { return max(parts, 0) }
+        return Int64(min((Int128(parts) * Int128(size) + Self.slack) >> 40, Int128(size)))
+    }
+
+    public func fractionalTokens(inParts parts: Int64) -> Double {
+        Double(parts) * (kind == .budget ? 1 : Double(size) / Double(Self.wholeParts))
+    }
+
+    /// The fewest parts that are so many tokens.
+    public func leastParts(forTokens tokens: Int64) -> Int64 {
+        if kind == .budget || tokens <= 0 { return max(tokens, 0) }
+        if tokens > size { return Self.wholeParts }
+        return Int64((Int128(tokens) << 40 - Self.slack + Int128(size) - 1) / Int128(size))
+    }
+
+    /// What a giver keeps for so many tokens: it leaves itself the slack, so that whole tokens arrive whole.
+    public func parts(forTokens tokens: Int64) -> Int64 {
+        if kind == .budget || size == 0 { return max(tokens, 0) }
+        return max(Int64(Int128(min(tokens, size)) << 40 / Int128(size)), leastParts(forTokens: tokens))
+    }
+}

@@ -1,0 +1,177 @@
+/// Making, reading and deleting quotas: rate limits and budgets that hold across all regions.
+import Base
+import CRDT
+import Engine
+import RESP
+
+let quotaCommands: [Command] = [
+    Command(
+        name: "QUOTASET", arity: -4, flags: [.write, .denyOutOfMemory], keys: [.one("RW UPDATE")],
+        arguments: "key limit seconds [FIXED | BUCKET burst] [APPROX]",
+        summary:
+            "Limits a key to so many tokens in so many seconds, or with 0 for ever: never more in all regions together. With APPROX a node denies only when it knows the limit used up, and regions admit more by their delay, or a limit each while cut.",
+        since: "0.1.0", group: "quota", conflict: "two of one name are one quota, with the later rule", handler: set),
+    Command(
+        name: "QUOTAGET", arity: -2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key [DETAILS]",
+        summary:
+            "Returns the limit of a quota, its window and what remains; with DETAILS also which node holds how much.",
+        since: "0.1.0", group: "quota", tips: "nondeterministic_output", handler: get),
+    Command(
+        name: "QUOTADEL", arity: 2, flags: [.write, .fast], keys: [.one("RM DELETE")], arguments: "key",
+        summary: "Deletes a quota. Its spent tokens come back no sooner for that.", since: "0.1.0", group: "quota",
+        conflict: "a concurrent QUOTASET stays"
+    ) { call in
+        call.reply.integer(call.key(1).type == .quota && call.key(1).deleteAndNotify() ? 1 : 0)
+    },
+]
+
+extension Invocation {
+    /// Nil where the key is no quota. The clock is read now: the turn may have begun before the client sent its request.
+    @inline(__always)
+    func quota(_ key: KeyHandle) -> QuotaHandle? {
+        QuotaHandle(key, node.quotas, steadyMilliseconds: node.process.steadyMilliseconds())
+    }
+
+    func quotaAmount(_ index: Int) throws(CommandError) -> Int64 {
+        let amount = try arguments.integer(index)
+        guard 0...QuotaRule.tokensMax ~= amount else { throw .quotaAmount }
+        return amount
+    }
+
+    func windowMilliseconds(_ index: Int) throws(CommandError) -> Int64 {
+        let seconds = arguments[index].canonicalInteger.map { Double($0) } ?? Double(text: arguments[index]) ?? -1
+        guard seconds == 0 || 0.001...Double(QuotaRule.periodMillisecondsMax / 1000) ~= seconds else {
+            throw .fixed("ERR window must be 0, or between 0.001 seconds and ten years")
+        }
+        return Int64((seconds * 1000).rounded())
+    }
+
+    /// Gives a key a rule, in the place of whatever it holds.
+    func define(_ key: KeyHandle, _ rule: QuotaRule, left: Int64? = nil) throws(CommandError) {
+        guard key.name.count <= QuotaHandle.nameBytesMax else {
+            throw .fixed("ERR the name of a quota has at most 1024 bytes")
+        }
+        guard key.setQuota(rule, left: left, node.quotas) else {
+            throw .fixed(
+                "TRYAGAIN this node cannot divide a budget before every member has made room for it: see INFO quotas")
+        }
+    }
+}
+
+extension CommandError {
+    static let quotaAmount = CommandError.fixed("ERR a number of tokens must be between 0 and 2^50")
+    static let quotaBucket = CommandError.fixed(
+        "ERR a bucket needs a rate and a burst above 0, and must fill within ten years")
+    static let quotaName = CommandError.fixed(
+        "ERR a quota cannot be renamed, copied or moved: regions hold its tokens under this name")
+}
+
+@Sendable
+private func set(_ call: inout Invocation) throws(CommandError) {
+    let (limit, window) = (try call.quotaAmount(2), try call.windowMilliseconds(3))
+    var (kind, burst, isApproximate) = (window == 0 ? QuotaRule.Kind.budget : .sliding, Int64(0), false)
+    var index = 4
+    while index < call.arguments.count {
+        if call.arguments.isWord(index, "approx") {
+            isApproximate = true
+        } else if kind == .sliding, call.arguments.isWord(index, "fixed") {
+            kind = .fixed
+        } else if kind == .sliding, call.arguments.isWord(index, "bucket"), index + 1 < call.arguments.count {
+            index += 1
+            (kind, burst) = (.bucket, try call.quotaAmount(index))
+        } else {
+            throw .syntax
+        }
+        index += 1
+    }
+    guard
+        let rule = QuotaRule(kind, limit: limit, windowMilliseconds: window, burst: burst, isApproximate: isApproximate)
+    else { throw .quotaBucket }
+    let key = call.key(1)
+    // An INCR that came before the rule has made a counter.
+    guard key.type ?? .quota == .quota || key.bytes(of: key.peek())?.canonicalInteger != nil else { throw .wrongType }
+    let news = call.quotaNews
+    if kind == .budget, !call.node.quotas.roster.isAdmitted, call.awaitTokens(since: news, milliseconds: 2000) {
+        return
+    }
+    try call.define(key, rule)
+    key.notify(.generic, "quotaset")
+    // After a crash that has lost the rule, INCR would count without a limit.
+    call.context.pointee.quotas.needsDisk = true
+    call.reply.ok()
+}
+
+@Sendable
+private func get(_ call: inout Invocation) throws(CommandError) {
+    guard call.arguments.count == 2 || call.arguments.count == 3 && call.arguments.isWord(2, "details") else {
+        throw .syntax
+    }
+    guard call.key(1).touch() else { return call.reply.nullArray() }
+    guard let quota = call.quota(call.key(1)) else { throw .wrongType }
+    if call.arguments.count == 3 { return call.reply.details(of: quota, call.node.quotas.roster) }
+    call.reply.array(3)
+    call.reply.integer(quota.rule.limit)
+    call.reply.window(of: quota.rule)
+    call.reply.integer(quota.remaining)
+}
+
+extension ReplyWriter {
+    fileprivate mutating func window(of rule: QuotaRule) {
+        if rule.windowMilliseconds % 1000 == 0 { return integer(rule.windowMilliseconds / 1000) }
+        "\(Double(rule.windowMilliseconds) / 1000)".withBytes { double(text: $0) }
+    }
+
+    fileprivate mutating func details(of quota: QuotaHandle, _ roster: QuotaRoster) {
+        let (rule, ledger) = (quota.rule, quota.key.quotaLedger)
+        map(13)
+        field("kind", rule.kind.rawValue)
+        field("mode", rule.mode)
+        field("limit", rule.limit)
+        bulk("window" as StaticString)
+        window(of: rule)
+        field("burst", rule.burst)
+        field("remaining", quota.remaining)
+        field("here", quota.available)
+        field("resting", quota.spent)
+        field("written-off", quota.writtenOff)
+        field("retry-ms", quota.retryMilliseconds(for: 1))
+        field("reset-ms", quota.resetMilliseconds)
+        field("state", quota.hindrance?.rawValue ?? "ok")
+        let holdings =
+            rule.isApproximate
+            ? []
+            : quota.holdings(ledger, roster).filter { holding in
+                roster.members.contains {
+                    quota.owner($0.owner) == holding.owner && ($0.retirement == nil || rule.kind != .budget)
+                }
+            }
+        bulk("owners" as StaticString)
+        array(holdings.count)
+        for holding in holdings.sorted(by: { $0.owner.node < $1.owner.node }) {
+            map(3)
+            field("node", Int64(holding.owner.node))
+            bulk("tokens" as StaticString)
+            "\((rule.fractionalTokens(inParts: holding.parts) * 100).rounded() / 100)".withBytes { double(text: $0) }
+            field(
+                "resting",
+                holding.owner.node == roster.own.node ? quota.spent : quota.spent(by: holding.owner.node, ledger))
+        }
+    }
+}
+
+extension InfoReport {
+    var quotas: Fields {
+        let (counts, roster) = (survey.quotas, node.quotas.roster)
+        let owners = roster.members.filter { $0.retirement == nil }
+        let hasLease =
+            owners.count == 1 || node.quotas.hasLease(steady: node.process.steadyMilliseconds(), wall: nowMilliseconds)
+        let numbers = [
+            ("keys", counts.keys), ("admitted", counts.admitted), ("denied", counts.denied),
+            ("denied_unsure", counts.deniedUnsure),
+            ("waited", counts.waited), ("questions", counts.questions), ("gifts", counts.gifts),
+            ("written_off", counts.writtenOff),
+            ("owners", owners.count), ("joining", roster.isAdmitted ? 0 : 1), ("isolated", hasLease ? 0 : 1),
+        ]
+        return numbers.map { ("a2_quota_\($0)", "\($1)") }
+    }
+}

@@ -1,0 +1,248 @@
+/// Taking tokens. A node decides by itself, from what it holds; a request that finds too little may wait for a peer's answer.
+import Base
+import CRDT
+import Engine
+import RESP
+import Replication
+import Synchronization
+
+private let spendingConflict: StaticString = "each region spends only the tokens that it holds"
+
+let spendingCommands: [Command] = [
+    Command(
+        name: "QUOTAINCR", arity: -4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
+        arguments: "key limit seconds [amount]",
+        summary:
+            "Takes tokens of a quota, which it makes where there is none. Returns what remains, or -1 where it took nothing.",
+        since: "0.1.0", group: "quota", conflict: spendingConflict, handler: increment),
+    Command(
+        name: "QUOTATAKE", arity: -3, flags: [.write, .denyOutOfMemory, .movableKeys],
+        keys: [KeySpec(countedAt: 1, "RW ACCESS UPDATE")],
+        arguments: "numkeys key [key ...] [AMOUNT amount] [DRYRUN] [WAIT milliseconds]",
+        summary:
+            "Takes tokens of all these quotas or of none. Returns limited, limit, remaining, retry-ms, reset-ms and the index of the tightest key, from 0.",
+        since: "0.1.0", group: "quota", complexity: "O(N) where N is the number of keys.", conflict: spendingConflict,
+        handler: takeAll),
+    Command(
+        name: "CL.THROTTLE", arity: -5, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
+        arguments: "key max-burst count seconds [amount]",
+        summary:
+            "Takes tokens of a bucket, as redis-cell does. Returns limited, limit, remaining, and the seconds to retry and to reset.",
+        since: "0.1.0", group: "quota", conflict: spendingConflict, handler: throttle),
+]
+
+private enum Verdict {
+    case admitted, denied
+    /// The command has no reply yet, and runs again.
+    case waits
+}
+
+/// A client waits until `QuotaDesk.news` has moved on, or for so long.
+public struct TokenWait: Sendable {
+    public let news: UInt64
+    public let milliseconds: Int64
+}
+
+extension Invocation {
+    var quotaNews: UInt64 { node.quotas.news.load(ordering: .sequentiallyConsistent) }
+
+    private var isRepeated: Bool { context.pointee.quotas.attempt == .again || context.pointee.quotas.attempt == .last }
+
+    /// Returns whether the client can wait.
+    mutating func awaitTokens(since news: UInt64, milliseconds: Int64?) -> Bool {
+        let (attempt, time) = (
+            context.pointee.quotas.attempt, milliseconds ?? node.quotas.waitMilliseconds.load(ordering: .relaxed)
+        )
+        guard attempt == .first || attempt == .again, !isInTransaction, time > 0 else { return false }
+        effect = .awaitTokens(TokenWait(news: news, milliseconds: time))
+        return true
+    }
+
+    @inline(__always)
+    fileprivate func spend(_ amount: Int64, of quota: QuotaHandle) {
+        quota.spend(amount)
+        quota.awaitBooking { (node.window.end, node.window.log?.durablePosition ?? .max) }
+        if !isRepeated { quota.noteRequest(amount) }
+    }
+
+    @inline(__always)
+    fileprivate mutating func take(_ amount: Int64, of quota: QuotaHandle) -> Verdict {
+        guard amount <= quota.available else {
+            return refuse(amount, of: CollectionOfOne(quota), waitMilliseconds: nil)
+        }
+        spend(amount, of: quota)
+        quota.key.partition.pointee.quotas.counts.admitted += 1
+        return .admitted
+    }
+
+    /// Of quotas that have too little.
+    @inline(never)
+    fileprivate mutating func refuse(
+        _ amount: Int64, of short: some Swift.Collection<QuotaHandle>, waitMilliseconds: Int64?
+    ) -> Verdict {
+        guard let partition = short.first?.key.partition else { return .denied }
+        let news = quotaNews
+        var mayCome = true
+        for quota in short {
+            mayCome = quota.noteShortage(of: amount) && mayCome
+            if !isRepeated { quota.noteRequest(amount) }
+        }
+        if mayCome, awaitTokens(since: news, milliseconds: waitMilliseconds) {
+            if !isRepeated { partition.pointee.quotas.counts.waited += 1 }
+            return .waits
+        }
+        partition.pointee.quotas.counts.denied += 1
+        if mayCome { partition.pointee.quotas.counts.deniedUnsure += 1 }
+        return .denied
+    }
+
+    @inline(__always)
+    fileprivate mutating func takeAndTellRest(_ amount: Int64, of quota: QuotaHandle) {
+        let verdict = take(amount, of: quota)
+        if verdict != .waits { reply.integer(verdict == .admitted ? quota.remaining : -1) }
+    }
+
+    /// INCR, DECR and their kin, on a key that holds no string.
+    @inline(never)
+    mutating func addToQuota(_ amount: Int64) throws(CommandError) {
+        guard let quota = quota(key(1)) else { throw .wrongType }
+        guard amount.magnitude <= QuotaRule.tokensMax else { throw .quotaAmount }
+        guard quota.rule.kind == .budget else {
+            guard amount >= 0 else { throw .fixed("ERR INCR takes tokens of a rate, and only time puts them back") }
+            return takeAndTellRest(amount, of: quota)
+        }
+        if amount > 0 {
+            guard quota.remaining + amount <= QuotaRule.tokensMax else { throw .quotaAmount }
+            // The node may not know yet under which life it owns.
+            guard quota.hindrance == nil else {
+                throw .fixed("TRYAGAIN not every member has made room for this node: see INFO quotas")
+            }
+            quota.key.announce()
+            quota.changeStock(by: amount)
+            return reply.integer(quota.remaining)
+        }
+        switch take(-amount, of: quota) {
+        case .admitted: reply.integer(quota.remaining)
+        // Not -1: shops undo a negative DECR by an INCR, which would make stock.
+        case .denied where quota.remaining < -amount: throw .fixed("EXHAUSTED the budget has too little left")
+        case .denied:
+            throw .fixed("EXHAUSTED this node cannot get at the rest of the budget now: see QUOTAGET key DETAILS")
+        case .waits: break
+        }
+    }
+
+    /// GET and MGET, on a key that holds no string. False where it is no quota either.
+    @inline(never)
+    func replyRemaining(_ key: KeyHandle) -> Bool {
+        guard let quota = quota(key) else { return false }
+        reply.bulk(quota.remaining)
+        return true
+    }
+
+    /// Where the key is missing, or has another rule.
+    @inline(never)
+    fileprivate func makeQuota(_ key: KeyHandle, _ rule: QuotaRule) throws(CommandError) -> QuotaHandle {
+        guard key.type ?? .quota == .quota, key.quotaRule?.kind != .budget else { throw .wrongType }
+        try define(key, rule)
+        key.notify(.generic, "quotaset")
+        guard let quota = quota(key) else { throw .wrongType }
+        return quota
+    }
+}
+
+@Sendable
+private func increment(_ call: inout Invocation) throws(CommandError) {
+    guard call.arguments.count <= 5 else { throw .syntax }
+    let (limit, window) = (try call.quotaAmount(2), try call.windowMilliseconds(3))
+    let amount = call.arguments.count == 5 ? try call.quotaAmount(4) : 1
+    if let quota = call.quota(call.key(1)) { return call.takeAndTellRest(amount, of: quota) }
+    guard let rule = QuotaRule(window == 0 ? .budget : .sliding, limit: limit, windowMilliseconds: window) else {
+        throw .quotaAmount
+    }
+    call.takeAndTellRest(amount, of: try call.makeQuota(call.key(1), rule))
+}
+
+@Sendable
+private func throttle(_ call: inout Invocation) throws(CommandError) {
+    guard call.arguments.count <= 6 else { throw .syntax }
+    let (burst, count, window) = (try call.quotaAmount(2), try call.quotaAmount(3), try call.windowMilliseconds(4))
+    let amount = call.arguments.count == 6 ? try call.quotaAmount(5) : 1
+    guard let rule = QuotaRule(.bucket, limit: count, windowMilliseconds: window, burst: burst + 1) else {
+        throw .quotaBucket
+    }
+    let key = call.key(1)
+    let found = call.quota(key)
+    let quota = if let found, found.rule == rule { found } else { try call.makeQuota(key, rule) }
+    // The key goes by itself, as in redis-cell. Its deadline moves in large steps, since each is a write.
+    let period = Int64(rule.periodMilliseconds)
+    if found == nil || key.deadlineMilliseconds ?? .max < call.nowMilliseconds + period + 10_000 {
+        call.context.pointee.drafts = true
+        key.setDeadline(milliseconds: call.nowMilliseconds + 2 * period + 60_000)
+    }
+    let verdict = call.take(amount, of: quota)
+    if verdict == .waits { return }
+    // Without the margin for drift, which would round whole seconds up to the next.
+    func seconds(_ milliseconds: Int64) -> Int64 {
+        milliseconds <= 0
+            ? milliseconds : max(Int64((Double(milliseconds - 2) / QuotaRule.driftFactor / 1000).rounded(.up)), 1)
+    }
+    call.reply.array(5)
+    call.reply.integer(verdict == .denied ? 1 : 0)
+    call.reply.integer(rule.burst)
+    call.reply.integer(quota.remaining)
+    call.reply.integer(verdict == .denied ? seconds(quota.retryMilliseconds(for: amount)) : -1)
+    call.reply.integer(seconds(quota.resetMilliseconds))
+}
+
+@Sendable
+private func takeAll(_ call: inout Invocation) throws(CommandError) {
+    guard let count = call.arguments[1].canonicalInteger, count > 0 else {
+        throw .fixed("ERR numkeys should be greater than 0")
+    }
+    guard count <= call.arguments.count - 2 else {
+        throw .fixed("ERR Number of keys can't be greater than number of args")
+    }
+    var (amount, isDry, wait) = (Int64(1), false, Int64?.none)
+    var index = 2 + Int(count)
+    while index < call.arguments.count {
+        let hasValue = index + 1 < call.arguments.count
+        if call.arguments.isWord(index, "dryrun") {
+            (isDry, index) = (true, index + 1)
+        } else if call.arguments.isWord(index, "amount"), hasValue {
+            (amount, index) = (try call.quotaAmount(index + 1), index + 2)
+        } else if call.arguments.isWord(index, "wait"), hasValue {
+            (wait, index) = (try call.arguments.integer(index + 1), index + 2)
+            guard 0...3_600_000 ~= wait ?? 0 else {
+                throw .fixed("ERR WAIT must be between 0 and 3600000 milliseconds")
+            }
+        } else {
+            throw .syntax
+        }
+    }
+    var quotas: [QuotaHandle] = []
+    for index in 2..<2 + Int(count) {
+        guard let quota = call.quota(call.key(index)) else { throw call.key(index).exists ? .wrongType : .noSuchKey }
+        quotas.append(quota)
+    }
+    guard count == 1 || Set(quotas.map { ObjectIdentifier($0.account) }).count == count else {
+        throw .fixed("ERR a quota is named twice")
+    }
+    let short = quotas.filter { $0.available < amount }
+    if !isDry, short.isEmpty {
+        for quota in quotas { call.spend(amount, of: quota) }
+        quotas[0].key.partition.pointee.quotas.counts.admitted += 1
+    } else if !isDry, call.refuse(amount, of: short, waitMilliseconds: wait) == .waits {
+        return
+    }
+    // Of denied keys the one that takes longest, where -1 is never; else the one of which least remains.
+    let retries = quotas.map { short.isEmpty ? 0 : UInt64(bitPattern: $0.retryMilliseconds(for: amount)) }
+    let tightest = quotas.indices.min { (retries[$1], quotas[$0].remaining) < (retries[$0], quotas[$1].remaining) } ?? 0
+    let quota = quotas[tightest]
+    call.reply.array(6)
+    for number in [
+        short.isEmpty ? 0 : 1, quota.rule.size, quota.remaining, Int64(bitPattern: retries[tightest]),
+        quota.resetMilliseconds, Int64(tightest),
+    ] {
+        call.reply.integer(number)
+    }
+}

@@ -1,0 +1,245 @@
+/// When a node may use its share of quotas, and when the others may have it.
+///
+/// A newcomer is admitted when every node has said that it has made room. An admitted node spends while a majority has
+/// acknowledged one of its heartbeats within `quota-isolation`. So a majority that has expelled it knows, that much later, that it
+/// has stopped: it retires the node by one change of the member table, without work for each key.
+import Base
+import CRDT
+import Commands
+import Engine
+import Replication
+import Synchronization
+
+/// The peer thread owns it.
+struct Shares {
+    var roster: QuotaRoster
+    var holders: [Shareholder] = []
+    var tableVersion: UInt64?
+    /// By node id: until when its last acknowledgement holds. Looked up, never iterated.
+    var promises: [UInt8: Moment] = [:]
+    /// By node id: since when all members have shut it out.
+    var shutOutMilliseconds: [UInt8: Int64] = [:]
+    /// What the process before has left.
+    var meters: RecoveredPast.Meters
+    /// The process has booked its meters, and ends.
+    var isClosed = false
+    var wasIsolated = false
+}
+
+extension Replicator {
+    func startShares(_ now: Moment) {
+        shares.roster.startMilliseconds = now.monotonicMilliseconds
+        if shares.meters != .known, !shares.roster.faults.contains(.noRestAfterCrash) {
+            restUnbooked(now)
+            node.quotas.noteUnbookedUse(steady: now.monotonicMilliseconds)
+        }
+        // An operator who restores the only node has chosen to go back.
+        if shares.meters == .lostWithLog, acquaintance.origin == .cluster { noteLoss(now) }
+        if (0..<Slots.partitionCount).contains(where: { executor.hasQuotaLedgers($0) }) {
+            node.quotas.isUsed.store(true, ordering: .relaxed)
+        }
+        reviewShares(now)
+    }
+
+    /// With each heartbeat, before the fences: what a loop spends by an older roster stands before that heartbeat.
+    func reviewShares(_ now: Moment) {
+        if ownHolder?.hasUnnotedLoss == true { noteLoss(now) }
+        admitWhenAllMadeRoom(now)
+        extendLease(now)
+        retireWhatHasStopped(now)
+        publishRoster(now)
+    }
+
+    /// A node that spends nothing looks again with every sign of a peer.
+    func reviewSharesIfHindered(_ now: Moment) {
+        if !shares.roster.isAdmitted || !hasLease(now) { reviewShares(now) }
+    }
+
+    func shareReport(_ now: Moment) -> ShareReport {
+        var report = ShareReport()
+        report.nodes = shares.roster.members.filter { $0.retirement == nil }.map(\.owner.node)
+        report.hasUnbookedUse = node.quotas.hasUnbookedUse(steady: now.monotonicMilliseconds)
+        report.isolationMilliseconds = settings.timing.quotaIsolationMilliseconds
+        return report
+    }
+
+    private var holders: [Shareholder] {
+        if shares.tableVersion != members.version {
+            (shares.holders, shares.tableVersion) = (members.shareholders(own: identity), members.version)
+        }
+        return shares.holders
+    }
+
+    private var ownHolder: Shareholder? { holders.first { $0.node == replica.node } }
+    private var otherHolders: [Shareholder] { holders.filter { $0.node != replica.node && $0.presence != .retired } }
+
+    private func raiseOwnStanding(_ raise: (inout ShareStanding) -> Void) {
+        let own = identity
+        if members.raiseShares(where: { $0.replica == own.replica && $0.incarnation == own.incarnation }, raise) {
+            tellTable()
+        }
+    }
+
+    private func latestMilliseconds(_ now: Moment) -> Int64 {
+        max(now.unixMilliseconds, executor.latestMomentMilliseconds())
+    }
+
+    private func rest(since unixMilliseconds: Int64, _ now: Moment) -> QuotaRest {
+        QuotaRest(since: unixMilliseconds, wall: now.unixMilliseconds, steady: now.monotonicMilliseconds)
+    }
+
+    private func restUnbooked(_ now: Moment) { shares.roster.unbookedRest = rest(since: latestMilliseconds(now), now) }
+
+    /// The node begins another life: it rests, and owns nothing of the budgets that there are.
+    private func noteLoss(_ now: Moment) {
+        let before =
+            members.entries.filter { $0.replica.node == replica.node }.map(\.shares.admittedMilliseconds).max() ?? 0
+        let time = max(latestMilliseconds(now), before + 1)
+        raiseOwnStanding { $0.forgotMilliseconds = time }
+    }
+
+    // MARK: admission
+
+    /// It was started without peers and had all of every quota.
+    private var isFounder: Bool {
+        settings.seeds.isEmpty && acquaintance.origin != .cluster && ownHolder?.standing.forgotMilliseconds ?? 0 == 0
+    }
+
+    /// The link of a member from which this node has everything.
+    private func toldLink(_ holder: Shareholder) -> PeerLink? {
+        holder.replica.flatMap { telling($0) }.flatMap { hasShownAll($0) && !hasHoles($0) ? $0 : nil }
+    }
+
+    private func admitWhenAllMadeRoom(_ now: Moment) {
+        guard let own = ownHolder, !own.isAdmitted, own.replica != nil, holders.count > 1 else { return }
+        if !isFounder {
+            let seeds = targets.filter { !$0.isSelf && !isDeserted($0) }
+            let reports = otherHolders.compactMap { $0.hasUnnotedLoss ? nil : toldLink($0)?.receiving.shareReport }
+            // Seeds that have not answered may be a cluster of their own.
+            let haveAll =
+                reports.count { $0.nodes.contains(replica.node) } == otherHolders.count && departures.isEmpty
+                && 2 * (seeds.count(where: { hasTold($0) }) + 1) > seeds.count + 1
+            guard !past.isAsking, !isListening, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
+                return
+            }
+            if reports.contains(where: \.hasUnbookedUse) { restUnbooked(now) }
+        }
+        let unseen = members.entries.map { max($0.shares.forgotMilliseconds, $0.shares.retiredMilliseconds) }.max() ?? 0
+        raiseOwnStanding {
+            $0.admittedMilliseconds = max(now.unixMilliseconds, own.standing.forgotMilliseconds + 1)
+            $0.restsFromMilliseconds = unseen
+        }
+    }
+
+    // MARK: isolation
+
+    /// A peer has acknowledged the heartbeat that left at `sent`.
+    func notePromise(of peer: Replica, since sent: Moment, _ now: Moment) {
+        guard let report = telling(peer)?.receiving.shareReport else { return }
+        let length = min(report.isolationMilliseconds, settings.timing.quotaIsolationMilliseconds)
+        shares.promises[peer.node] = Moment(
+            unixMilliseconds: sent.unixMilliseconds + length, monotonicMilliseconds: sent.monotonicMilliseconds + length
+        )
+        reviewSharesIfHindered(now)
+    }
+
+    private func hasLease(_ now: Moment) -> Bool {
+        node.quotas.hasLease(steady: now.monotonicMilliseconds, wall: now.unixMilliseconds)
+    }
+
+    private func extendLease(_ now: Moment) {
+        let (length, had) = (settings.timing.quotaIsolationMilliseconds, hasLease(now))
+        let own = Moment(
+            unixMilliseconds: now.unixMilliseconds + length, monotonicMilliseconds: now.monotonicMilliseconds + length)
+        let promises =
+            ([(node: replica.node, until: own)]
+            + otherHolders.compactMap { holder in
+                shares.promises[holder.node].flatMap { holder.replica == nil ? nil : (node: holder.node, until: $0) }
+            }).sorted { $0.until.monotonicMilliseconds > $1.until.monotonicMilliseconds }
+        if isFounder || ownHolder?.isAdmitted == true,
+            let last = promises.indices.first(where: { holders.hasMajority(of: promises[...$0].map(\.node)) })
+        {
+            node.quotas.extendLease(
+                steady: promises[last].until.monotonicMilliseconds, wall: promises[last].until.unixMilliseconds)
+        }
+        if !had, hasLease(now) { node.quotas.news.add(1, ordering: .sequentiallyConsistent) }
+        let isIsolated =
+            !hasLease(now)
+            && now.monotonicMilliseconds - shares.roster.startMilliseconds > settings.timing.ownPastMilliseconds * 2
+        guard node.quotas.isUsed.load(ordering: .relaxed), exchange(&shares.wasIsolated, with: isIsolated) != isIsolated
+        else { return }
+        if !isIsolated { return log(.notice, "this node admits strict quotas again") }
+        let reason =
+            shares.roster.isAdmitted
+            ? "no majority has answered within quota-isolation" : "not every member has made room for it"
+        log(
+            .warning,
+            "this node denies strict rate quotas: \(reason). Mend the links, or A2.EXPEL id DEAD the nodes that are off"
+        )
+    }
+
+    // MARK: retirement
+
+    private func retireWhatHasStopped(_ now: Moment) {
+        for holder in otherHolders {
+            guard case .gone(let isOff) = holder.presence else {
+                shares.shutOutMilliseconds[holder.node] = nil
+                continue
+            }
+            let present = otherHolders.filter { $0.replica != nil }
+            let agreeing = present.compactMap { $0.replica.flatMap { telling($0)?.receiving } }.filter { heard in
+                heard.announcedCounted?.contains { $0.node == holder.node } == false
+            }
+            guard agreeing.count == present.count, !standing.isOut,
+                isOff || holders.hasMajority(of: present.map(\.node) + [replica.node])
+            else { continue }
+            let since = shares.shutOutMilliseconds[holder.node] ?? now.monotonicMilliseconds
+            shares.shutOutMilliseconds[holder.node] = since
+            let longest = agreeing.reduce(settings.timing.quotaIsolationMilliseconds) {
+                max($0, $1.shareReport?.isolationMilliseconds ?? .max)
+            }
+            let hasStopped = Double(now.monotonicMilliseconds - since) > Double(longest) * QuotaRule.driftFactor
+            guard isOff || hasStopped || shares.roster.faults.contains(.retiresAtOnce) else { continue }
+            let time = latestMilliseconds(now)
+            shares.shutOutMilliseconds[holder.node] = nil
+            members.raiseShares(where: { $0.replica.node == holder.node }) { $0.retiredMilliseconds = time }
+            tellTable()
+            if node.quotas.isUsed.load(ordering: .relaxed) {
+                log(
+                    .notice,
+                    "node \(holder.node) has stopped: the members share its part of each rate quota one window from now"
+                )
+            }
+        }
+    }
+
+    private func publishRoster(_ now: Moment) {
+        guard let own = ownHolder else { return }
+        var roster = shares.roster
+        let forgets = roster.faults.contains(.trustsEmptyDisk)
+        roster.own = forgets ? QuotaOwner(own.node) : own.owner
+        roster.isAdmitted = (own.isAdmitted || holders.count == 1 && targets.allSatisfy(\.isSelf)) && !shares.isClosed
+        if own.standing.restsFromMilliseconds > roster.shareRest?.unixMilliseconds ?? 0, !forgets {
+            roster.shareRest = rest(since: own.standing.restsFromMilliseconds, now)
+        }
+        roster.members = holders.map { holder in
+            var member = QuotaRoster.Member(holder.node == own.node ? roster.own : holder.owner)
+            member.isReachable = holder.replica.map { telling($0) != nil && peer($0)?.upstream != nil } ?? false
+            guard holder.presence == .retired, holder.node != own.node else { return member }
+            member.retirement = shares.roster.members.first { $0.owner == holder.owner }?.retirement
+            // Only a member may have some of the gifts that the node made.
+            if member.retirement == nil, departures.isEmpty,
+                otherHolders.allSatisfy({ $0.replica == nil || toldLink($0) != nil })
+            {
+                member.retirement = rest(since: holder.standing.retiredMilliseconds, now)
+            }
+            return member
+        }
+        shares.roster = roster
+        node.quotas.roster = roster
+    }
+
+    #if DEBUG
+        public func leaveOut(ofQuotas rules: QuotaFaults) { shares.roster.faults = rules }
+    #endif
+}

@@ -1,0 +1,140 @@
+/// What this node has spent of a rate, and when that comes back. No other node knows a meter.
+///
+/// A token is back a period after its use by this node's own stopwatch. So no interval of that length holds two uses of it, by
+/// whichever clock, and nodes need no clock in common.
+import CRDT
+
+/// One moment on a node's three clocks, in milliseconds.
+public struct QuotaTime: Sendable {
+    /// Never set.
+    public let steady: Int64
+    public let wall: Int64
+    /// The partition's clock, which is never behind a gift. It cuts fixed windows: a slow receiver would otherwise spend a token in
+    /// the window in which the giver had spent it.
+    public let stamp: Int64
+
+    /// The clock guard stops a node whose wall clock is further off.
+    public static let wallErrorMillisecondsMax: Int64 = 65_000
+}
+
+struct Meter {
+    private struct Run {
+        let first: Int64
+        var last: Int64
+        var count: Int64
+    }
+
+    private enum Kind {
+        case sliding
+        case fixed(endUnixMilliseconds: Int64)
+        case bucket(missing: Double, refilledUpTo: Int64, lastUse: Int64)
+    }
+
+    private var kind = Kind.sliding
+    /// Of a sliding window, the oldest first. Uses close together are one run, which is back with its last.
+    private var runs: [Run] = []
+    private var count: Int64 = 0
+    private var periodMilliseconds = 1.0
+    /// The period, and a millisecond for a clock that is read in whole ones.
+    private var restMilliseconds: Int64 = 1
+    /// What a bucket gets back in a period.
+    var refill: Double = 0
+
+    /// What has been spent under a former rule stays spent.
+    mutating func follow(_ rule: QuotaRule, stretch: Double, _ now: QuotaTime) {
+        if rule.kind == .budget { return }
+        let before = spent(now)
+        periodMilliseconds = rule.periodMilliseconds * stretch
+        restMilliseconds = Int64(periodMilliseconds.rounded(.up)) + 1
+        switch (kind, rule.kind) {
+        case (.sliding, .sliding), (.bucket, .bucket): return
+        case (_, .fixed): kind = .fixed(endUnixMilliseconds: .min)
+        case (_, .bucket): kind = .bucket(missing: 0, refilledUpTo: now.steady, lastUse: now.steady)
+        default: kind = .sliding
+        }
+        (runs, count) = ([], 0)
+        spend(before, rule, now)
+    }
+
+    @inline(__always)
+    mutating func spent(_ now: QuotaTime) -> Int64 {
+        switch kind {
+        case .sliding:
+            while let oldest = runs.first, oldest.last + restMilliseconds <= now.steady {
+                count -= runs.removeFirst().count
+            }
+            return count
+        case .fixed(let end): return now.stamp < end ? count : 0
+        case .bucket(let before, let upTo, let lastUse):
+            let back = Double(max(now.steady - upTo, 0)) * refill / periodMilliseconds
+            let missing = now.steady >= lastUse + restMilliseconds ? 0 : max(before - back, 0)
+            kind = .bucket(missing: missing, refilledUpTo: max(upTo, now.steady), lastUse: lastUse)
+            return Int64(missing.rounded(.up))
+        }
+    }
+
+    /// `time` is earlier than now for what a former process has spent.
+    @inline(__always)
+    mutating func spend(_ tokens: Int64, _ rule: QuotaRule, _ time: QuotaTime) {
+        guard tokens > 0 else { return }
+        switch kind {
+        case .sliding:
+            count += tokens
+            if let last = runs.last, time.steady - last.first <= restMilliseconds / 128 {
+                runs[runs.count - 1] = Run(
+                    first: last.first, last: max(last.last, time.steady), count: last.count + tokens)
+            } else {
+                runs.append(Run(first: time.steady, last: time.steady, count: tokens))
+            }
+        case .fixed(let end):
+            if time.stamp < end { return count += tokens }
+            (kind, count) = (.fixed(endUnixMilliseconds: rule.windowEnd(at: time.stamp)), tokens)
+        case .bucket(let missing, let upTo, let lastUse):
+            kind = .bucket(
+                missing: missing + Double(tokens), refilledUpTo: missing > 0 ? upTo : time.steady,
+                lastUse: missing > 0 ? max(lastUse, time.steady) : time.steady)
+        }
+    }
+
+    /// Until no more than so many tokens are spent.
+    mutating func milliseconds(untilSpent wanted: Int64, _ now: QuotaTime) -> Int64 {
+        var left = spent(now)
+        if left <= wanted { return 0 }
+        switch kind {
+        case .sliding:
+            let run = runs.first {
+                left -= $0.count
+                return left <= wanted
+            }
+            return (run?.last ?? now.steady) + restMilliseconds - now.steady
+        case .fixed(let end): return end - min(now.stamp, now.wall)
+        case .bucket(let missing, _, lastUse: let lastUse):
+            let evenly = (missing - Double(wanted)) * periodMilliseconds / max(refill, 1e-9)
+            return Int64(min(evenly.rounded(.up), Double(lastUse + restMilliseconds - now.steady)))
+        }
+    }
+
+    /// A booking tells times this coarsely.
+    var slotMilliseconds: Int64 { restMilliseconds / 16 }
+
+    /// With so many tokens more, which the node may spend within a slot.
+    mutating func booking(_ rule: QuotaRule, ahead: Int64, _ now: QuotaTime) -> QuotaBooking {
+        var booking = QuotaBooking(rule)
+        let total = spent(now) + ahead
+        let end = now.wall + (ahead > 0 ? slotMilliseconds : 0)
+        if total == 0 { return booking }
+        switch kind {
+        case .fixed: booking.runs = [.init(last: now.stamp, count: total)]
+        case .bucket: booking.runs = [.init(last: end, count: total)]
+        case .sliding:
+            var slotEnd = Int64.min
+            for run in runs {
+                let earlier = run.last <= slotEnd ? booking.runs.removeLast().count : 0
+                if earlier == 0 { slotEnd = run.last + slotMilliseconds }
+                booking.runs.append(.init(last: now.wall - (now.steady - run.last), count: earlier + run.count))
+            }
+            if ahead > 0 { booking.runs.append(.init(last: end, count: ahead)) }
+        }
+        return booking
+    }
+}

@@ -1,0 +1,214 @@
+/// A grip on a quota, and how much of it this node may use. Valid while the partition is held.
+///
+/// Every node has an equal share of every rate, plus what the ledger says it was given. When a node joins, all shares shrink: a
+/// node that had given or spent more is in debt, and the others leave that much unused. The newcomer begins only when it has
+/// every frame from before, so it sees all such debts.
+import Base
+import CRDT
+import Synchronization
+
+public struct QuotaHandle {
+    public let key: KeyHandle
+    unowned(unsafe) let desk: QuotaDesk
+    public unowned(unsafe) let account: QuotaAccount
+    public private(set) var now: QuotaTime
+
+    /// Keys travel in offers and questions.
+    public static let nameBytesMax = 1024
+
+    /// Nil where the key is no quota.
+    @inline(__always)
+    public init?(_ key: KeyHandle, _ desk: QuotaDesk, steadyMilliseconds: Int64) {
+        guard let cells = key.shownCollection()?.entry.collection, cells.pointee.type == .quota else { return nil }
+        self.init(anyKey: key, desk, steadyMilliseconds: steadyMilliseconds)
+        if cells.pointee.isTouched || !account.share.hasRule { workOutShare() }
+        guard account.share.hasRule else { return nil }
+    }
+
+    /// Also for a key whose quota has been deleted.
+    @inline(__always)
+    public init(anyKey key: KeyHandle, _ desk: QuotaDesk, steadyMilliseconds: Int64) {
+        let wall = key.context.pointee.nowMilliseconds
+        let now = QuotaTime(
+            steady: steadyMilliseconds, wall: wall, stamp: max(wall, key.partition.pointee.clock.unixMilliseconds))
+        (self.key, self.desk, self.now) = (key, desk, now)
+        account = key.partition.pointee.quotas.find(key) ?? Self.open(key, desk, now)
+        if now.steady >= account.share.untilMilliseconds || account.share.rosterVersion != desk.rosterVersion {
+            workOutShare()
+        }
+        if account.share.faults.contains(.cutsWindowsByWall) {
+            self.now = QuotaTime(steady: now.steady, wall: wall, stamp: wall)
+        }
+    }
+
+    /// Begins with what a former process has booked.
+    @inline(never)
+    private static func open(_ key: KeyHandle, _ desk: QuotaDesk, _ now: QuotaTime) -> QuotaAccount {
+        let roster = desk.roster
+        let booking = key.quotaLedger.booking(of: roster.own.node)
+        // A ledger without a rule only has parts to give back, for which a rate of whichever numbers will do.
+        guard
+            let rule = booking?.rule ?? key.quotaRule
+                ?? QuotaRule(.sliding, limit: 1 << 20, windowMilliseconds: QuotaRule.unbookedMillisecondsMax)
+        else { preconditionFailure("a rule within the limits is refused") }
+        let account = QuotaAccount(DatabaseKey(key.place), hash: key.hash, rule)
+        account.spending.meter.follow(rule, stretch: QuotaRule.driftFactor, now)
+        for run in booking?.runs ?? [] {
+            let use = QuotaRest(since: run.lastUnixMilliseconds, wall: now.wall, steady: now.steady)
+            let steady = min(use.steadyMilliseconds, roster.startMilliseconds)
+            account.spending.meter.spend(
+                run.count, rule, QuotaTime(steady: steady, wall: use.unixMilliseconds, stamp: use.unixMilliseconds))
+        }
+        key.partition.pointee.quotas.insert(account)
+        desk.isUsed.store(true, ordering: .relaxed)
+        return account
+    }
+
+    public var rule: QuotaRule { account.rule }
+
+    public func holdings(_ ledger: QuotaLedger, _ roster: QuotaRoster) -> [QuotaLedger.Holding] {
+        if rule.kind == .budget { return ledger.holdings(ofBudget: rule.limit) }
+        let counted = roster.members.filter { member in
+            member.retirement.map { $0.millisecondsLeft(rule, now) > 0 && !roster.faults.contains(.inheritsUnrested) }
+                ?? true
+        }
+        return ledger.holdings(among: counted.map(\.owner.node))
+    }
+
+    /// As the ledger names a node.
+    public func owner(_ member: QuotaOwner) -> QuotaOwner { rule.kind == .budget ? member : QuotaOwner(member.node) }
+
+    /// Of another node, as last heard.
+    public func spent(by node: UInt8, _ ledger: QuotaLedger) -> Int64 {
+        if rule.kind == .budget { return 0 }
+        let booked = ledger.booking(of: node)?.spent(at: rule.kind == .fixed ? now.stamp : now.wall) ?? 0
+        return rule.isBooked || rule.isApproximate ? booked : account.demand.offer(of: node, now)?.spent ?? booked
+    }
+
+    @inline(never)
+    func workOutShare() {
+        var share = QuotaAccount.Share(rosterVersion: desk.rosterVersion)
+        let (roster, ledger, present) = (desk.roster, key.quotaLedger, key.quotaRule)
+        follow(present ?? rule, roster)
+        (share.hasRule, share.faults) = (present != nil, roster.faults)
+        share.isAlone = roster.members.count { $0.retirement == nil } == 1
+        share.left = rule.kind == .budget ? 0 : rule.size
+        let holdings = holdings(ledger, roster)
+        for holding in holdings {
+            let isLost =
+                rule.kind == .budget && !rule.isApproximate && holding.parts > 0
+                && !roster.members.contains { $0.owner == holding.owner && $0.retirement == nil }
+            if isLost { share.writtenOff += holding.parts } else if rule.kind == .budget { share.left += holding.parts }
+            guard holding.owner != owner(roster.own) else {
+                share.parts = holding.parts
+                continue
+            }
+            share.left -= spent(by: holding.owner.node, ledger)
+            // By the slowest clock that the other node may have.
+            let time =
+                rule.kind == .fixed
+                ? now.stamp : now.wall - QuotaTime.wallErrorMillisecondsMax - Int64(rule.periodMilliseconds / 400)
+            let booked = rule.kind == .budget ? 0 : ledger.booking(of: holding.owner.node)?.spent(at: time) ?? 0
+            if !roster.faults.contains(.ignoresDebts) {
+                share.debtParts += max(rule.leastParts(forTokens: booked) - holding.parts, 0)
+            }
+        }
+        share.tokens = rule.isApproximate ? max(share.left, 0) : rule.tokens(inParts: share.parts - share.debtParts)
+        if !rule.isApproximate { share.hindrance = rest(share, roster) }
+        setRefill(share)
+        let ages =
+            share.hindrance != nil || !account.demand.offers.isEmpty
+            || ledger.bookings.contains { $0.node != roster.own.node }
+            || rule.kind != .budget && holdings.count > roster.members.count { $0.retirement == nil }
+        share.untilMilliseconds = ages ? now.steady + Int64(min(max(rule.periodMilliseconds / 64, 1), 100)) : .max
+        account.share = share
+    }
+
+    private func follow(_ present: QuotaRule, _ roster: QuotaRoster) {
+        if present != rule {
+            noteDraft()
+            (account.rule, account.spending.ahead, account.spending.rested) = (present, 0, nil)
+        }
+        account.spending.meter.follow(
+            present, stretch: roster.faults.contains(.noDriftMargin) ? 1 : QuotaRule.driftFactor, now)
+    }
+
+    /// A bucket fills at the rate of what is owned. Of an approximate one each node fills what it has taken.
+    private func setRefill(_ share: QuotaAccount.Share) {
+        let spent = Double(max(account.spending.meter.spent(now), 1))
+        account.spending.meter.refill =
+            rule.isApproximate
+            ? Double(rule.size) * spent / (spent + Double(max(rule.size - share.left, 0))) : Double(share.tokens)
+    }
+
+    /// Counts as spent what may have been spent without this meter.
+    private func rest(_ share: QuotaAccount.Share, _ roster: QuotaRoster) -> QuotaHindrance? {
+        guard roster.isAdmitted else { return .joining }
+        if rule.kind == .budget { return nil }
+        if let rest = roster.shareRest, account.spending.rested != rest, rest.millisecondsLeft(rule, now) > 0 {
+            // A fixed window may begin in which the share still rests.
+            if rule.kind == .fixed, rest.millisecondsLeft(rule, now) > rule.windowEnd(at: now.stamp) - now.stamp {
+                return .resting
+            }
+            account.spending.rested = rest
+            let time = QuotaTime(steady: rest.steadyMilliseconds, wall: now.wall, stamp: now.stamp)
+            account.spending.meter.spend(rule.tokens(inParts: share.parts) - spent, rule, time)
+        }
+        return !rule.isBooked && roster.unbookedRest?.millisecondsLeft(rule, now) ?? 0 > 0 ? .resting : nil
+    }
+}
+
+extension KeyHandle {
+    public var quotaRule: QuotaRule? {
+        guard case .found(let cells) = peekCollection(.quota) else { return nil }
+        return bytes(of: cells.element(QuotaRule.cellName).peek()).flatMap { QuotaRule(text: $0) }
+    }
+
+    var ledgerCells: CollectionHandle? { inDatabase(QuotaLedger.database).peekCollection() }
+
+    public var quotaLedger: QuotaLedger {
+        var ledger = QuotaLedger()
+        guard let cells = ledgerCells else { return ledger }
+        var position: UInt64? = 0
+        while let at = position {
+            position = cells.visit(from: at) {
+                ledger.add(name: $0.name, value: bytes(of: $0.value) ?? .empty, database: database)
+            }
+        }
+        return ledger
+    }
+
+    /// Lends the cell for a write, which goes into the draft.
+    func change(_ cell: LedgerCell, _ body: (KeyHandle) -> Void) {
+        context.pointee.drafts = true
+        partition.pointee.quotas.noteChange(hash: hash)
+        let ledger = inDatabase(QuotaLedger.database)
+        // Only a damaged peer writes another type there.
+        if case .wrongType = ledger.peekCollection(.hash) { ledger.delete() }
+        guard let cells = ledger.makeCollection(.hash) else { preconditionFailure("a ledger that is no hash") }
+        cell.name(database: database).withView { body(cells.elementToChange($0)) }
+    }
+
+    /// QUOTASET. `left` is of a restored budget. False, and nothing changed, where a node that is not admitted would divide one.
+    public func setQuota(_ rule: QuotaRule, left: Int64? = nil, _ desk: QuotaDesk) -> Bool {
+        var rule = rule
+        if rule.kind == .budget {
+            let (ledger, roster) = (quotaLedger, desk.roster)
+            // On a node that is alone a DEL is stable at once.
+            let isNew = ledger.deals.isEmpty || partition.pointee.isSole && quotaRule?.kind != .budget
+            guard roster.isAdmitted || !isNew else { return false }
+            if isNew, partition.pointee.isSole { for cell in ledger.budgetCells { change(cell) { $0.delete() } } }
+            if isNew, let left {
+                rule = QuotaRule(.budget, limit: left, windowMilliseconds: 0, isApproximate: rule.isApproximate) ?? rule
+            }
+            // The deals that are there are written anew: another node may be removing the ledger of a deleted budget.
+            for deal in isNew ? [roster.members.filter { $0.retirement == nil }.map(\.owner)] : ledger.deals {
+                change(.deal(deal)) { $0.set(.bytes(.empty)) }
+            }
+        }
+        context.pointee.drafts = true
+        if case .wrongType = peekCollection(.quota) { delete() }
+        rule.text.withView { makeCollection(.quota)?.elementToChange(QuotaRule.cellName).set(.bytes($0)) }
+        return true
+    }
+}

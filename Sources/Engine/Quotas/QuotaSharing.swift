@@ -1,0 +1,284 @@
+/// Which node should hold how much: demand, offers, questions and pledges. This is policy, and cannot break a limit.
+///
+/// Tokens that lie free in one region while another denies are the only loss. So the nodes say what they can spare of a key of
+/// which one is short, and a node that runs dry asks one that offers. Where none offers it denies at once, and sends nothing.
+import Base
+import CRDT
+
+/// All times are of the steady clock.
+struct Demand {
+    /// Tokens asked for in a horizon, remembered for a quarter of one and for two.
+    var recent = 0.0
+    var lasting = 0.0
+    var fadedMilliseconds = Demand.never
+    var lastRequestMilliseconds = Demand.never
+    /// The last request that found too little.
+    var hunger = (amount: Int64(0), milliseconds: Demand.never)
+    /// When this node was short last, and when a peer said that it was.
+    var shortMilliseconds = Demand.never
+    var peerShortMilliseconds = Demand.never
+    var offers: [(node: UInt8, offer: QuotaOffer, milliseconds: Int64)] = []
+    var question = Question.none
+    /// Until then no peer is worth asking ahead of need, unless one makes a new offer.
+    var nextLookMilliseconds = Demand.never
+    /// Tokens that go to a poorer node as they come back.
+    var pledge: (node: UInt8, tokens: Int64)?
+    var pledgedMilliseconds = Demand.never
+    var nextOfferMilliseconds = Demand.never
+    /// The peer thread looks at the key with every tick.
+    var isListed = false
+
+    enum Question {
+        case none
+        /// A loop has called the peer thread.
+        case wanted
+        case open(nodes: [UInt8], untilMilliseconds: Int64)
+    }
+
+    private static let never = Int64.min / 2
+
+    var isAsking: Bool { if case .none = question { false } else { true } }
+
+    func offer(of node: UInt8, _ now: QuotaTime) -> QuotaOffer? {
+        offers.first { $0.node == node && now.steady - $0.milliseconds < 1500 }?.offer
+    }
+}
+
+extension QuotaHandle {
+    private static let answerMilliseconds = 200.0
+    private static let horizonMillisecondsMax = 30_000.0
+
+    /// How far ahead a node provides for its clients.
+    var horizonMilliseconds: Double { isLong ? Self.horizonMillisecondsMax : max(rule.periodMilliseconds, 1) }
+
+    /// What is spent now is not back within the horizon.
+    private var isLong: Bool { rule.kind == .budget || rule.periodMilliseconds > Self.horizonMillisecondsMax }
+    private var supply: Double { Double(isLong ? free : account.share.tokens) }
+    private var recentMilliseconds: Double { max(horizonMilliseconds / 4, 500) }
+    private var lastingMilliseconds: Double { max(horizonMilliseconds * 2, 2000) }
+
+    private var need: Double {
+        let rate = account.demand.recent
+        return rate > 0.05 ? min(rate + rate.squareRoot() + 1, Double(rule.kind == .budget ? remaining : rule.size)) : 0
+    }
+
+    /// What clients will ask for before an answer could come.
+    private var soon: Double {
+        let isOver = Double(now.steady - account.demand.lastRequestMilliseconds) > 2 * Self.answerMilliseconds
+        return isOver ? 0 : account.demand.recent * Self.answerMilliseconds / horizonMilliseconds
+    }
+
+    private var fraction: Double {
+        let owned = rule.fractionalTokens(inParts: account.share.parts - account.share.debtParts)
+        return spent > account.share.tokens ? 0 : max(owned - Double(account.share.tokens), 0)
+    }
+
+    private var isHungry: Bool {
+        now.steady - account.demand.hunger.milliseconds < 300 && account.demand.hunger.amount > available
+    }
+
+    @inline(__always)
+    private func fade() {
+        let passed = Double(now.steady - account.demand.fadedMilliseconds)
+        if passed < 20 { return }
+        func kept(_ x: Double) -> Double { 1 / (1 + x * (1 + x / 2 * (1 + x / 3 * (1 + x / 4)))) }
+        account.demand.recent *= kept(passed / recentMilliseconds)
+        account.demand.lasting *= kept(passed / lastingMilliseconds)
+        account.demand.fadedMilliseconds = now.steady
+    }
+
+    // MARK: on a loop
+
+    /// A client has asked for tokens, whether it got them or not.
+    @inline(__always)
+    public func noteRequest(_ amount: Int64) {
+        account.demand.lastRequestMilliseconds = now.steady
+        if account.share.isAlone || rule.isApproximate { return }
+        fade()
+        let weight = Double(min(amount, max(rule.size, remaining))) * horizonMilliseconds
+        account.demand.recent += weight / recentMilliseconds
+        account.demand.lasting += weight / lastingMilliseconds
+        if now.steady >= account.demand.nextLookMilliseconds, runsDry { lookForGivers() }
+    }
+
+    private var runsDry: Bool { Double(available) < 1 + soon && need > supply }
+
+    /// A request has found too little. Returns whether more may come within a round trip.
+    public func noteShortage(of amount: Int64) -> Bool {
+        if let hindrance {
+            // A node that has just started hears its peers in a moment.
+            let roster = desk.roster
+            return hindrance != .resting
+                && roster.members.allSatisfy { $0.isReachable || $0.retirement != nil || $0.owner == roster.own }
+        }
+        guard !account.share.isAlone, !rule.isApproximate, amount <= (rule.kind == .budget ? remaining : rule.size)
+        else { return false }
+        let isNews = !isHungry || amount < account.demand.hunger.amount
+        (account.demand.hunger, account.demand.shortMilliseconds) = ((amount, now.steady), now.steady)
+        if isNews || now.steady >= account.demand.nextLookMilliseconds { lookForGivers() }
+        if isNews, !account.demand.isListed, !account.demand.isAsking { desk.call(for: account.key) }
+        return account.demand.isAsking
+    }
+
+    @inline(never)
+    private func lookForGivers() {
+        account.demand.nextLookMilliseconds = now.steady + 50
+        guard !account.demand.isAsking, !chooseGivers().isEmpty else { return }
+        account.demand.question = .wanted
+        desk.call(for: account.key)
+    }
+
+    /// Of an approximate quota.
+    func noteNews() {
+        guard !account.share.isAlone, !exchange(&account.spending.hasNews, with: true), !account.demand.isListed else {
+            return
+        }
+        desk.call(for: account.key)
+    }
+
+    /// One that offers enough, drawn by the size of its offer; for a request that waits, several that do together.
+    private func chooseGivers() -> [UInt8] {
+        guard hindrance == nil, account.share.hasRule, isHungry || runsDry else { return [] }
+        let (ledger, roster) = (key.quotaLedger, desk.roster)
+        let holdings = holdings(ledger, roster)
+        let offers = roster.members.filter(\.isReachable).map { member -> (node: UInt8, tokens: Double) in
+            let node = member.owner.node
+            let held = rule.fractionalTokens(inParts: holdings.first { $0.owner == owner(member.owner) }?.parts ?? 0)
+            let guess = held - Double(spent(by: node, ledger))
+            // A request for several tokens may have more than is offered, and a budget's ledger is newer than an offer.
+            let isGuessed =
+                isHungry && (rule.kind == .budget || account.demand.hunger.amount > 1) && !hasJustRefused(node)
+            return (node, isGuessed ? guess : min(account.demand.offer(of: node, now)?.tokens ?? guess, held))
+        }.filter { $0.tokens >= QuotaOffer.tokensMin }
+        let missing = isHungry ? Double(account.demand.hunger.amount - available) : max(2, Double(rule.size) / 64)
+        let enough = offers.filter { $0.tokens >= missing - 0.0004 }
+        var lot = Double(key.context.pointee.random.next() >> 11) * 0x1p-53 * enough.reduce(0) { $0 + $1.tokens }
+        for (node, tokens) in enough {
+            lot -= tokens
+            if lot <= 0 { return [node] }
+        }
+        var lacking = missing - fraction - 0.0004
+        let several = offers.sorted { $0.tokens > $1.tokens }.prefix { offer in
+            defer { lacking -= offer.tokens }
+            return lacking > 0
+        }
+        return isHungry && lacking <= 0 ? several.map(\.node) : []
+    }
+
+    private func hasJustRefused(_ node: UInt8) -> Bool {
+        account.demand.offers.contains {
+            $0.node == node && $0.offer.tokens < QuotaOffer.tokensMin && now.steady - $0.milliseconds < 300
+        }
+    }
+
+    // MARK: on the peer thread
+
+    /// All beyond its own need; else what clients will not ask for at once; else the fraction of a token.
+    public var offer: QuotaOffer {
+        fade()
+        let spare = Double(account.share.faults.contains(.givesSpentTokens) ? account.share.tokens : available)
+        let unneeded = max(
+            min(spare, supply - need), isLong ? (spare - soon) / 3 : 0, min(1 + soon, spare - soon + 0.5), 0
+        ).rounded(.down)
+        return QuotaOffer(
+            tokens: hindrance != nil || !account.share.hasRule ? 0 : unneeded > 0 ? unneeded : fraction,
+            demand: account.demand.lasting,
+            spent: spent, isShort: Double(now.steady - account.demand.shortMilliseconds) < lastingMilliseconds)
+    }
+
+    public func hear(_ offer: QuotaOffer, from node: UInt8, isAnswer: Bool) {
+        note(offer, of: node)
+        if offer.isShort { account.demand.peerShortMilliseconds = now.steady }
+        account.demand.nextLookMilliseconds = now.steady
+        account.forgetShare()
+        guard isAnswer, case .open(let nodes, let until) = account.demand.question else { return }
+        account.demand.question =
+            nodes == [node] ? .none : .open(nodes: nodes.filter { $0 != node }, untilMilliseconds: until)
+    }
+
+    private func note(_ offer: QuotaOffer, of node: UInt8) {
+        account.demand.offers.removeAll { $0.node == node }
+        account.demand.offers.append((node, offer, now.steady))
+    }
+
+    /// A peer would like so many tokens, and has a client that needs `needed` of them.
+    public func answer(_ asker: QuotaOwner, wanted: Int64, needed: Int64) {
+        account.demand.peerShortMilliseconds = now.steady
+        // Two nodes that collect at once would swap what they have.
+        if account.demand.isAsking, isHungry, asker.node > key.partition.pointee.replica.node { return }
+        guard account.share.hasRule, !rule.isApproximate else { return }
+        let offered = min(wanted, Int64(offer.tokens))
+        give(tokens: needed > 1 || isLong ? max(offered, min(needed, available)) : offered, to: asker)
+    }
+
+    /// Opens a question where one is due.
+    public func ask(patienceMilliseconds: Int64) -> (nodes: [UInt8], wanted: Int64, needed: Int64)? {
+        if case .open(_, let until) = account.demand.question, now.steady < until { return nil }
+        fade()
+        let nodes = rule.isApproximate ? [] : chooseGivers()
+        account.demand.question =
+            nodes.isEmpty ? .none : .open(nodes: nodes, untilMilliseconds: now.steady + patienceMilliseconds)
+        if nodes.isEmpty { return nil }
+        for node in nodes {
+            var taken =
+                account.demand.offer(of: node, now) ?? QuotaOffer(tokens: 0, demand: 0, spent: 0, isShort: false)
+            taken.tokens = 0
+            note(taken, of: node)
+        }
+        account.demand.shortMilliseconds = now.steady
+        key.partition.pointee.quotas.counts.questions += nodes.count
+        let needed = isHungry ? account.demand.hunger.amount - available : 0
+        return (nodes, max(Int64((need - supply).rounded(.up)), needed, 1), needed)
+    }
+
+    public var isAsking: Bool { account.demand.isAsking }
+
+    /// Returns whether the key is new to the peer thread's list.
+    public func list() -> Bool { !exchange(&account.demand.isListed, with: true) }
+
+    /// With each tick of a listed key. Returns whether it stays listed, and whether its offer is due.
+    public func tick(mayWrite: Bool) -> (stays: Bool, offers: Bool) {
+        if rule.isApproximate {
+            account.demand.isListed = account.spending.hasNews
+            if mayWrite, account.spending.hasNews { book() }
+            return (account.demand.isListed, false)
+        }
+        account.demand.isListed =
+            isAsking
+            || account.share.hasRule && (offer.isShort || now.steady - account.demand.peerShortMilliseconds < 1500)
+        if mayWrite, account.demand.isListed, !isLong { evenOut() } else { account.demand.pledge = nil }
+        if !account.demand.isListed { account.demand.offers = [] }
+        guard account.demand.isListed, now.steady >= account.demand.nextOfferMilliseconds else {
+            return (account.demand.isListed, false)
+        }
+        account.demand.nextOfferMilliseconds = now.steady + 240
+        return (true, true)
+    }
+
+    /// Where all are short, shares follow the demand slowly: the node that has most for its demand pays the one that has least.
+    private func evenOut() {
+        let roster = desk.roster
+        if let (node, tokens) = account.demand.pledge {
+            let paid = roster.reaches(node) ? min(tokens, free) : 0
+            if paid > 0 { give(tokens: paid, to: QuotaOwner(node)) }
+            let goesOn = paid < tokens && roster.reaches(node) && account.share.tokens > 0
+            return account.demand.pledge = goesOn ? (node, tokens - paid) : nil
+        }
+        guard Double(now.steady - account.demand.pledgedMilliseconds) >= recentMilliseconds, account.demand.lasting >= 1
+        else { return }
+        let nodes = holdings(key.quotaLedger, roster).compactMap {
+            holding -> (node: UInt8, held: Double, demand: Double)? in
+            let node = holding.owner.node
+            let demand = node == roster.own.node ? account.demand.lasting : account.demand.offer(of: node, now)?.demand
+            return demand.map { (node, rule.fractionalTokens(inParts: holding.parts), $0) }
+        }.sorted { $0.held / ($0.demand + 1) < $1.held / ($1.demand + 1) }
+        guard nodes.count > 1, nodes.reduce(0, { $0 + $1.demand }) >= Double(rule.size), let poor = nodes.first,
+            let rich = nodes.last, rich.node == roster.own.node
+        else { return }
+        let total = max(poor.held + rich.held, 0)
+        let unfair = total * poor.demand / (poor.demand + rich.demand) - poor.held
+        guard unfair > 0.15 * total + total.squareRoot() else { return }
+        account.demand.pledgedMilliseconds = now.steady
+        account.demand.pledge = (poor.node, max(Int64(min(unfair / 2, Double(account.share.tokens) / 8)), 1))
+    }
+}

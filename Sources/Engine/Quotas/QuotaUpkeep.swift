@@ -1,0 +1,143 @@
+/// How a quota that is no longer used comes to take no memory, without a decision of the cluster.
+///
+/// An idle node gives back what it was given. It then removes its own counter, which is 0: that changes no holding, whatever
+/// other nodes write at the same time. The peer thread does this, since it gives.
+import Base
+import CRDT
+
+extension QuotaHandle {
+    /// Returns whether the account is still needed.
+    fileprivate func keepUp() -> Bool {
+        workOutShare()
+        let (ledger, roster) = (key.quotaLedger, desk.roster)
+        account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
+        if rule.kind == .fixed { holdClock() }
+        guard roster.isAdmitted else { return true }
+        if account.share.debtParts > 0 { payDebt(ledger, roster) }
+        let isOrphaned = removeDeletedBudget(ledger)
+        let spent = account.spending.meter.spent(now)
+        if let booking = ledger.booking(of: roster.own.node) {
+            if spent == 0 || !rule.isBooked && booking.spent(at: now.wall) == 0 {
+                account.spending.ahead = 0
+                key.change(.booking(roster.own.node)) { $0.delete() }
+            }
+        }
+        for (node, booking) in ledger.bookings
+        where !roster.members.contains(where: { $0.owner.node == node && $0.retirement == nil }) {
+            if booking.spent(at: now.wall - QuotaTime.wallErrorMillisecondsMax) == 0 {
+                key.change(.booking(node)) { $0.delete() }
+            }
+        }
+        let isIdle = Double(now.steady - account.demand.lastRequestMilliseconds) > max(2 * horizonMilliseconds, 2000)
+        guard isIdle, spent == 0, !account.demand.isListed, !isAsking else { return true }
+        if rule.kind != .budget { giveBack(key.quotaLedger, roster) }
+        return isOrphaned
+    }
+
+    /// The richest node pays a holding that is below 0.
+    private func payDebt(_ ledger: QuotaLedger, _ roster: QuotaRoster) {
+        let holdings = holdings(ledger, roster).sorted { ($0.parts, $0.owner.node) < ($1.parts, $1.owner.node) }
+        guard !rule.isApproximate, let debtor = holdings.first, holdings.last?.owner == owner(roster.own) else {
+            return
+        }
+        give(parts: -debtor.parts, to: debtor.owner, paysDebt: true)
+    }
+
+    /// All nodes match those that have received with those that have given in the same order, so that none is paid twice.
+    private func giveBack(_ ledger: QuotaLedger, _ roster: QuotaRoster) {
+        guard var surplus = ledger.change(of: roster.own.node) else { return }
+        if surplus == 0 {
+            // A second remove after a crash would cover other gifts, and the two together more than 0.
+            key.context.pointee.quotas.needsDisk = true
+            return key.change(.parts(roster.own.node)) { $0.delete() }
+        }
+        var paidByOthers = ledger.parts.reduce(Int64(0)) { $1.node < roster.own.node ? $0 + max($1.change, 0) : $0 }
+        for (node, change) in ledger.parts.sorted(by: { $0.node < $1.node }) where change < 0 && surplus > 0 {
+            let parts = min(max(-change - paidByOthers, 0), surplus)
+            (paidByOthers, surplus) = (max(paidByOthers + change, 0), surplus - parts)
+            if roster.reaches(node) { give(parts: parts, to: QuotaOwner(node)) }
+        }
+    }
+
+    /// A budget's ledger goes when every member has seen the key gone. Returns whether it waits for that.
+    private func removeDeletedBudget(_ ledger: QuotaLedger) -> Bool {
+        guard !ledger.budgetCells.isEmpty, !account.share.hasRule || rule.kind != .budget, let cells = key.ledgerCells
+        else {
+            account.orphanedMilliseconds = nil
+            return false
+        }
+        var since = account.orphanedMilliseconds ?? now.stamp
+        for cell in ledger.budgetCells {
+            let stamp = cell.name(database: key.database).withView { cells.element($0).describe()?.stamp }
+            if let stamp, stamp.unixMilliseconds > since { since = now.stamp }
+        }
+        (account.orphanedMilliseconds, account.nextUpkeepMilliseconds) = (since, now.steady)
+        guard key.partition.pointee.isSole || key.partition.pointee.settleCut.unixMilliseconds > since else {
+            return true
+        }
+        for cell in ledger.budgetCells { key.change(cell) { $0.delete() } }
+        return false
+    }
+
+    /// A node that leaves hands its part of a budget on: no other node could take it.
+    public func bequeath() {
+        guard rule.kind == .budget, let heir = desk.roster.members.first(where: \.isReachable) else { return }
+        give(parts: .max, to: heir.owner)
+    }
+}
+
+extension UnsafeMutablePointer<Partition> {
+    public var hasQuotaLedgers: Bool {
+        pointee.databaseCount > QuotaLedger.database && pointee.tables[QuotaLedger.database].count > 0
+    }
+
+    public func withQuota<Result>(
+        _ key: DatabaseKey, _ desk: QuotaDesk, steadyMilliseconds: Int64,
+        _ context: UnsafeMutablePointer<ExecutionContext>,
+        _ body: (QuotaHandle) -> Result
+    ) -> Result {
+        key.withPlace { body(QuotaHandle(anyKey: handle($0, context), desk, steadyMilliseconds: steadyMilliseconds)) }
+    }
+
+    /// The keys that have a ledger in the bucket of a position, and where the next bucket begins.
+    public func quotaLedgers(from position: UInt64) -> (keys: [DatabaseKey], next: UInt64?) {
+        guard hasQuotaLedgers else { return ([], nil) }
+        var keys: [DatabaseKey] = []
+        let next = pointee.visitCells(QuotaLedger.database, from: position) { place, slot in
+            guard !slot.entry.isGone, let database = place.element.raw.first, database < Limits.databasesMax else {
+                return
+            }
+            let key = DatabaseKey(database: Int(database), key: place.key.array)
+            if !keys.contains(key) { keys.append(key) }
+        }
+        return (keys, next)
+    }
+
+    /// One slice: a bucket of ledgers, which peers may have written, and some of the accounts.
+    public func keepQuotasUp(
+        _ desk: QuotaDesk, steadyMilliseconds now: Int64, _ context: UnsafeMutablePointer<ExecutionContext>
+    ) {
+        let (keys, next) = quotaLedgers(from: pointee.quotas.ledgerPosition)
+        for key in keys {
+            let lost = withQuota(key, desk, steadyMilliseconds: now, context) {
+                $0.account.share.hasRule ? $0.writtenOff : 0
+            }
+            pointee.quotas.writtenOffSoFar &+= Int(lost)
+        }
+        pointee.quotas.ledgerPosition = next ?? 0
+        if next == nil { pointee.quotas.counts.writtenOff = exchange(&pointee.quotas.writtenOffSoFar, with: 0) }
+        for _ in 0..<Swift.min(pointee.quotas.accounts.count, QuotaBook.accountsPerSlice) {
+            let place = pointee.quotas.upkeepPlace % pointee.quotas.accounts.count
+            let account = pointee.quotas.accounts[place]
+            let stays =
+                now < account.nextUpkeepMilliseconds
+                || withQuota(account.key, desk, steadyMilliseconds: now, context) { $0.keepUp() }
+            if !stays { pointee.quotas.remove(at: place) }
+            pointee.quotas.upkeepPlace = stays ? place + 1 : place
+        }
+    }
+}
+
+extension QuotaBook {
+    public static let accountsPerSlice = 32
+}

@@ -1,0 +1,70 @@
+/// What nodes say to each other about quotas. Gifts are no messages: they are frames.
+import Base
+import CRDT
+
+/// It follows every frame that its sender had written before.
+public struct QuotaMessage: Equatable, Sendable {
+    public enum Content: Equatable, Sendable {
+        case offer(QuotaOffer)
+        /// The sender would like so many tokens, and has a client that needs some of them.
+        case question(life: Int64, wanted: Int64, needed: Int64)
+        /// What the sender could give it has given.
+        case answer(QuotaOffer)
+    }
+
+    public let key: DatabaseKey
+    public let content: Content
+
+    public static let perMessageMax = 256
+
+    public init(_ key: DatabaseKey, _ content: Content) { (self.key, self.content) = (key, content) }
+
+    init?(_ reader: inout ByteReader) {
+        key = DatabaseKey(database: Int(reader.byte()), key: reader.lengthPrefixed().array)
+        func number() -> Int64 { QuotaLedger.bounded(Int64(clamping: reader.varint())) }
+        switch reader.byte() {
+        case 0: content = .offer(QuotaOffer(&reader))
+        case 1: content = .question(life: number(), wanted: number(), needed: number())
+        case 2: content = .answer(QuotaOffer(&reader))
+        default: return nil
+        }
+        guard key.database < Limits.databasesMax else { return nil }
+    }
+
+    func encode(to out: inout ByteBuffer) {
+        key.key.withView { out.appendKeyName(database: UInt8(key.database), $0) }
+        switch content {
+        case .offer(let offer), .answer(let offer):
+            out.append(UInt8(content == .offer(offer) ? 0 : 2))
+            offer.encode(to: &out)
+        case .question(let life, let wanted, let needed):
+            out.append(UInt8(1))
+            for number in [life, wanted, needed] { out.append(varint: UInt64(clamping: number)) }
+        }
+    }
+}
+
+/// In a heartbeat, so behind all that the sender gave and booked before.
+public struct ShareReport: Equatable, Sendable {
+    /// The sender divides every rate among these nodes, or more.
+    public var nodes: [UInt8] = []
+    /// It may have spent tokens lately that it has not booked.
+    public var hasUnbookedUse = false
+    /// It retires no node sooner after its last acknowledgement to that node.
+    public var isolationMilliseconds: Int64 = 0
+
+    public init() {}
+
+    init(_ reader: inout ByteReader) {
+        nodes = reader.view(Int(reader.byte())).array
+        hasUnbookedUse = reader.byte() != 0
+        isolationMilliseconds = QuotaLedger.bounded(Int64(clamping: reader.varint()))
+    }
+
+    func encode(to out: inout ByteBuffer) {
+        out.append(UInt8(nodes.count))
+        out.append(nodes)
+        out.append(UInt8(hasUnbookedUse ? 1 : 0))
+        out.append(varint: UInt64(isolationMilliseconds))
+    }
+}

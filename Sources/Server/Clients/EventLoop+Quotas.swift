@@ -1,0 +1,51 @@
+/// Clients that wait for a peer's tokens, and replies that wait until the disk has what they have spent.
+import Commands
+import Core
+import Engine
+
+extension EventLoop {
+    func awaitTokens(
+        _ wait: TokenWait, _ command: Transaction, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
+    ) {
+        hold(
+            slot, connection,
+            .tokens(command, news: wait.news, untilMilliseconds: steadyMilliseconds + wait.milliseconds))
+        // The peer thread has not told this loop of what came before the client counted as waiting.
+        if node.quotas.news.load(ordering: .sequentiallyConsistent) != wait.news {
+            nextDeadlineMilliseconds = steadyMilliseconds
+        }
+    }
+
+    /// Runs the command again where something has come, and for the last time when the wait is over.
+    func lookAfterTokens(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        guard case .tokens(let kept, let news, let until) = connection.pointee.hold else { return }
+        let isOver = until <= steadyMilliseconds || isStopping
+        guard isOver || node.quotas.news.load(ordering: .sequentiallyConsistent) != news else {
+            return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
+        }
+        kept.forEach { command, arguments in
+            if isHeldBack(command, connection.session) || executor.needsReserved(command, arguments, connection.session)
+            {
+                return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, steadyMilliseconds + 5)
+            }
+            executor.context.pointee.quotas.attempt = isOver ? .last : .again
+            executor.startTiming()
+            let effect = executor.dispatch(command, arguments, reply: connection.reply, session: connection.session)
+            executor.context.pointee.quotas.attempt = .first
+            guard case .awaitTokens(let wait) = effect else {
+                noteSpending(connection)
+                return letGo(slot, connection)
+            }
+            connection.pointee.hold = .tokens(kept, news: wait.news, untilMilliseconds: until)
+            nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
+        }
+    }
+
+    /// After commands of this client have run.
+    @inline(__always)
+    func noteSpending(_ connection: UnsafeMutablePointer<Connection>) {
+        guard executor.context.pointee.quotas.needsDisk else { return }
+        executor.context.pointee.quotas.needsDisk = false
+        connection.pointee.spendingPosition = node.window.end
+    }
+}

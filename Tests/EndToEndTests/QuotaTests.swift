@@ -1,0 +1,9 @@
+/// Quotas on real processes, with cuts and kills: the steps stand in quotas.py.
+import Testing
+
+extension EndToEnd {
+    @Suite struct Quotas {
+        @Test("Limits hold in three regions", arguments: ["manual", "faults", "files"])
+        func steps(name: String) throws { try runSteps(name, of: "quotas.py") }
+    }
+}

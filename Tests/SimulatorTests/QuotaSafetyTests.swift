@@ -1,0 +1,183 @@
+/// No limit is exceeded, whatever fails; and without each of its rules one is.
+import Base
+import CRDT
+import Commands
+import Core
+import Engine
+import Replication
+import TestSupport
+import Testing
+
+@testable import Simulator
+
+@Suite struct QuotaSafetyTests {
+    private static let firstSeed = UInt64(TestEnvironment.integer("A2_SIM_SEED") ?? 0)
+
+    /// A seed is 30 seconds, and about 1,700 windows of its keys.
+    @Test(
+        "Random faults and greedy clients never exceed a limit",
+        arguments: firstSeed..<firstSeed + UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? 3))
+    func chaos(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        let faults: [ClusterFault] = [
+            .crash, .restart, .cut, .isolate, .join, .joinPartly, .leave, .expel, .step, .powerLoss, .reset, .slowDown,
+            .copy, .setBack,
+        ]
+        let world = QuotaWorld(nodes: 2 + random.below(3), seed: seed) { plan in
+            plan.faults = faults.map { ($0, [0, 1, 4][random.below(3)]) } + [(.crash, 1)]
+            (plan.driftMax, plan.skewMilliseconds) = (500, [30, 2000, 20_000][random.below(3)])
+        }
+        let cluster = world.cluster
+        if TestEnvironment.variable("A2_SIM_TRACE") != nil { cluster.trace = { print($0) } }
+        for window in [60, 700, 2500, 11_000] {
+            for kind in ["sliding", "fixed", "bucket"] {
+                let limit = [2, 5, 12, 40][random.below(4)]
+                world.make("\(kind) \(limit) \(window) \(kind == "bucket" ? limit : 0)", pause: 0)
+            }
+        }
+        for step in 0..<600 where world.violations.isEmpty && cluster.failures.isEmpty && !cluster.isAbandoned {
+            world.pass(50)
+            let running = cluster.slots.indices.filter { cluster.slots[$0].node != nil }
+            if running.isEmpty { continue }
+            if step % 150 == 0 {
+                world.make("budget \(5 + random.below(150)) 0 0", on: cluster.pick(running), pause: 0)
+            }
+            for _ in 0..<4 {
+                let (quota, index) = (cluster.pick(world.quotas), cluster.pick(running))
+                switch random.below(quota.rule.kind == .budget ? 14 : 24) {
+                case 0: world.set(quota, on: index)
+                case 1..<13: world.take(index, quota, 1 + Int64(random.below(3)), waits: cluster.chance(50))
+                case 23:
+                    world.call(index, "DEL \(quota.name)")
+                    world.set(quota, on: index)
+                default: for index in cluster.chance(50) ? running : [index] { world.drain(quota, on: index) }
+                }
+            }
+            if cluster.chance(2) { cluster.disturb() }
+            if step == 100, seed % 3 == 0, cluster.members.count > 2 {
+                // A node that lives on beyond a cut.
+                world.isolate(cluster.members[1])
+                world.expel(cluster.members[1], by: cluster.members[0])
+            }
+        }
+        #expect(world.violations == [])
+        #expect(cluster.failures == [])
+        #expect(world.quotas.reduce(0) { $0 + $1.admitted } > 0)
+    }
+
+    #if DEBUG
+        struct Rule: Sendable, CustomStringConvertible {
+            let description: String
+            let fault: QuotaFaults
+            let quota: String
+            let schedule: @Sendable (QuotaWorld, QuotaWorld.Quota) -> Void
+
+            init(
+                _ name: String, _ fault: QuotaFaults, _ quota: String,
+                _ schedule: @escaping @Sendable (QuotaWorld, QuotaWorld.Quota) -> Void
+            ) {
+                (description, self.fault, self.quota, self.schedule) = (name, fault, quota, schedule)
+            }
+        }
+
+        private static let brief = "sliding 30 9000 0"
+        private static let long = "sliding 30 60000 0"
+        private static let budget = "budget 30 0 0"
+
+        @Sendable private static func crashAfterAll(_ world: QuotaWorld, _ quota: QuotaWorld.Quota) {
+            world.drain(quota, on: 0, 1, 2)
+            world.crashAndStart(1)
+            world.drain(quota, on: 1, for: 6000)
+        }
+
+        @Sendable private static func wipeAfterAll(_ world: QuotaWorld, _ quota: QuotaWorld.Quota) {
+            world.isolate(1)
+            world.drain(quota, on: 0, 1, 2)
+            world.scenario.breakConnections()
+            world.crashAndStart(1, wipes: true)
+            world.heal()
+            world.drain(quota, on: 1, for: 7000)
+        }
+
+        @Sendable private static func expelLiving(_ world: QuotaWorld, _ quota: QuotaWorld.Quota) {
+            world.isolate(2)
+            world.expel(2)
+            world.drain(quota, on: 0, 1, 2, for: 6000)
+        }
+
+        static let rules = [
+            Rule("only free tokens are given", .givesSpentTokens, brief) { world, quota in
+                world.take(0, quota, 10)
+                world.take(1, quota, 10)
+                world.drain(quota, on: 2, for: 2000)
+            },
+            Rule("a gift is on the disk before it leaves", .tellsGiftsUnsynced, budget) { world, quota in
+                world.drain(quota, on: 2)
+                world.scenario.part(1, 2)
+                world.drain(quota, on: 0, for: 400, every: 20)
+                world.isolate(1)
+                world.crashAndStart(1)
+                world.drain(quota, on: 0, 1, 2, for: 4000)
+            },
+            Rule("short windows rest after a crash", .noRestAfterCrash, brief, crashAfterAll),
+            Rule("long windows are booked before the reply", .repliesUnsynced, long, crashAfterAll),
+            Rule("a sale is on the disk before the reply", .repliesUnsynced, budget, crashAfterAll),
+            Rule("a node that lost its disk rests", .trustsEmptyDisk, long, wipeAfterAll),
+            Rule("a node that lost its disk has lost its stock", .trustsEmptyDisk, budget, wipeAfterAll),
+            Rule("clocks drift", .noDriftMargin, brief) { world, quota in
+                for index in 0..<3 { world.take(index, quota, 10) }
+                world.pass(8990)
+                world.drain(quota, on: 0, for: 20, every: 1)
+            },
+            Rule("fixed windows go by the stamps' clock", .cutsWindowsByWall, "fixed 30 4000 0") { world, quota in
+                world.cluster.slots[1].clock.skewMilliseconds -= 2500
+                world.pass(4000 - world.cluster.now % 4000 + 3500)
+                for index in [0, 2] { world.take(index, quota, 10) }
+                world.pass(1000)
+                world.drain(quota, on: 1, for: 1500)
+            },
+            Rule("a newcomer waits for all members", .admitsNewcomerAtOnce, long) { world, quota in
+                world.isolate(2)
+                world.drain(quota, on: 2)
+                world.cluster.start(3, seeds: [0])
+                world.pass(5000)
+                world.drain(quota, on: 0, 1, 3, for: 2000)
+            },
+            Rule("a newcomer leaves unused what was spent before", .ignoresDebts, long) { world, quota in
+                world.drain(quota, on: 0, 1, 2)
+                world.cluster.start(3, seeds: [0])
+                world.drain(quota, on: 3, for: 4000)
+            },
+            Rule("a node without a majority stops", .noIsolation, "sliding 30 500 0", expelLiving),
+            Rule("the members wait until it has", .retiresAtOnce, "sliding 30 500 0", expelLiving),
+            Rule("an inherited share rests", .inheritsUnrested, brief, expelLiving),
+        ]
+
+        @Test("A rule left out is caught", arguments: rules, [true, false])
+        func caught(rule: Rule, hasRule: Bool) {
+            let world = QuotaWorld(
+                nodes: 3, faults: hasRule ? [] : rule.fault,
+                prepare: { cluster in
+                    cluster.slots[0].clock.drift = 500
+                    cluster.delays = cluster.delays.map { $0.map { _ in 5 } }
+                    cluster.slots[1].disk = ClusterDisk(replica: Replica(node: 2, generation: 0), sync: .never)
+                })
+            let quota = world.make(rule.quota)
+            world.set(quota, on: 1)
+            rule.schedule(world, quota)
+            #expect(world.violations.isEmpty == hasRule, "\(quota.admitted) admitted, \(world.violations)")
+            if hasRule { #expect(world.cluster.failures == []) }
+        }
+    #endif
+
+    @Test("A budget that was made under two deals stays with the older")
+    func oldestDeal() {
+        var ledger = QuotaLedger()
+        for nodes: [UInt8] in [[1, 2, 3], [2, 3]] {
+            LedgerCell.deal(nodes.map { QuotaOwner($0) }).name(database: 0).withView {
+                ledger.add(name: $0, value: .empty, database: 0)
+            }
+        }
+        #expect(ledger.holdings(ofBudget: 31).map { [Int64($0.owner.node), $0.parts] } == [[2, 16], [3, 15]])
+    }
+}

@@ -1,0 +1,198 @@
+/// Clients of quotas on a simulated cluster, and a judge that sees every admission in true time.
+import Base
+import CRDT
+import Commands
+import Core
+import Engine
+import RESP
+import Replication
+
+@testable import Simulator
+
+final class QuotaWorld {
+    final class Quota {
+        let name: String
+        let rule: QuotaRule
+        fileprivate(set) var admitted: Int64 = 0
+        private var uses: ArraySlice<(time: Int64, count: Int64)> = []
+        private var inWindow: [Int64: Int64] = [:]
+        private var bucket = (missing: 0.0, time: Int64(0))
+
+        init(_ name: String, _ rule: QuotaRule) { (self.name, self.rule) = (name, rule) }
+
+        /// What counts against the limit at a true time; a fixed window is told by the clock of its node.
+        func used(at time: Int64, clock: Int64) -> Int64 {
+            switch rule.kind {
+            case .sliding:
+                while let use = uses.first, use.time <= time - rule.windowMilliseconds {
+                    inWindow[0]? -= uses.removeFirst().count
+                }
+                return inWindow[0] ?? 0
+            case .fixed: return inWindow[clock / rule.windowMilliseconds] ?? 0
+            case .budget: return admitted
+            case .bucket:
+                let rate = Double(rule.limit) / Double(rule.windowMilliseconds)
+                bucket = (max(bucket.missing - Double(time - bucket.time) * rate, 0), time)
+                // Clocks are read in whole milliseconds.
+                return Int64((bucket.missing - rate).rounded(.up))
+            }
+        }
+
+        func admit(_ count: Int64, at time: Int64, clock: Int64) {
+            _ = used(at: time, clock: clock)
+            (admitted, bucket.missing) = (admitted + count, bucket.missing + Double(count))
+            if rule.kind == .sliding { uses.append((time, count)) }
+            inWindow[rule.kind == .fixed ? clock / rule.windowMilliseconds : 0, default: 0] += count
+        }
+    }
+
+    private struct Request {
+        let index: Int
+        let quota: Quota
+        let amount: Int64
+        let until: Int64
+        var news: UInt64 = 0
+    }
+
+    let scenario: Scenario
+    private(set) var quotas: [Quota] = []
+    private(set) var violations: [String] = []
+    private var waiting: [Request] = []
+
+    var cluster: Cluster { scenario.cluster }
+
+    /// All have disks. `quota-isolation` is 3 seconds.
+    init(
+        nodes: Int, seed: UInt64 = 7, faults: QuotaFaults = [], adjust: (inout ClusterPlan) -> Void = { _ in },
+        prepare: (Cluster) -> Void = { _ in }
+    ) {
+        scenario = Scenario([], windowBytes: 1 << 20, .disks, seed: seed) { plan in
+            (plan.nodes, plan.hasQuotas, plan.faultsOfQuotas) = (nodes, true, faults)
+            plan.timing.quotaIsolationMilliseconds = 3000
+            plan.timing.antiEntropyMilliseconds = 30_000
+            adjust(&plan)
+        }
+        prepare(cluster)
+        for index in 0..<nodes { cluster.start(index, seeds: (0..<nodes).filter { $0 != index }) }
+        for _ in 0..<40 where (0..<nodes).contains(where: { !scenario.node($0).core.node.quotas.roster.isAdmitted }) {
+            scenario.pass(250)
+        }
+        scenario.pass(1200)
+    }
+
+    /// Of a rule as the cell spells it, without the mode.
+    @discardableResult
+    func make(_ text: String, on index: Int = 0, pause: Int64 = 150) -> Quota {
+        guard let rule = (text + " strict").withBytes({ QuotaRule(text: $0) }) else { preconditionFailure(text) }
+        let quota = Quota("{a}q\(quotas.count)", rule)
+        quotas.append(quota)
+        set(quota, on: index)
+        scenario.pass(pause)
+        return quota
+    }
+
+    func set(_ quota: Quota, on index: Int) {
+        let rule = quota.rule
+        let kind = rule.kind == .fixed ? "FIXED" : rule.kind == .bucket ? "BUCKET \(rule.burst)" : ""
+        call(index, "QUOTASET \(quota.name) \(rule.limit) \(Double(rule.windowMilliseconds) / 1000) \(kind)")
+    }
+
+    /// As a loop runs it; nil where the client waits.
+    @discardableResult
+    func call(_ index: Int, _ line: String, _ attempt: QuotaContext.Attempt = .only) -> [String]? {
+        guard let node = cluster.slots[index].node, !node.isGivenUp else { return [] }
+        let (loop, context) = (SimulatedLoop(scenario, index), node.core.executor.context)
+        cluster.renewLease(index)
+        context.pointee.quotas.attempt = attempt
+        loop.send(line.split(separator: " ").map(String.init), as: 0)
+        context.pointee.quotas.attempt = .only
+        if exchange(&context.pointee.quotas.needsDisk, with: false) { cluster.syncNow(index, node) }
+        return loop.replies[0]?.leaves
+    }
+
+    /// Returns whether it was admitted at once.
+    @discardableResult
+    func take(_ index: Int, _ quota: Quota, _ amount: Int64 = 1, waits: Bool = false) -> Bool {
+        run(Request(index: index, quota: quota, amount: amount, until: cluster.now + 300), waits ? .first : .only)
+    }
+
+    private func run(_ request: Request, _ attempt: QuotaContext.Attempt) -> Bool {
+        var (request, quota) = (request, request.quota)
+        let reply = call(request.index, "QUOTATAKE 1 \(quota.name) AMOUNT \(request.amount)", attempt)
+        guard let core = cluster.slots[request.index].node?.core else { return false }
+        request.news = core.node.quotas.news.load(ordering: .relaxed)
+        if reply == nil { waiting.append(request) }
+        guard reply?.first == "0" else { return false }
+        let clock =
+            cluster.plan.faultsOfQuotas.contains(.cutsWindowsByWall) ? core.now : core.moment([Slots.partition("{a}")])
+        quota.admit(request.amount, at: cluster.now, clock: clock)
+        if quota.used(at: cluster.now, clock: clock) > quota.rule.size {
+            violations.append(
+                "at \(cluster.now % 1_000_000) node \(request.index + 1) goes over \(quota.name), \(quota.rule)")
+        }
+        return true
+    }
+
+    /// Takes all that the nodes admit now, and has them ask for more.
+    func drain(_ quota: Quota, on nodes: Int...) {
+        for index in nodes {
+            for amount: Int64 in [8, 1] { while violations.isEmpty, take(index, quota, amount) {} }
+        }
+    }
+
+    /// Again and again for so long.
+    func drain(_ quota: Quota, on nodes: Int..., for milliseconds: Int64, every step: Int64 = 100) {
+        for _ in 0..<milliseconds / step {
+            for index in nodes { drain(quota, on: index) }
+            pass(step)
+        }
+    }
+
+    func pass(_ milliseconds: Int64) {
+        let end = cluster.now + milliseconds
+        while cluster.now < end {
+            scenario.pass(min(waiting.isEmpty ? .max : 5, end - cluster.now))
+            for request in exchange(&waiting, with: []) {
+                let isOver = cluster.now >= request.until
+                if isOver
+                    || cluster.slots[request.index].node?.core.node.quotas.news.load(ordering: .relaxed) != request.news
+                {
+                    _ = run(request, isOver ? .last : .again)
+                } else {
+                    waiting.append(request)
+                }
+            }
+        }
+    }
+
+    func isolate(_ index: Int) {
+        for other in cluster.slots.indices where other != index { scenario.part(index, other) }
+    }
+
+    func heal() {
+        for left in cluster.slots.indices { for right in 0..<left { scenario.join(left, right) } }
+    }
+
+    func expel(_ index: Int, by other: Int = 0, isDead: Bool = false) {
+        scenario.node(other).replicator.request(
+            .expel(node: UInt8(index + 1), isForced: false, isDead: isDead), cluster.moment(other))
+        cluster.planTurn(other, in: 0)
+    }
+
+    /// The disk loses all that was not synced.
+    func crashAndStart(_ index: Int, wipes: Bool = false) {
+        cluster.drain(index)
+        if let disk = cluster.slots[index].disk {
+            cluster.slots[index].disk?.batches.removeLast(disk.batchesWritten - disk.batchesSynced)
+        }
+        scenario.crash(index)
+        cluster.slots[index].disk?.shown = nil
+        if wipes { cluster.wipe(index) }
+        cluster.start(index, seeds: cluster.members)
+    }
+
+    func book(_ index: Int) -> QuotaBook { scenario.node(index).core.partition(Slots.partition("{a}")).pointee.quotas }
+
+    /// Questions and gifts.
+    var messageCount: Int { cluster.members.reduce(0) { $0 + book($1).counts.questions + book($1).counts.gifts } }
+}
