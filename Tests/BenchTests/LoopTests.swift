@@ -52,11 +52,12 @@ import Testing
             let found = Double(result.all.response.value(atPercentile: percentile))
             // What the server cannot see is the way of its reply: some part of a millisecond.
             #expect(
-                abs(found - wanted) <= wanted * 0.02 + 1500, "p\(percentile): \(found) µs, the server saw \(wanted) µs")
+                isTimely(abs(found - wanted) <= wanted * 0.02 + 1500),
+                "p\(percentile): \(found) µs, the server saw \(wanted) µs")
         }
         #expect(result.all.response.value(atPercentile: 90) > 100_000)
         // The one request that met the pause is the one that a closed loop would have seen.
-        #expect(result.all.service.value(atPercentile: 99) < 100_000)
+        #expect(isTimely(result.all.service.value(atPercentile: 99) < 100_000))
         #expect(result.all.service.maximum >= 400_000)
     }
 

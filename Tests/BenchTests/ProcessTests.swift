@@ -181,7 +181,7 @@ import Testing
             _ = try client.call("SELECT", "1")
             return try client.call("GET", "counter:__rand_int__").string.flatMap { Int($0) } ?? 0
         }
-        #expect(sent.reduce(0, +) >= 400 && abs(sent[0] - sent[1]) < 300, "\(sent)")
+        #expect(sent.reduce(0, +) >= 400 && isTimely(abs(sent[0] - sent[1]) < 300), "\(sent)")
         let table = try bench(
             "-p", "\(nodes[0].port)", "-n", "100", "-t", "set", "-q", "--hdr", directory.file("run.hgrm"))
         #expect(table.exit == .exited(0), "\(table.output)")

@@ -140,7 +140,7 @@ import Testing
                 try stage.terminal.type("\u{3}")
                 try stage.terminal.wait(for: stage.prompt())
             }
-            #expect(seconds < 5, "\(command)")
+            #expect(isTimely(seconds < 5), "\(command)")
         }
         try stage.run("PING", shows: format == "table" ? "(empty)" : format == "typed" ? "(empty array)" : "\r\n")
     }

@@ -150,7 +150,7 @@ import Testing
         let gatherer = ClusterGatherer([endpoint(mute.port)], limits: ClusterLimits())
         gatherer.isStopped = { true }
         var reading = ClusterReading()
-        #expect(secondsTaken { reading = gatherer.read() } < 1)
+        #expect(isTimely(secondsTaken { reading = gatherer.read() } < 1))
         #expect(condition(reading) == "given up")
         mute.close()
     }

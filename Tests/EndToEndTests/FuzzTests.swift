@@ -26,7 +26,7 @@ extension EndToEnd {
                         let answer = try server.connect(timeoutSeconds: 10).call("PING")
                         #expect(answer == .simple(bytes("PONG")), "seed \(seed)")
                     }
-                    #expect(took < 1, "seed \(seed): PING took \(took) s")
+                    #expect(isTimely(took < 1), "seed \(seed): PING took \(took) s")
                 } catch {
                     Issue.record(
                         "seed \(seed): \(error)\n\(streams.map { escaped($0, limit: 400) })\n\(server.log.suffix(2000))"

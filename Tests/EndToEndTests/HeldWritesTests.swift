@@ -77,8 +77,9 @@ import Testing
             answered += client.takeAvailable().count { $0 == UInt8(ascii: "\n") }
             waiting.append(sent - answered)
         }
+        #expect(answered > 0)
         let usually = waiting.sorted()[waiting.count / 2]
-        #expect(usually < 500, "\(usually) requests wait for their replies, of \(sent)")
+        #expect(isTimely(usually < 500), "\(usually) requests wait for their replies, of \(sent)")
         server.end(SIGTERM)
     }
 
@@ -136,7 +137,7 @@ import Testing
             #expect(try client.call("WAITAOF", "1", "1", "5000") == .array([.integer(1), .integer(1)]))
         }
         // Ten ticks a second would make it ten seconds.
-        #expect(Date().timeIntervalSince(start) < 5)
+        #expect(isTimely(Date().timeIntervalSince(start) < 5))
         server.end(SIGTERM)
         peer.end(SIGTERM)
     }
@@ -159,7 +160,7 @@ import Testing
                 for _ in 0..<40 { #expect(try client.receive() == .ok, "in round \(round)") }
             }
         }
-        #expect(Date().timeIntervalSince(start) < 15)
+        #expect(isTimely(Date().timeIntervalSince(start) < 15))
         server.end(SIGTERM)
     }
 

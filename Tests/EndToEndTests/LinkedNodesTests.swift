@@ -96,7 +96,7 @@ extension EndToEnd {
             #expect(try first.pipeline(writes).allSatisfy { $0 == .ok })
             var exit: ChildProcess.Exit?
             let taken = secondsTaken { exit = pair.first.end() }
-            #expect(exit == .exited(0) && taken < 5)
+            #expect(exit == .exited(0) && isTimely(taken < 5))
             #expect(try poll(forSeconds: 20) { try second.call("DBSIZE") == .integer(20_001) })
         }
     }

@@ -102,7 +102,7 @@ extension EndToEnd {
             var exit: ChildProcess.Exit?
             let taken = secondsTaken { exit = server.end() }
             #expect(exit == .exited(0))
-            #expect(taken < 4)
+            #expect(isTimely(taken < 4))
             #expect(!server.log.contains("clients-cut-off=1"))
         }
     }

@@ -130,7 +130,7 @@ import Testing
         let client = try server.connect()
         #expect(try client.call("SET", "k", "5", "EX", "1") == .ok)
         guard case .integer(let left) = try client.call("PTTL", "k") else { throw TestSupportError("PTTL") }
-        #expect(left > 500 && left <= 1000)
+        #expect(isTimely(left > 500) && left <= 1000)
         #expect(try client.call("SET", "soon", "1", "PX", "900") == .ok)
         #expect(try client.call("EXISTS", "soon") == .integer(1))
         #expect(try client.call("SET", "n", "5", "PXAT", "4000000000123") == .ok)

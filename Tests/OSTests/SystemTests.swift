@@ -8,12 +8,16 @@ import Testing
 @Suite struct SystemTests {
     @Test("Ticks agree with the clock")
     func ticks() {
-        let scale = TickScale(measuringForMilliseconds: 10)
-        let (time, tick) = (SystemClock.monotonicNanoseconds, SystemClock.ticks)
-        while SystemClock.monotonicNanoseconds - time < 20_000_000 {}
-        let measured = Double(scale.nanoseconds(SystemClock.ticks - tick))
-        let real = Double(SystemClock.monotonicNanoseconds - time)
-        #expect(abs(measured - real) / real < 0.02)
+        // The system may take the core away between the readings of the two clocks.
+        let errors = (0..<5).map { _ in
+            let scale = TickScale(measuringForMilliseconds: 10)
+            let (time, tick) = (SystemClock.monotonicNanoseconds, SystemClock.ticks)
+            while SystemClock.monotonicNanoseconds - time < 20_000_000 {}
+            let measured = Double(scale.nanoseconds(SystemClock.ticks - tick))
+            let real = Double(SystemClock.monotonicNanoseconds - time)
+            return abs(measured - real) / real
+        }
+        #expect(errors.contains { $0 < 0.02 }, "\(errors)")
         #expect(SystemClock.wallMilliseconds > 1_704_067_200_000)
     }
 

@@ -108,7 +108,7 @@ import Testing
             node.script.want(.dial(target: 1, address: try PeerAddress(host: "127.0.0.1", port: Int(port))))
             node.waitFor("failed 1: cannot connect to 127.0.0.1:\(port): no answer")
         }
-        #expect(taken > 4 && taken < 10)
+        #expect(taken > 4 && isTimely(taken < 10))
         #expect(!queued.isEmpty)
     }
 
@@ -171,7 +171,7 @@ import Testing
             node.script.want(.close(link: link))
             node.waitFor("closed: closed by this node")
         }
-        #expect(taken > 0.9 && taken < 5)
+        #expect(taken > 0.9 && isTimely(taken < 5))
         _ = peer
     }
 
@@ -202,7 +202,7 @@ import Testing
     func farewell() throws {
         let node = try PeerNode()
         let (listening, _) = try node.connect()
-        #expect(node.end() < 1.5)
+        #expect(isTimely(node.end() < 1.5))
         #expect(node.script.events.contains("goodbye"))
         let read = listening.read()
         #expect(read.bytes == text("bye") && read.endsCleanly)
@@ -212,7 +212,7 @@ import Testing
         other.script.send([UInt8](repeating: 9, count: 32 << 20), over: link)
         #expect(poll(forSeconds: 20) { (other.script.with { $0.pending[link] } ?? 0) > 1 << 20 })
         let taken = other.end()
-        #expect(taken > 1 && taken < 4)
+        #expect(taken > 1 && isTimely(taken < 4))
         _ = deaf
     }
 

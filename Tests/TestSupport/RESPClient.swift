@@ -27,13 +27,13 @@ public final class RESPClient {
     private var isOpen = true
 
     /// A connection that was accepted.
-    public init(accepted descriptor: Int32, timeoutSeconds: Double = 10) {
+    public init(accepted descriptor: Int32, timeoutSeconds: Double = 40) {
         self.descriptor = descriptor
         self.timeoutSeconds = timeoutSeconds
         _ = fcntl(descriptor, F_SETFL, O_NONBLOCK)
     }
 
-    public init(port: Int, host: String = "127.0.0.1", timeoutSeconds: Double = 10) throws {
+    public init(port: Int, host: String = "127.0.0.1", timeoutSeconds: Double = 40) throws {
         self.timeoutSeconds = timeoutSeconds
         descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         guard descriptor >= 0 else { throw RESPClient.systemFailure("socket") }

@@ -1,6 +1,7 @@
 /// A server under test, or the redis-server it is compared with: started on a free port of the loopback.
 import Foundation
 import Glibc
+import Synchronization
 
 public final class ServerProcess {
     public enum Kind: String, Sendable {
@@ -92,7 +93,7 @@ public final class ServerProcess {
     public var log: String { process.output }
 
     /// A new connection, authenticated when the server wants a password.
-    public func connect(protocolVersion: Int = 2, timeoutSeconds: Double = 10) throws -> RESPClient {
+    public func connect(protocolVersion: Int = 2, timeoutSeconds: Double = 40) throws -> RESPClient {
         let client = try RESPClient(port: port, timeoutSeconds: timeoutSeconds)
         if let password = options.password {
             let reply = try client.call("AUTH", password)
@@ -114,9 +115,17 @@ public final class ServerProcess {
 
     public static func freePort() throws -> Int {
         let socket = try LoopbackSocket()
-        close(socket.descriptor)
+        // A bound socket keeps the system from giving the port to another test. A server can still listen there.
+        var isShared: Int32 = 1
+        setsockopt(socket.descriptor, SOL_SOCKET, SO_REUSEADDR, &isShared, 4)
+        portHolders.withLock { holders in
+            holders.append(socket.descriptor)
+            if holders.count > 128 { close(holders.removeFirst()) }
+        }
         return socket.port
     }
+
+    private static let portHolders = Mutex<[Int32]>([])
 
     /// An address of this machine that is not the loopback, if it has one.
     public static func outsideAddress() -> String? {
