@@ -4,6 +4,7 @@ import CRDT
 import Commands
 import Core
 import RESP
+import Synchronization
 import TestSupport
 import Testing
 

@@ -40,11 +40,14 @@ import Testing
             let running = cluster.slots.indices.filter { cluster.slots[$0].node != nil }
             if running.isEmpty { continue }
             if step % 150 == 0 {
-                world.make("budget \(5 + random.below(150)) 0 0", on: cluster.pick(running), pause: 0)
+                let budget = world.make("budget \(5 + random.below(150)) 0 0", pause: 0)
+                for index in running { world.set(budget, on: index) }
             }
             for _ in 0..<4 {
                 let (quota, index) = (cluster.pick(world.quotas), cluster.pick(running))
                 switch random.below(quota.rule.kind == .budget ? 14 : 24) {
+                // A budget that was lost with its only node would be a new one.
+                case 0 where quota.rule.kind == .budget && world.call(index, "EXISTS \(quota.name)") != ["1"]: break
                 case 0: world.set(quota, on: index)
                 case 1..<13: world.take(index, quota, 1 + Int64(random.below(3)), waits: cluster.chance(50))
                 case 23:
@@ -106,7 +109,7 @@ import Testing
         }
 
         static let rules = [
-            Rule("only free tokens are given", .givesSpentTokens, brief) { world, quota in
+            Rule("only free tokens are given", [.givesSpentTokens, .ignoresDebts], brief) { world, quota in
                 world.take(0, quota, 10)
                 world.take(1, quota, 10)
                 world.drain(quota, on: 2, for: 2000)

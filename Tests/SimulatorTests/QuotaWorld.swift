@@ -6,6 +6,7 @@ import Core
 import Engine
 import RESP
 import Replication
+import Synchronization
 
 @testable import Simulator
 

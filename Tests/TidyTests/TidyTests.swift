@@ -53,6 +53,7 @@ import Testing
             "Sources/Base/Hashing.swift": "a table that is complete before anybody reads it",
             "Sources/Commands/Dispatch/Command.swift": "rows that are complete before anybody reads them",
             "Sources/Commands/Dispatch/CommandTable.swift": "rows that are complete before anybody reads them",
+            "Sources/Engine/Quotas/QuotaHandle.swift": "the node keeps its desk, and the held partition its accounts",
             "Sources/Commands/Dispatch/Invocation.swift":
                 "the node outlives every call; counting references would cost each",
             "Sources/Commands/Listening/PartitionListeners.swift": "guarded by the lock of its partition",

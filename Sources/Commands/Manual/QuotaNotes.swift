@@ -38,7 +38,9 @@ enum QuotaNotes {
             "Quotas and faults",
             [
                 "In a cut each side has what it held. A node that no majority has answered for quota-isolation, or since its start, "
-                    + "denies rates: INFO quotas says isolated. Of two halves the one with the lowest node id goes on. Budgets go on everywhere.",
+                    + "denies rates: INFO quotas says isolated. Of two halves the one with the lowest node id goes on. Budgets go on everywhere, "
+                    + "but such a node makes no new one. A budget that only an expelled node or a lost disk knew is lost with its sales, as "
+                    + "every write would be: WAIT after QUOTASET rules that out.",
                 "After a crash a node denies windows of up to 10 seconds for one window. Of longer ones it rests what it had booked. "
                     + "A node that comes back without its directory, or with a copy, rests its whole share for a window, and its part of "
                     + "every budget is written off: restock with INCRBY. Give --peer to every node: an empty node without it has "

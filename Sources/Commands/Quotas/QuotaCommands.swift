@@ -51,9 +51,9 @@ extension Invocation {
         guard key.name.count <= QuotaHandle.nameBytesMax else {
             throw .fixed("ERR the name of a quota has at most 1024 bytes")
         }
-        guard key.setQuota(rule, left: left, node.quotas) else {
+        guard key.setQuota(rule, left: left, node.quotas, steadyMilliseconds: node.process.steadyMilliseconds()) else {
             throw .fixed(
-                "TRYAGAIN this node cannot divide a budget before every member has made room for it: see INFO quotas")
+                "TRYAGAIN this node cannot divide a budget while it is joining or isolated: see INFO quotas")
         }
     }
 }
@@ -91,7 +91,10 @@ private func set(_ call: inout Invocation) throws(CommandError) {
     // An INCR that came before the rule has made a counter.
     guard key.type ?? .quota == .quota || key.bytes(of: key.peek())?.canonicalInteger != nil else { throw .wrongType }
     let news = call.quotaNews
-    if kind == .budget, !call.node.quotas.roster.isAdmitted, call.awaitTokens(since: news, milliseconds: 2000) {
+    if kind == .budget, key.quotaLedger.deals.isEmpty,
+        !call.node.quotas.mayDivide(steady: call.node.process.steadyMilliseconds(), wall: call.nowMilliseconds),
+        call.awaitTokens(since: news, milliseconds: 2000)
+    {
         return
     }
     try call.define(key, rule)

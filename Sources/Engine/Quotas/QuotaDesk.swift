@@ -59,6 +59,8 @@ public struct QuotaRoster: Equatable, Sendable {
         self.isAdmitted = isAdmitted
     }
 
+    public var isAlone: Bool { members.count { $0.retirement == nil } == 1 }
+
     public func reaches(_ node: UInt8) -> Bool { members.contains { $0.owner.node == node && $0.isReachable } }
 }
 
@@ -93,6 +95,12 @@ public final class QuotaDesk: Sendable {
 
     public func hasLease(steady: Int64, wall: Int64) -> Bool {
         steady < steadyLease.load(ordering: .relaxed) && wall < wallLease.load(ordering: .relaxed)
+    }
+
+    /// Whether this node knows all that may make the same budget, and they count it.
+    public func mayDivide(steady: Int64, wall: Int64) -> Bool {
+        let roster = roster
+        return roster.isAdmitted && (roster.isAlone || hasLease(steady: steady, wall: wall))
     }
 
     public func extendLease(steady: Int64, wall: Int64) {

@@ -91,7 +91,7 @@ public struct QuotaHandle {
         let (roster, ledger, present) = (desk.roster, key.quotaLedger, key.quotaRule)
         follow(present ?? rule, roster)
         (share.hasRule, share.faults) = (present != nil, roster.faults)
-        share.isAlone = roster.members.count { $0.retirement == nil } == 1
+        share.isAlone = roster.isAlone
         share.left = rule.kind == .budget ? 0 : rule.size
         let holdings = holdings(ledger, roster)
         for holding in holdings {
@@ -189,14 +189,16 @@ extension KeyHandle {
         cell.name(database: database).withView { body(cells.elementToChange($0)) }
     }
 
-    /// QUOTASET. `left` is of a restored budget. False, and nothing changed, where a node that is not admitted would divide one.
-    public func setQuota(_ rule: QuotaRule, left: Int64? = nil, _ desk: QuotaDesk) -> Bool {
+    /// QUOTASET. `left` is of a restored budget. False, and nothing changed, where the node would have to divide one and may not.
+    public func setQuota(_ rule: QuotaRule, left: Int64? = nil, _ desk: QuotaDesk, steadyMilliseconds: Int64) -> Bool {
         var rule = rule
         if rule.kind == .budget {
             let (ledger, roster) = (quotaLedger, desk.roster)
             // On a node that is alone a DEL is stable at once.
             let isNew = ledger.deals.isEmpty || partition.pointee.isSole && quotaRule?.kind != .budget
-            guard roster.isAdmitted || !isNew else { return false }
+            guard !isNew || desk.mayDivide(steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds) else {
+                return false
+            }
             if isNew, partition.pointee.isSole { for cell in ledger.budgetCells { change(cell) { $0.delete() } } }
             if isNew, let left {
                 rule = QuotaRule(.budget, limit: left, windowMilliseconds: 0, isApproximate: rule.isApproximate) ?? rule

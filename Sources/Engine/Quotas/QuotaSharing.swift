@@ -19,6 +19,8 @@ struct Demand {
     var peerShortMilliseconds = Demand.never
     var offers: [(node: UInt8, offer: QuotaOffer, milliseconds: Int64)] = []
     var question = Question.none
+    /// What each node held when it was asked last: one that still holds the same has refused.
+    var asked: [(node: UInt8, held: Double, milliseconds: Int64)] = []
     /// Until then no peer is worth asking ahead of need, unless one makes a new offer.
     var nextLookMilliseconds = Demand.never
     /// Tokens that go to a poorer node as they come back.
@@ -143,11 +145,13 @@ extension QuotaHandle {
         let holdings = holdings(ledger, roster)
         let offers = roster.members.filter(\.isReachable).map { member -> (node: UInt8, tokens: Double) in
             let node = member.owner.node
-            let held = rule.fractionalTokens(inParts: holdings.first { $0.owner == owner(member.owner) }?.parts ?? 0)
+            let held = held(by: member, holdings)
             let guess = held - Double(spent(by: node, ledger))
-            // A request for several tokens may have more than is offered, and a budget's ledger is newer than an offer.
-            let isGuessed =
-                isHungry && (rule.kind == .budget || account.demand.hunger.amount > 1) && !hasJustRefused(node)
+            // A request for several tokens may have more than is offered, and a ledger that has every use is newer than an offer.
+            let hasRefused = account.demand.asked.contains {
+                $0.node == node && $0.held == held && now.steady - $0.milliseconds < 300
+            }
+            let isGuessed = isHungry && (isLong || account.demand.hunger.amount > 1) && !hasRefused
             return (node, isGuessed ? guess : min(account.demand.offer(of: node, now)?.tokens ?? guess, held))
         }.filter { $0.tokens >= QuotaOffer.tokensMin }
         let missing = isHungry ? Double(account.demand.hunger.amount - available) : max(2, Double(rule.size) / 64)
@@ -165,10 +169,8 @@ extension QuotaHandle {
         return isHungry && lacking <= 0 ? several.map(\.node) : []
     }
 
-    private func hasJustRefused(_ node: UInt8) -> Bool {
-        account.demand.offers.contains {
-            $0.node == node && $0.offer.tokens < QuotaOffer.tokensMin && now.steady - $0.milliseconds < 300
-        }
+    private func held(by member: QuotaRoster.Member, _ holdings: [QuotaLedger.Holding]) -> Double {
+        rule.fractionalTokens(inParts: holdings.first { $0.owner == owner(member.owner) }?.parts ?? 0)
     }
 
     // MARK: on the peer thread
@@ -219,7 +221,12 @@ extension QuotaHandle {
         account.demand.question =
             nodes.isEmpty ? .none : .open(nodes: nodes, untilMilliseconds: now.steady + patienceMilliseconds)
         if nodes.isEmpty { return nil }
-        for node in nodes {
+        let roster = desk.roster
+        let holdings = holdings(key.quotaLedger, roster)
+        account.demand.asked.removeAll { nodes.contains($0.node) }
+        for member in roster.members where nodes.contains(member.owner.node) {
+            let node = member.owner.node
+            account.demand.asked.append((node, held(by: member, holdings), now.steady))
             var taken =
                 account.demand.offer(of: node, now) ?? QuotaOffer(tokens: 0, demand: 0, spent: 0, isShort: false)
             taken.tokens = 0

@@ -2,6 +2,8 @@
 import Commands
 import Core
 import Engine
+import Replication
+import Synchronization
 
 extension EventLoop {
     func awaitTokens(

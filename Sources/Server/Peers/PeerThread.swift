@@ -7,6 +7,7 @@
 import Base
 import Commands
 import Core
+import Engine
 import OS
 import Replication
 import Synchronization
