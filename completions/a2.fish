@@ -111,6 +111,8 @@ complete -c a2 -n '__a2_is serve' -l scripts -x -a 'yes no' -d 'Let clients run 
 complete -c a2 -n '__a2_is serve' -l script-memory-max -x -d 'Memory that the scripts of one thread may take.'
 complete -c a2 -n '__a2_is serve' -l script-time-limit -x -d 'Milliseconds after which the node ends a script and takes back its writes; 0 for never. Replication waits for a script that holds keys.'
 complete -c a2 -n '__a2_is serve' -l busy-reply-threshold -x -d 'Milliseconds of a script after which PING, and commands that need its keys, get BUSY.'
+complete -c a2 -n '__a2_is serve' -l quota-wait -x -d 'Milliseconds that a request for tokens may wait while this node asks a peer for them; 0 for never.'
+complete -c a2 -n '__a2_is serve' -l quota-isolation -x -d 'Seconds without a majority after which a node denies strict rates, and the others may have an expelled node\'s share.'
 complete -c a2 -n '__a2_is serve' -l pop-turn-ms -x -d 'Where several nodes hand out one queue, how long an element belongs to each; 0 for no turns. The same on all nodes.'
 complete -c a2 -n '__a2_is serve' -l notify-keyspace-events -x -d 'Which changes of keys this node tells its subscribers, in Redis\' letters: KEA for all.'
 complete -c a2 -n '__a2_is serve' -l notify-keyspace-events-from-peers -x -a 'yes no' -d 'Send keyspace notifications also for what other nodes have written.'
