@@ -44,6 +44,7 @@ public enum BenchMain {
         case .run, .compare:
             var verb = RunVerb(options, interruption)
             return try verb.run()
+        case .versus: return try VersusVerb(options: options, interruption: interruption).run()
         case .load: return try LoadVerb(options: options, interruption: interruption).run()
         case .replay: return try ReplayVerb(options: options, interruption: interruption).run()
         case .converge: return try ConvergeVerb(options: options, interruption: interruption).run()

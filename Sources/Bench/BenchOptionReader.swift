@@ -75,6 +75,7 @@ struct BenchOptionReader {
             options.keepsAlive = value == "1"
         case "loop": options.loops = true
         case "idle": options.isIdle = true
+        case "rounds": options.rounds = try integer(name, value, 2...10_000)
         case "runs": options.runs = try integer(name, value, 1...10_000)
         case "duration": options.durationSeconds = try seconds(name, value)
         case "warmup": options.warmupSeconds = try seconds(name, value)
@@ -242,7 +243,7 @@ extension BenchOptionReader {
     }
 
     /// "host:port" or a URI; user, password and database from their own flags where it has none.
-    private func target(_ text: String) throws(BenchFailure) -> LoadTarget {
+    func target(_ text: String) throws(BenchFailure) -> LoadTarget {
         do {
             var endpoint = try Endpoint(uri: text)
             if endpoint.password == nil {

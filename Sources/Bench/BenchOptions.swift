@@ -4,7 +4,7 @@ import OS
 
 public struct BenchOptions: Sendable {
     public enum Verb: String, Sendable, CaseIterable {
-        case run, load, converge, compare, replay
+        case run, load, converge, versus, compare, replay
     }
 
     public enum Output: Sendable { case text, quiet, csv }
@@ -53,6 +53,7 @@ public struct BenchOptions: Sendable {
     var keepsKeys = false
     var speed = 1.0
     var threshold = 0.02
+    var rounds = 14
 
     public static let defaultRequests = 100_000
     static let defaultMixKeys = 100_000
@@ -66,6 +67,13 @@ public struct BenchOptions: Sendable {
         var reader = BenchOptionReader(environment: environment)
         for (name, value) in values { try reader.read(name, value, into: &self) }
         targets = try reader.targets()
+        if verb == .versus {
+            targets = try operands.prefix(2).map { text throws(BenchFailure) in try reader.target(text) }
+            self.operands = Array(operands.dropFirst(2))
+            if self.operands.isEmpty, tests.isEmpty, mix.isEmpty {
+                try reader.read("mix", "get=50,set=50", into: &self)
+            }
+        }
         try check()
     }
 
@@ -80,6 +88,9 @@ public struct BenchOptions: Sendable {
         if seed == 0 { seed = Entropy.seed | 1 }
         switch verb {
         case .run: break
+        case .versus:
+            if targets.count != 2 { throw Self.usage("versus needs two servers, as in: a2 bench versus :7001 :7002") }
+            if durationSeconds == nil, requests == nil { durationSeconds = 0.5 }
         case .load, .converge:
             if let word = operands.first {
                 throw Self.usage("\(verb.rawValue) takes no operand, but there is '\(word)'")
@@ -95,7 +106,7 @@ public struct BenchOptions: Sendable {
         if failConditions.contains(where: \.isChange) {
             throw Self.usage("a change in percent, as in --fail-if '\(failConditions[0].text)', is for compare")
         }
-        if verb == .run { try checkRun() }
+        if verb == .run || verb == .versus { try checkRun() }
         if !partitions.isEmpty, verb != .converge { throw Self.usage("--partition is for converge") }
         if verb == .converge, targets.count < 2 {
             throw Self.usage("converge needs two nodes or more: --targets HOST:PORT,HOST:PORT")

@@ -153,6 +153,11 @@ extension EndToEnd {
             2 bench replay -p PORT FILES/none
             5 bench replay -p PORT FILES/junk
             3 bench replay -p CLOSED -q FILES/monitor.txt
+            0 bench versus NODE OTHER -n 20 -c 2 --rounds 2 PING
+            1 bench versus NODE OTHER -n 20 -c 2 NONSENSE
+            2 bench versus NODE
+            3 bench versus NODE NOBODY
+            4 bench versus NODE GUARDED
             0 bench compare FILES/run.json FILES/run.json
             2 bench compare FILES/run.json
             2 bench compare FILES/run.json FILES/none

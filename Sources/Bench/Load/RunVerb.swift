@@ -53,7 +53,7 @@ struct RunVerb {
 
     // MARK: What to run
 
-    private func plans() throws(BenchFailure) -> [LoadPlan] {
+    func plans() throws(BenchFailure) -> [LoadPlan] {
         if !options.operands.isEmpty { return [try customPlan()] }
         if !options.mix.isEmpty { return [mixPlan()] }
         var tests: [CatalogTest] = []

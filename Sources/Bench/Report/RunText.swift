@@ -42,11 +42,10 @@ struct RunText {
 
     var full: String {
         var text = "====== \(plan.name) ======\n"
-        text += conditions.map { "  " + $0 + "\n" }.joined() + "\n"
-        text += "Latency by range (msec):\n" + histogram + "\n"
+        text += "Summary:\n" + summary + notes.map { $0 + "\n" }.joined() + "\n"
+        text += "Conditions:\n" + conditions.map { "  " + $0 + "\n" }.joined() + "\n"
         text += "Latency by percentile (msec):\n" + ladder + "\n"
-        text += "Summary:\n" + summary
-        return text + notes.map { $0 + "\n" }.joined() + "\n"
+        return text + "Latency by range (msec):\n" + histogram + "\n"
     }
 
     private var conditions: [String] {

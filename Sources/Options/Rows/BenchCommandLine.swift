@@ -3,12 +3,13 @@
 extension Subcommand {
     static let bench = Subcommand(
         "bench", "Measure nodes: throughput, latency, convergence.",
-        verbs: [benchRun, benchLoad, benchConverge, benchCompare, benchReplay], defaultVerb: "run",
+        verbs: [benchRun, benchLoad, benchConverge, benchVersus, benchCompare, benchReplay], defaultVerb: "run",
         description: "Letters mean what they mean to redis-benchmark.",
         examples: [
             ("a2 bench -t set,get -n 1000000 -P 16 -q", "as redis-benchmark"),
             ("a2 bench --mix get=90,set=10 --rate 20000 --duration 30s", "a steady load, latency as users have it"),
             ("a2 bench converge --targets :7001,:7002", "whether two nodes agree, how soon, at what cost"),
+            ("a2 bench versus :7001 :7002", "which of two servers is faster, beyond noise"),
             ("a2 bench compare before.json after.json", "what became slower, beyond noise"),
         ],
         manual: ManualNotes(
@@ -89,14 +90,24 @@ extension Subcommand {
             ("a2 bench converge --targets :7001,:7002 --partition 1/2@3s..6s", "cut them apart for three seconds"),
         ])
 
+    private static let benchVersus = Subcommand(
+        "versus", "Tell which of two servers is faster.", operands: "A B [COMMAND [ARGUMENT...]]", operandsMin: 2,
+        operandsMax: .max,
+        flags: benchConnection.filter { !["host", "port", "socket", "uri"].contains($0.name) } + benchLoadFlags
+            + benchRoundFlags
+            + benchKeyFlags + benchMixFlags + [benchThreshold, benchJSON],
+        description:
+            "A and B are host:port or URIs. Both get the same load in alternating rounds, after one round to warm "
+            + "up, so that what else the machine does meets both. The noise is the 95% interval of the rounds' ratios. "
+            + "Without -t, --mix or a command the load is get=50,set=50, which writes keys that begin with key:.",
+        examples: [
+            ("a2 bench versus :7001 :7002", "reads and writes, for a quarter of a minute"),
+            ("a2 bench versus :7001 :7002 -t set -P 16 --rounds 30", "pipelined writes, with less noise"),
+        ])
+
     private static let benchCompare = Subcommand(
         "compare", "Compare two reports.", operands: "FILE FILE", operandsMin: 2, operandsMax: 2,
-        flags: [
-            CommandFlag(
-                "threshold", value: "SHARE", section: "Output",
-                "Differences below it do not count, as 0.05 or 5%. Default: 2%."),
-            benchJSON, benchFailIf,
-        ],
+        flags: [benchThreshold, benchJSON, benchFailIf],
         description: "The files are what --json wrote. A difference counts when it is larger than the threshold and "
             + "than twice the standard error of both sides, which is estimated from several runs of a name (--runs) or "
             + "else from the intervals of one. Bounds of --fail-if may be changes, as in 'p99>+10%'.",
@@ -142,6 +153,13 @@ private let benchLoopFlags: [CommandFlag] = [
     CommandFlag("loop", letter: "l", section: "Load", "Begin again when all is done, until stopped."),
     CommandFlag("idle", letter: "I", section: "Load", "Open connections and send nothing."),
     CommandFlag("runs", value: "N", section: "Load", "Run each test so often, for compare. Default: 1."),
+]
+
+private let benchRoundFlags: [CommandFlag] = [
+    CommandFlag("rounds", value: "N", section: "Load", "How often each server is measured. Default: 14."),
+    CommandFlag("duration", value: "TIME", section: "Load", "How long each is measured in a round. Default: 500ms."),
+    CommandFlag(
+        "requests", letter: "n", value: "N", section: "Load", "Requests to each in a round, instead of a time."),
 ]
 
 private let benchOpenFlags: [CommandFlag] = [
@@ -206,6 +224,9 @@ private let benchStyleFlags: [CommandFlag] = [
         "hdr", value: "FILE", section: "Output",
         "Write latencies for HdrHistogram's tools: named .hgrm a percentile table, .hlog the histograms of intervals."),
 ]
+
+private let benchThreshold = CommandFlag(
+    "threshold", value: "SHARE", section: "Output", "Differences below it do not count, as 0.05 or 5%. Default: 2%.")
 
 private let benchJSON = CommandFlag(
     "json", value: "FILE", section: "Output", "Write a full report as JSON; - is standard output.")

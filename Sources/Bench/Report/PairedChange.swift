@@ -1,0 +1,53 @@
+/// How much a figure of B differs from that of A, out of rounds in which both were measured.
+///
+/// Each round gives one ratio, so a load on the machine that lasts a round cancels out. The mean is geometric: then A
+/// and B can change places.
+import Base
+import Glibc
+
+struct PairedChange {
+    /// B over A.
+    let ratio: Double
+    /// Half of the 95% interval, as a logarithm.
+    private let spread: Double
+
+    /// Nil with fewer than two rounds that measured something.
+    init?(_ pairs: [(Double, Double)]) {
+        let logarithms = pairs.filter { $0.0 > 0 && $0.1 > 0 }.map { log($0.1 / $0.0) }
+        guard logarithms.count > 1 else { return nil }
+        let count = Double(logarithms.count)
+        let mean = logarithms.reduce(0, +) / count
+        let variance = logarithms.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / (count - 1)
+        ratio = exp(mean)
+        spread = Self.student(degrees: logarithms.count - 1) * (variance / count).squareRoot()
+    }
+
+    /// Few rounds tell little of their own scatter: two standard errors would call chance a difference.
+    private static func student(degrees: Int) -> Double {
+        degrees <= 6 ? [12.71, 4.30, 3.18, 2.78, 2.57, 2.45][degrees - 1] : 1.96 + 2.8 / Double(degrees)
+    }
+
+    /// In the units of `ratio`.
+    var noise: Double { ratio * sinh(min(spread, 10)) }
+
+    func counts(threshold: Double) -> Bool { abs(log(ratio)) > spread && abs(ratio - 1) > threshold }
+
+    /// "9% faster (±4%)"; nil where the difference does not count.
+    func phrase(more: String, less: String, threshold: Double) -> String? {
+        counts(threshold: threshold)
+            ? "\(Self.percent(ratio - 1)) \(ratio > 1 ? more : less) (±\(Self.percent(noise)))" : nil
+    }
+
+    /// "+1% ±4%".
+    var text: String { "\(ratio < 1 ? "-" : "+")\(Self.percent(ratio - 1)) ±\(Self.percent(noise))" }
+
+    private static func percent(_ share: Double) -> String {
+        String(fixed: abs(share) * 100, decimals: abs(share) < 0.02 ? 1 : 0) + "%"
+    }
+
+    func json(threshold: Double) -> JSONText {
+        .object([
+            ("change", .number(ratio - 1)), ("noise", .number(noise)), ("counts", .flag(counts(threshold: threshold))),
+        ])
+    }
+}
