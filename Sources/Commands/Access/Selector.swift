@@ -21,6 +21,7 @@ struct Selector: Equatable, Sendable {
     init(allChannels: Bool) { if allChannels { channels = [Self.everything] } }
 
     var hasAllKeys: Bool { keys == [.all] }
+    var readsAllKeys: Bool { keys.contains { $0.pattern == Self.everything && $0.use.contains(.read) } }
     var hasAllChannels: Bool { channels == [Self.everything] }
     var allowsEverything: Bool { hasAllKeys && hasAllChannels && !commands.rows.contains(false) }
 
@@ -74,9 +75,7 @@ struct Selector: Equatable, Sendable {
             }
         }
         if let denial { return denial }
-        if let index = command.pointee.firstPattern(in: arguments),
-            !keys.contains(where: { $0.pattern == Self.everything && $0.use.contains(.read) })
-        {
+        if let index = command.pointee.firstPattern(in: arguments), !readsAllKeys {
             return .pattern(index)
         }
         guard command.pointee.flags.contains(.pubsub) else { return nil }

@@ -75,6 +75,8 @@ public final class Access: Sendable {
         } ?? false
     }
 
+    var readsAllKeys: Bool { selectors.contains(where: \.readsAllKeys) }
+
     public func mayRead(key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, .read) } }
 
     public func mayHear(_ channel: ByteView, isPattern: Bool) -> Bool {

@@ -20,6 +20,8 @@ public final class Node: Sendable {
     public let slowLog = SlowLog()
     public let latency = LatencyMonitor()
     public let rates = RateMeter()
+    public let hotKeys = HotKeys()
+    let history = FigureHistory()
     public let scripts = ScriptStore()
     public let users = UserDirectory()
     public let audience = Audience()
@@ -229,6 +231,8 @@ public final class Node: Sendable {
             nowMilliseconds: nowMilliseconds, commands: commands, inputBytes: traffic.inputBytes,
             outputBytes: traffic.outputBytes)
         _ = memoryNow()
+        hotKeys.tick(nowMilliseconds: nowMilliseconds)
+        history.tick(self, commands: commands, nowMilliseconds: nowMilliseconds)
     }
 
     /// A command that took at least `slowTicks`.

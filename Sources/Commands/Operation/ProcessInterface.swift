@@ -71,6 +71,8 @@ public struct ProcessInterface: Sendable {
     public var onConfigurationChange: @Sendable (Settings, [Option]) -> Void = { _, _ in }
     /// A line in the process' log, with Redis' level from 0 to 3.
     public var log: @Sendable (_ level: Int, _ text: String) -> Void = { _, _ in }
+    /// What the log has said lately.
+    public var events: @Sendable () -> [RecentEvents.Event] = { [] }
     /// MEMORY PURGE: gives free memory back to the system.
     public var releaseMemory: @Sendable () -> Void = {}
     /// The peer thread is about to hold a partition for long, and loops are to keep out of it; nil when that is over.

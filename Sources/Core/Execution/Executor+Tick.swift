@@ -4,7 +4,8 @@ import Engine
 
 extension Executor {
     /// Makes this loop's counters readable to INFO and takes over changed settings.
-    public func publishCounters() {
+    public mutating func publishCounters() {
+        samplePace.tick()
         var counts = LoopCounts.Values()
         counts.keyspaceHits = context.pointee.keyspaceHits
         counts.keyspaceMisses = context.pointee.keyspaceMisses

@@ -20,6 +20,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     private var frames: FrameWriter
     /// When the command being run began.
     var ticksAtStart: UInt64 = 0
+    var samplePace = SamplePace()
     #if DEBUG
         /// For the simulator: whether every tenth frame of several writes is taken back and run again.
         public var takesBack = false
@@ -175,6 +176,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         ticksAtStart = now
         statistics.count(call.command.pointee.index, ticks: elapsed)
         if elapsed > node.slowTicks.load(ordering: .relaxed) { noteSlow(&call, elapsed) }
+        if samplePace.isDue() { node.hotKeys.sample(call, &samplePace) }
     }
 
     @inline(never)

@@ -201,12 +201,14 @@ extension Replicator {
         policies.set(policy, for: number)
         switch policy {
         case .up:
+            log(.notice, "A2.LINK lets the links with node \(number) up")
             for index in targets.indices where targets[index].replica?.node == number {
                 targets[index].nextDialMilliseconds = now.monotonicMilliseconds
             }
         case .down:
+            log(.notice, "A2.LINK cuts the links with node \(number)")
             for link in links where link.peer?.replica.node == number { close(link, "A2.LINK DOWN", now) }
-        case .delay: break
+        case .delay(let milliseconds): log(.notice, "A2.LINK delays node \(number) by \(milliseconds) ms")
         }
     }
 

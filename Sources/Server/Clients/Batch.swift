@@ -179,6 +179,7 @@ struct Batch: ~Copyable {
                 loop.executor.admitsPlainly(command, arguments, session)
             {
                 connection.pointee.lastCommand = command
+                connection.pointee.commandCount &+= 1
                 let effect = loop.executor.runSingleKey(
                     command, arguments, partition: item.partition, hash: item.hash, reply: reply, session: session)
                 if case .none = effect { continue }

@@ -33,6 +33,7 @@ struct Connection: ~Copyable {
 
     var lastActiveMilliseconds: Int64
     var lastCommand: Command.Reference?
+    var commandCount = 0
     /// Since when more output was pending than the soft limit allows; 0 while it is not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
     var hold = Hold.none

@@ -42,6 +42,7 @@ extension EventLoop {
                 return false
             }
             connection.pointee.lastCommand = row
+            connection.pointee.commandCount &+= 1
             subscribes = row.pointee.flags.contains(.subscribes)
         }
         // A listener hears of its own command behind the reply, and before the next.

@@ -158,7 +158,8 @@ extension EventLoop {
             + " user=\(String(decoding: session.pointee.user.name, as: UTF8.self)) redir=\(session.pointee.redirection)"
             + " resp=\(connection.reply.pointee.protocolVersion)"
             + " lib-name=\(String(decoding: session.pointee.libraryName, as: UTF8.self))"
-            + " lib-ver=\(String(decoding: session.pointee.libraryVersion, as: UTF8.self))" + waitedKeys(connection)
+            + " lib-ver=\(String(decoding: session.pointee.libraryVersion, as: UTF8.self))"
+            + " tot-cmds=\(connection.pointee.commandCount)\(waitedKeys(connection))"
     }
 
     /// A field of a2's own, for a blocked client: its first keys, without what would break the line.

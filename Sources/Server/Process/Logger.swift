@@ -3,6 +3,7 @@
 /// Pretty for people, json for collectors, plain for systemd's journal, which adds the time itself and reads the
 /// severity from "<5>" in front. The level can be changed while running; lines below it cost one load.
 import Base
+import Commands
 import OS
 import Synchronization
 
@@ -83,6 +84,8 @@ extension LogField: ExpressibleByStringInterpolation, ExpressibleByIntegerLitera
 }
 
 public final class Logger: Sendable {
+    /// Notices and worse, whatever the level is.
+    let events = RecentEvents()
     /// Read by every thread that logs, written by CONFIG SET: relaxed, it guards nothing.
     private let leastLevel: Atomic<Int>
     private let format: LogFormat
@@ -135,7 +138,7 @@ public final class Logger: Sendable {
         _ level: LogLevel, _ message: @autoclosure () -> String,
         _ fields: @autoclosure () -> KeyValuePairs<String, LogField> = [:]
     ) {
-        if logs(level) { write(level, message(), fields()) }
+        if level >= .notice || logs(level) { write(level, message(), fields()) }
     }
 
     @inline(__always)
@@ -165,8 +168,12 @@ public final class Logger: Sendable {
 
     @inline(never)
     private func write(_ level: LogLevel, _ message: String, _ fields: KeyValuePairs<String, LogField>) {
-        let line = LogLine.text(
-            level: level, message: message, fields: fields, format: format, wallMicroseconds: wallMicroseconds())
+        let now = wallMicroseconds()
+        if level >= .notice {
+            events.add(LogLine.sentence(message, fields), level: level.name, unixMilliseconds: now / 1000)
+        }
+        guard logs(level) else { return }
+        let line = LogLine.text(level: level, message: message, fields: fields, format: format, wallMicroseconds: now)
         lock.withLock { Terminal.write(line, to: descriptor.load(ordering: .relaxed)) }
     }
 }
@@ -184,8 +191,7 @@ enum LogLine {
             for (name, value) in fields { line += "," + JSONSpelling.quoted(name) + ":" + json(value) }
             line += "}"
         case .plain:
-            line = "<\(level.priority)>" + oneLine(message)
-            for (name, value) in fields { line += " \(name)=\(readable(value))" }
+            line = "<\(level.priority)>" + sentence(message, fields)
         case .pretty(let colour):
             let name = level.name + String(repeating: " ", count: 7 - level.name.count)
             line = timestamp(wallMicroseconds) + " "
@@ -196,6 +202,10 @@ enum LogLine {
             }
         }
         return Array((line + "\n").utf8)
+    }
+
+    static func sentence(_ message: String, _ fields: KeyValuePairs<String, LogField>) -> String {
+        oneLine(message) + fields.map { " \($0.key)=\(readable($0.value))" }.joined()
     }
 
     private static func json(_ value: LogField) -> String {

@@ -72,6 +72,7 @@ extension ProcessInterface {
         }
         let ticks: UInt64 = 1 << 30
         nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
+        events = { box.logger?.events.all ?? [] }
         releaseMemory = { ProcessFacts.trimHeap() }
         secretBytes = { Entropy.bytes($0) }
         readFile = { (path) throws(ValueError) in

@@ -1,0 +1,97 @@
+/// What has happened on this node: its figures, its notices, and the keys that were used most. A restart forgets them.
+import Base
+import RESP
+
+private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
+
+let pastCommands: [Command] = [
+    Command(
+        name: "A2.EVENTS", arity: -1, flags: flags, arguments: "[since-unix-ms]",
+        summary: "Returns the last 1000 notices, warnings and errors of the log, to a user that may read all keys.",
+        since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of events",
+        conflict: "tells of this node alone", tips: "nondeterministic_output", handler: events),
+    Command(
+        name: "A2.HISTORY", arity: -1, flags: flags, arguments: "[since-unix-ms]",
+        summary: "Returns the last hour in steps of ten seconds: commands, frames of peers, memory, clients and lag.",
+        since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of steps",
+        conflict: "tells of this node alone", tips: "nondeterministic_output", handler: history),
+    Command(
+        name: "A2.HOT", arity: -1, flags: flags, arguments: "[count]",
+        summary:
+            "Returns the keys used most in the last five to ten seconds, from samples, to a user that may read all keys.",
+        since: "0.1.0", group: "a2", conflict: "counts the commands of this node's clients alone",
+        tips: "nondeterministic_output", handler: hot),
+]
+
+extension Invocation {
+    fileprivate func onlyNumber(default standard: Int64) throws(CommandError) -> Int64 {
+        guard arguments.count <= 2 else { throw .syntax }
+        let number = arguments.count == 2 ? try arguments.integer(1) : standard
+        guard number >= 0 else { throw .fixed("ERR value is out of range, must be positive") }
+        return number
+    }
+
+    /// For a reply that names keys which the call does not.
+    fileprivate func requireAllKeys() throws(CommandError) {
+        if session.user.access?.readsAllKeys == false {
+            throw .fixed("NOPERM this command names keys: it needs the permission to read all of them")
+        }
+    }
+}
+
+@Sendable
+private func events(_ call: inout Invocation) throws(CommandError) {
+    try call.requireAllKeys()
+    let since = try call.onlyNumber(default: 0)
+    let events = call.node.process.events().filter { $0.unixMilliseconds >= since }
+    call.reply.array(events.count)
+    for event in events {
+        call.reply.map(4)
+        call.reply.field("id", Int64(event.number))
+        call.reply.field("unix-ms", event.unixMilliseconds)
+        for text in ["level", event.level, "text", event.text] { call.reply.bulk(text) }
+    }
+}
+
+@Sendable
+private func history(_ call: inout Invocation) throws(CommandError) {
+    let since = try call.onlyNumber(default: 0)
+    let samples = call.node.history.samples.filter { $0.unixMilliseconds >= since }
+    call.reply.array(samples.count)
+    for sample in samples {
+        call.reply.map(7)
+        call.reply.field("unix-ms", sample.unixMilliseconds)
+        call.reply.field("length-ms", sample.lengthMilliseconds)
+        call.reply.field("commands", Int64(clamping: sample.commands))
+        call.reply.field("peer-frames", Int64(clamping: sample.peerFrames))
+        call.reply.field("used-bytes", Int64(sample.usedBytes))
+        call.reply.field("clients", Int64(sample.clients))
+        call.reply.bulk("behind-ms")
+        call.reply.map(sample.behind.count)
+        for (node, milliseconds) in sample.behind {
+            call.reply.integer(Int(node))
+            call.reply.integer(Int(milliseconds))
+        }
+    }
+}
+
+@Sendable
+private func hot(_ call: inout Invocation) throws(CommandError) {
+    try call.requireAllKeys()
+    let count = try call.onlyNumber(default: 16)
+    let found = call.node.hotKeys.hottest(nowMilliseconds: call.nowMilliseconds)
+    let keys = found.keys.prefix(Int(count))
+    call.reply.map(3)
+    call.reply.field("length-ms", found.milliseconds)
+    call.reply.field("uses", Int64(found.uses))
+    call.reply.bulk("keys")
+    call.reply.array(keys.count)
+    for key in keys {
+        call.reply.map(4)
+        call.reply.bulk("key")
+        call.reply.bulk(bytes: key.name)
+        call.reply.field("db", Int64(key.database))
+        call.reply.field("uses", Int64(key.uses))
+        call.reply.field("writes", Int64(key.writes))
+    }
+}
