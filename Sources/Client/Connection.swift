@@ -68,6 +68,12 @@ public final class Connection {
         Socket.close(socket)
     }
 
+    /// Whether HELLO has named this version of Redis or a later one.
+    public func isAtLeast(_ major: Int, _ minor: Int) -> Bool {
+        let parts = (greeting?["version"]?.text ?? "").split(separator: ".").compactMap { Int($0) }
+        return !parts.lexicographicallyPrecedes([major, minor])
+    }
+
     // MARK: Calls that wait
 
     /// Sends a command and waits for its reply; a server's error is a reply. SUBSCRIBE and its like return the last

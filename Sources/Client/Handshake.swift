@@ -78,6 +78,8 @@ struct Handshake {
             let answer = try reply(connection, ["SELECT", String(database)])
             if let error = answer.errorText { throw .refused("SELECT \(database) failed: \(error)") }
         }
+        // An older server would count the command among its errors.
+        guard connection.isAtLeast(7, 2) else { return }
         _ = try reply(connection, ["CLIENT", "SETINFO", "LIB-NAME", "a2"])
         _ = try reply(connection, ["CLIENT", "SETINFO", "LIB-VER", Version.number])
     }
