@@ -256,6 +256,10 @@ import Testing
         let told = ConsoleCommand.named("set").summary.split { !$0.isLetter }.map(String.init)
         for name in ConsoleSettings.names where !name.hasPrefix("no") { #expect(told.contains(name), "\(name)") }
         let help = HelpText.text([], Catalog.builtIn, ReplyStyle())
-        for row in ConsoleCommand.own + ConsoleCommand.views { #expect(help.contains(row.usage + "\n")) }
+        for row in ConsoleCommand.own + ConsoleCommand.views {
+            #expect(HelpOverview.brief(of: ":" + row.name) != nil, "\(row.name)")
+            #expect(HelpText.text([row.name], Catalog.builtIn, ReplyStyle()).contains(row.usage + "\n"))
+        }
+        #expect(help.split(separator: "\n").count < 23)
     }
 }

@@ -70,14 +70,14 @@ import Testing
         try stage.paste("'schön\tweit'\r\n")
         try stage.terminal.wait(for: "weit'")
         try stage.run("", shows: "OK\r\n")
-        try stage.run("GET key", shows: #""sch\xc3\xb6n\tweit""#)
+        try stage.run("GET key", shows: #""schön\tweit""#)
         try stage.terminal.type("GET")
         try stage.paste(" key\r\nDEL key\r\nGET ")
         try stage.terminal.wait(for: "Run the 2 pasted lines? (yes/no) ")
         try stage.terminal.type("no\r")
         try stage.terminal.wait(for: "Not run.\r\n")
         try stage.terminal.wait(for: stage.prompt() + "GET")
-        try stage.run(" key", shows: #""sch\xc3\xb6n\tweit""#)
+        try stage.run(" key", shows: #""schön\tweit""#)
         try stage.run(":set noask", shows: stage.prompt())
         try stage.paste("SET a 1\nSET b 2\n")
         try stage.terminal.wait(for: "SET b 2\r\nOK\r\n")
@@ -106,7 +106,7 @@ import Testing
         let reply = "*\(Self.elementCount)\r\n" + String(decoding: Self.elements, as: UTF8.self)
         let server = try ViewScriptedNode { .bytes($0 == "LRANGE l 0 -1" ? reply : "*0\r\n") }
         defer { server.close() }
-        let stage = try TerminalStage(port: server.port)
+        let stage = try TerminalStage(port: server.port, ["--no-raw"])
         try stage.terminal.type("LRANGE l 0 -1\r")
         let shown = try stage.terminal.wait(for: "1000000) \"1999999\"\r\n", seconds: 60)
         var expected: [UInt8] = []

@@ -6,7 +6,7 @@ import Testing
 
 @Suite(.serialized) struct TerminalClusterTests {
     private func stage(_ trio: ClusterTrio, columns: Int = 100) throws -> TerminalStage {
-        try TerminalStage(port: trio.nodes[0].port, columns: columns)
+        try TerminalStage(port: trio.nodes[0].port, label: "node-1.eu", columns: columns)
     }
 
     @Test(
@@ -16,21 +16,30 @@ import Testing
         for index in 0..<20 { _ = try trio.call(0, "SET", "key:\(index)", "x") }
         let stage = try stage(trio)
         let terminal = stage.terminal
-        try terminal.type(":top --interval 200ms\r")
-        try terminal.wait(for: "3 nodes")
-        try terminal.wait(for: "digests: all equal")
+        #expect(terminal.output.contains("node-1 (eu) of 3. Tab completes"))
+        try terminal.type(":top --interval 200ms --timeout 60s\r")
+        try terminal.wait(for: "all well, all equal", seconds: 120)
 
         for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "DOWN") }
-        try terminal.wait(for: "down ")
+        try terminal.wait(for: "! node-3 is cut off from node-1 and node-2", seconds: 120)
         for index in 0..<20 { _ = try trio.call(0, "SET", "late:\(index)", "x") }
-        try terminal.wait(for: "digests: 0 diverged, ")
+        try terminal.type("7/cuts\r")
+        try terminal.wait(for: "node-3  A2.LINK cuts the links with node 2", seconds: 120)
         for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "UP") }
-        try terminal.wait(for: "digests: all equal")
+        try terminal.wait(for: "all well, all equal", seconds: 120)
 
         _ = try trio.call(1, "A2.DEBUG", "CORRUPT", "key:7")
-        try terminal.wait(for: "1 diverged, 0 in flight")
-        _ = try trio.call(1, "A2.SYNC")
-        try terminal.wait(for: "digests: all equal")
+        try terminal.wait(for: "! key:7 differs on node-2", seconds: 120)
+        try terminal.type("r")
+        try terminal.wait(for: "all well, all equal", seconds: 120)
+
+        let waiter = try trio.nodes[1].connect(timeoutSeconds: 60)
+        try waiter.send(raw: Array("BLPOP jobs 0\r\n".utf8))
+        try terminal.type("5b")
+        try terminal.wait(for: "waits: blpop jobs", seconds: 120)
+        try terminal.type("ky")
+        try terminal.wait(for: "ran @node-2 CLIENT KILL ID", seconds: 120)
+        #expect(try waiter.receiveToEnd().isEmpty)
 
         terminal.resize(columns: 40, rows: 12)
         try terminal.wait(for: "\u{1B}[H")
@@ -52,8 +61,8 @@ import Testing
         try stage.terminal.type(":node node-")
         try stage.terminal.press("\t", until: "node-1  node-2  node-3")
         try stage.terminal.type("3\r")
-        try stage.terminal.wait(for: "node-3> ")
-        try stage.run("@node-1 INFO a2", shows: "a2_node_id:1\r")
+        try stage.terminal.wait(for: "node-3.ap> ")
+        try stage.run("@node-1.eu INFO a2 | cat", shows: "a2_node_id:1\r")
         withExtendedLifetime(trio) {}
     }
 
@@ -66,9 +75,9 @@ import Testing
         try stage.terminal.wait(for: "not connected> ")
         try stage.terminal.wait(for: "node-1 down")
         try stage.run(":nodes", shows: "node-1 (127.0.0.1:\(trio.nodes[0].port)): cannot connect")
-        try stage.run("@node-3 INFO a2", shows: "a2_node_id:3\r")
+        try stage.run("@node-3 INFO a2 | cat", shows: "a2_node_id:3\r")
         try stage.run(":node node-9", shows: "there is no node 'node-9'; known: node-1, node-2, node-3\r\n")
-        try stage.run(":node node-2", shows: "node-2> ")
+        try stage.run(":node node-2", shows: "node-2.us> ")
         try stage.run("PING", shows: "PONG\r\n")
     }
 

@@ -6,6 +6,8 @@ final class TerminalStage {
     let home: TemporaryDirectory
     let terminal: PseudoTerminal
     let port: Int
+    private let label: String
+    private let columns: Int
 
     /// On a server of its own.
     convenience init(
@@ -17,20 +19,35 @@ final class TerminalStage {
 
     /// On whatever listens there.
     init(
-        port: Int, server: ServerProcess? = nil, _ flags: [String] = [], columns: Int = 80,
+        port: Int, server: ServerProcess? = nil, label: String? = nil, _ flags: [String] = [], columns: Int = 80,
         environment: [String: String] = [:]
     ) throws {
         self.server = server
         self.port = port
+        self.label = label ?? "127.0.0.1:\(port)"
+        self.columns = columns
         home = try TemporaryDirectory()
-        let own = ["HOME": home.path, "NO_COLOR": "1", "LC_ALL": "C", "SWIFT_BACKTRACE": "enable=no"]
+        let own = ["HOME": home.path, "NO_COLOR": "1", "LC_ALL": "C", "PAGER": "", "SWIFT_BACKTRACE": "enable=no"]
         terminal = try PseudoTerminal(
             try TestEnvironment.a2Binary(), ["console", "-p", "\(port)"] + flags, columns: columns,
             environment: own.merging(environment) { _, new in new })
-        try terminal.wait(for: prompt())
+        // A colour ends before the blank.
+        try terminal.wait(for: String(prompt().dropLast()))
     }
 
-    func prompt(_ state: String = "") -> String { "127.0.0.1:\(port)\(state)> " }
+    func prompt(_ state: String = "") -> String { "\(label)\(state)> " }
+
+    /// Waits until the screen, as a terminal would show it, meets a condition.
+    func see(_ what: String, where holds: (TerminalScreen) -> Bool) throws {
+        var screen = TerminalScreen(columns: columns)
+        let isShown = poll(forSeconds: 60) {
+            screen.follow(terminal.output)
+            return holds(screen)
+        }
+        if !isShown { throw TestSupportError("'\(what)' is not on the screen:\n\(screen.text)") }
+    }
+
+    func see(_ text: String) throws { try see(text) { $0.text.contains(text) } }
 
     func run(_ line: String, shows text: String, seconds: Double = 20) throws {
         try terminal.type(line + "\r")

@@ -12,7 +12,7 @@ import Testing
         try stage.terminal.wait(for: " \u{1B}[2mkey value [NX | XX]")
         try stage.terminal.wait(for: "…\u{1B}[0m\u{1B}[58D")
         try stage.run("greeting 'schön'", shows: "OK\r\n")
-        try stage.run("GET greeting", shows: #""sch\xc3\xb6n""#)
+        try stage.run("GET greeting", shows: #""schön""#)
         try stage.run("GET", shows: "(error) ERR wrong number of arguments for 'get' command")
         try stage.run("SELECT 3", shows: stage.prompt("[3]"))
         try stage.run("MULTI", shows: stage.prompt("[3](TX)"))
@@ -61,7 +61,8 @@ import Testing
         try stage.run("SET needle 1", shows: "OK\r\n")
         try stage.run("AUTH hunter2", shows: "(error)")
         try stage.run("HELLO 3 AUTH default hunter2", shows: "proto")
-        try stage.run("CONFIG SET requirepass 'hunter2", shows: "Invalid argument(s)")
+        try stage.run("CONFIG SET requirepass 'hunter2", shows: "...> ")
+        try stage.run("'x", shows: "Invalid argument(s)")
         try stage.run("PING", shows: "PONG")
         try stage.terminal.type("\u{12}need")
         try stage.terminal.wait(for: "bck:")
@@ -97,7 +98,7 @@ import Testing
         try stage.run("PING", shows: "PONG\r\n")
         try stage.terminal.wait(for: stage.prompt())
         let count = stage.terminal.output.utf8.count
-        try stage.run("INFO", shows: "REDIS_VERSION:")
+        try stage.run("INFO", shows: "REDIS_VERSION .")
         try stage.run("ECHO short", shows: "\"short\"\r\n")
         // Whoever reads is not the server that takes so long.
         #expect(!String(decoding: stage.terminal.output.utf8.dropFirst(count), as: UTF8.self).contains("s)\r\n"))
@@ -183,7 +184,7 @@ import Testing
 
     @Test("Ctrl-C ends a command that does not come back, and a long reply; the terminal is given back to a signal")
     func interrupting() throws {
-        let stage = try TerminalStage(.redis)
+        let stage = try TerminalStage(.redis, ["--no-raw"])
         try stage.run("BLPOP none 0", shows: "BLPOP none 0")
         // Until the server has it, Ctrl-C would take back the line instead.
         let observer = try stage.connect()

@@ -169,7 +169,16 @@ extension ViewFixtures {
 extension ViewFixtures {
     static func top(_ reading: ClusterReading) -> ViewTop {
         var top = ViewTop(reading: reading)
-        top.rates = [[1, 5, 3, 9, 340], [100, 12_400], [0, 0, 0]]
+        top.past = [[1, 5, 200, 9, 340], [100, 12_400], [0, 0, 0]].map { (rates: [Int64]) in
+            rates.enumerated().map { index, rate in
+                let start = 1_764_000_000_000 - Int64(rates.count - index) * 10_000
+                return PastPeriod(
+                    unixMilliseconds: start...start + 10_000, commandsPerSecond: rate, peerFramesPerSecond: rate / 2,
+                    behindMilliseconds: [2: 1, 3: rate])
+            }
+        }
+        top.divergedKeys = [.init(name: Array("cart:17".utf8), nodes: ["node-3"])]
+        top.reading.nodes[0].information["a2_undo_reach_seconds"] = "7200"
         top.digest = ViewTop.Digest(
             inFlight: 3, diverged: 1, byNode: [(0, 0), (0, 0), (3, 1), nil], ageMilliseconds: 2100)
         top.repairs = [nil, ViewTop.Repair(keys: 2, ageMilliseconds: 4200)]

@@ -324,21 +324,19 @@ import Testing
             text,
             #"""
 
-            a2 top default · 3 nodes · 16:00:00Z · every 1s
-            NODE    STATE     LAG  DIGEST  OPS/S           QUEUE    CLOCK        REPAIRED  KEYS  MEMORY     CUT  REGION
-            node-1  up     210 ms  =         340  ▁▁▁▁█      0 B  +0.1 ms               0  1200  2.1 MB  900 ms  eu
-            node-2  up       2 ms  =       12.4k  ▁█     36.1 KB  +0.1 ms  12 (4.2 s ago)  1200  2.1 MB  900 ms  us
-            node-3  up     212 ms  1≠ 3~       0  ▁▁▁        0 B  -130 ms               0  1200  2.1 MB  900 ms  ap
-            digests: 1 diverged, 3 in flight, 252 equal  2.1 s ago
-            node-2 has no link with node-3 for 12.3 s
+            a2 top · 3 nodes · 16:00:00Z                                                                                  1 diverged
+            ! node-2 has no link with node-3 for 12.3 s; 7 shows the events
+            ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or r now
 
-            reads ↓ of →  node-1            node-2       node-3
-            node-1             ·           1 ms +3       210 ms
-            node-2          2 ms                 ·  down 12.3 s
-            node-3        212 ms  down 12.3 s +840            ·
+              NODE       STATE  CMDS/S  1 min         PEERS/S                BEHIND   UNSENT  MEMORY  KEYS  DIGEST  CLIENTS     UNDO
+            > node-1.eu  up        340    ▁▁▁▁▅▅▁▁▇▇      170    ▁▁▁▁▅▅▁▁▇▇  210 ms      0 B  2.1 MB  1200  =            12  2 h 0 m
+              node-2.us  up      12.4k          ▁▁▇▇     6200          ▁▁▇▇    2 ms  36.1 KB  2.1 MB  1200  =            12
+              node-3.ap  up          0        ▁▁▁▁▁▁        0        ▁▁▁▁▁▁  212 ms      0 B  2.1 MB  1200  1≠ 3~        12
 
-
-
+            node-1: a2 0.1.0, up 3 h 5 m, undo reaches back 2 h 0 m
+            reads of     NOW  1 min → now                       PEAK  LINK
+            node-2      1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  up
+            node-3    210 ms       ▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇  340 ms  up
 
 
 
@@ -347,7 +345,9 @@ import Testing
 
 
 
-            q quit  p pause  s sort: name  + - refresh  ? help
+
+
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  r repair  q quit  ↵ open  / filter  t time  w save  ? help
 
             """#)
     }
@@ -358,30 +358,30 @@ import Testing
             text,
             #"""
 
-            a2 top default · 4 nodes, 1 down · 16:00:00Z · every 1s
-            NODE            STATE      LAG  DIGEST  OPS/S           QUEUE    CLOCK  KEYS
-            node-1          up        1 ms  =         340  ▁▁▁▁█    176 B  +0.1 ms  1200
-            node-2          up        2 ms  =       12.4k  ▁█     36.1 KB  +0.1 ms  1200
-            node-3          down    12.3 s  —           —  —            —        —     —
-            127.0.0.1:6379  not a2       —  —           0               —        —     5
-            digests: 1 diverged, 3 in flight, 252 equal  2.1 s ago
-            node-3 (127.0.0.1:7003): cannot connect: Connection refused
-            127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers to tell of
-            node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client
-              address with --node
+            a2 top · Redis 7.0.15 · 4 nodes · 16:00:00Z                   1 down, 1 diverged
+            ! node-3 (127.0.0.1:7003) is down for 12.3 s: cannot connect: Connection
+              refused; 7 shows the events
+            ! cart:17 differs on node-3 after the same writes; the next comparison repairs
+              it, or r now
+            ! node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its
+              client address with --node
 
-            reads ↓ of →           node-1            node-2        node-3
-            node-1                      ·           1 ms +3  down 1 m 5 s
-            node-2                   2 ms                 ·   down 12.3 s
-            node-3        down 1 m 5 s +4  down 12.3 s +840             ·
+              NODE            STATE   CMDS/S  1 min   PEERS/S          BEHIND    MEMORY
+            > node-1.eu       up         340   ▁▁▅▁▇      170   ▁▁▅▁▇    1 ms    2.1 MB
+              node-2.us       up       12.4k      ▁▇     6200      ▁▇    2 ms    2.1 MB
+              node-3          DOWN         —     ▁▁▁              ▁▁▁  12.3 s
+              127.0.0.1:6379  not a2       0                                   878.9 KB
 
-
-
-
+            node-1: a2 0.1.0, up 3 h 5 m, undo reaches back 2 h 0 m
+            reads of      NOW  1 min → now                        PEAK  LINK
+            node-2       1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁     1 ms  up
+            node-3    1 m 5 s       ▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇  1 m 5 s  cut 15:58:55
 
 
 
-            q quit  p pause  s sort: name  + - refresh  ? help
+
+
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  r repair  q quit  ? help
 
             """#)
     }
@@ -393,22 +393,20 @@ import Testing
             text,
             #"""
 
-            a2 top default · 3 nodes, 1 cut off · 16:00:00Z · every 1s
-            NODE    STATE       LAG  DIGEST  OPS/S           QUEUE    CLOCK        REPAIRED  KEYS  MEMORY
-            node-1  up         1 ms  =         340  ▁▁▁▁█    176 B  +0.1 ms               0  1200  2.1 MB
-            node-2  up         2 ms  =       12.4k  ▁█     36.1 KB  +0.1 ms  12 (4.2 s ago)  1200  2.1 MB
-            node-3  cut off  12.3 s  1≠ 3~       0  ▁▁▁        0 B  -130 ms               0  1200  2.1 MB
-            digests: 1 diverged, 3 in flight, 252 equal  2.1 s ago
-            node-3 is cut off from node-1 and node-2 for 12.3 s: A2.LINK keeps the link down
+            a2 top · 3 nodes · 16:00:00Z                                                   1 cut off, 1 diverged
+            ! node-3 is cut off from node-1 and node-2 for 12.3 s: A2.LINK keeps the link down; to end it:
+              @node-3 A2.LINK 1 UP, @node-3 A2.LINK 2 UP
+            ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or r now
 
-            reads ↓ of →          node-1            node-2       node-3
-            node-1                     ·           1 ms +3  down 13.0 s
-            node-2                  2 ms                 ·  down 12.3 s
-            node-3        down 13.0 s +4  down 12.3 s +840            ·
+              NODE       STATE    CMDS/S  1 min         PEERS/S                BEHIND   UNSENT  MEMORY  KEYS
+            > node-1.eu  up          340    ▁▁▁▁▅▅▁▁▇▇      170    ▁▁▁▁▅▅▁▁▇▇    1 ms    176 B  2.1 MB  1200
+              node-2.us  up        12.4k          ▁▁▇▇     6200          ▁▁▇▇    2 ms  36.1 KB  2.1 MB  1200
+              node-3.ap  CUT OFF       0        ▁▁▁▁▁▁        0        ▁▁▁▁▁▁  12.3 s      0 B  2.1 MB  1200
 
-
-
-
+            node-1: a2 0.1.0, up 3 h 5 m, undo reaches back 2 h 0 m
+            reads of     NOW  1 min → now                       PEAK  LINK
+            node-2      1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  up
+            node-3    13.0 s       ▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇  13.0 s  cut 15:59:47
 
 
 
@@ -416,12 +414,14 @@ import Testing
 
 
 
-            q quit  p pause  s sort: name  + - refresh  ? help
+
+
+            1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events  r repair  q quit  ↵ open  / filter  ? help
 
             """#)
-        let style = ViewStyle(width: 100, usesColour: true)
-        let red = top.screen(height: 24, style).prefix(5).flatMap(\.cells).filter { $0.tone == .bad }.map(\.text)
-        #expect(red.map { $0.filter { $0 != " " } }.filter { !$0.isEmpty } == [",1cutoff", "cutoff", "12.3s", "1≠3~"])
+        let style = ViewStyle(width: 120, usesColour: true)
+        let red = top.nodeTable(style).lines(style).flatMap(\.cells).filter { $0.tone == .bad }.map(\.text)
+        #expect(red.map { $0.filter { $0 != " " } }.filter { !$0.isEmpty } == ["CUTOFF", "12.3s", "1≠3~"])
     }
 
     @Test("Of two nodes that have lost each other neither is blamed, and the reason is the one that explains it")
@@ -436,24 +436,35 @@ import Testing
             ])
     }
 
+    @Test("Every pane of the top fits every screen", arguments: [60, 80, 120, 200]) func topFits(_ width: Int) {
+        var top = ViewFixtures.top(ViewFixtures.hurt)
+        for (pane, mode) in [
+            (TopChoices.Pane.nodes, TopChoices.Mode.browsing), (.nodes, .opened), (.lag, .browsing), (.hot, .help),
+        ] {
+            (top.choices.pane, top.choices.mode) = (pane, mode)
+            #expect(top.screen(height: 40, ViewStyle(width: width)).allSatisfy { $0.width <= width })
+            for height in 1...8 { #expect(top.screen(height: height, ViewStyle(width: width / 20)).count == height) }
+        }
+    }
+
     @Test("The top at 40×12") func top40() {
         let text = screen(ViewFixtures.top(ViewFixtures.cut), 40, 12)
         expect(
             text,
             #"""
 
-            a2 top 3 nodes · every 1s
-            NODE    STATE     LAG  DIGEST  OPS/S
-            node-1  up     210 ms  =         340
-            node-2  up       2 ms  =       12.4k
-            node-3  up     212 ms  1≠ 3~       0
-            digests: 1 diverged, 3 in flight, 252 e…
-            node-2 has no link with node-3 for 12.3…
-            READER  WRITER               LAG
-            node-2  node-3       down 12.3 s
-            node-3  node-2  down 12.3 s +840
-            node-3  node-1            212 ms
-            q p s:name + - ?  ↓ 3 more
+            a2 top · 3 nodes · 16:00:00Z  1 diverged
+            ! node-2 has no link with node-3 for 12…
+            ! cart:17 differs on node-3 after the s…
+              NODE       STATE  CMDS/S  BEHIND
+            > node-1.eu  up        340  210 ms
+              node-2.us  up      12.4k    2 ms
+              node-3.ap  up          0  212 ms
+
+            node-1: a2 0.1.0, up 3 h 5 m, undo
+              reaches back 2 h 0 m
+            reads of     NOW  1 min → now    PEAK  …
+            1 nodes 2 3 4 5 6 7  r repair  ? help
 
             """#)
     }
@@ -464,11 +475,11 @@ import Testing
             text,
             #"""
 
-            a2 top 3 nodes | ev>
-            NODE    STATE     L>
-            node-1  up     210 >
-            node-2  up       2 >
-            q p s:name + - ?  1>
+            a2 top    1 diverged
+            ! node-2 has no lin>
+              and 1 more: ':top>
+              NODE    STATE  BE>
+            1 nodes 2 3 4 5 6 7
 
             """#)
     }

@@ -36,11 +36,13 @@ struct ClusterEndpoint: Equatable {
         host == "localhost" || host == "::1" || host.hasPrefix("127.")
     }
 
+    static let clientName = "a2-console-views"
+
     /// What a connection says first: the protocol, who asks, and what CLIENT LIST is to call it.
     var greeting: [[UInt8]] {
         var words = ["HELLO", "3"]
         if !password.isEmpty { words += ["AUTH", username.isEmpty ? "default" : username, password] }
-        return (words + ["SETNAME", "a2-console-views"]).map { Array($0.utf8) }
+        return (words + ["SETNAME", Self.clientName]).map { Array($0.utf8) }
     }
 
     /// The same for servers that know no HELLO; nil where there is nothing to say.

@@ -10,8 +10,14 @@ final class ClusterGatherer {
     private final class Member {
         let link: ClusterLink
         var reading: NodeReading
-        /// It has said that it is a node of a2. Other servers would count A2.PEERS among their errors.
-        var hasPeers = false
+        /// How it is asked for the other nodes, once it has said what it is: a server counts a command that it does not
+        /// know among its errors.
+        var peerRequests: [String] = []
+
+        var hasPeers: Bool { !peerRequests.isEmpty }
+
+        /// Of a shard: where it says that it is.
+        var ownAddress: String? { reading.shardAddresses.first.flatMap(link.endpoint.sibling)?.address }
 
         init(_ endpoint: ClusterEndpoint, label: String? = nil) {
             link = ClusterLink(endpoint)
@@ -25,6 +31,8 @@ final class ClusterGatherer {
     private let memory: ClusterMemory
     private var hasRemembered = false
     let discovers: Bool
+    /// Off: shards are found, the peers of a node of a2 are not.
+    var discoversPeers = true
     var limits: ClusterLimits
     /// Looked at while waiting: Ctrl-C.
     var isStopped: () -> Bool = { false }
@@ -110,9 +118,9 @@ final class ClusterGatherer {
 
     private func askForReading(_ places: [Int]) {
         for place in places {
-            let requests = ["INFO"] + (members[place].hasPeers ? ["A2.PEERS"] : [])
+            let requests = ["INFO"] + members[place].peerRequests
             members[place].link.ask(
-                requests.map { [Array($0.utf8)] }, connectMilliseconds: limits.connectMilliseconds,
+                requests.map { request($0) }, connectMilliseconds: limits.connectMilliseconds,
                 silenceMilliseconds: limits.silenceMilliseconds, now: SystemClock.monotonicMilliseconds)
         }
     }
@@ -170,7 +178,10 @@ final class ClusterGatherer {
             member.reading.peers = []
         case .replies(let replies):
             member.reading.take(information: replies[0], peers: replies.count > 1 ? replies[1] : nil)
-            member.hasPeers = member.reading.isAnswering
+            if replies.count > 2 { member.reading.information.merge(replies[2].informationFields) { $1 } }
+            member.peerRequests =
+                member.reading.isAnswering
+                ? ["A2.PEERS"] : member.reading.isShard ? ["CLUSTER NODES", "CLUSTER INFO"] : []
             let (sent, received) = (member.link.sentNanoseconds, member.link.firstReplyNanoseconds)
             let wall = SystemClock.wallMicroseconds
             let since = (SystemClock.monotonicNanoseconds - (sent + received) / 2) / 1000
@@ -184,7 +195,15 @@ final class ClusterGatherer {
     private func discover() {
         unaddressed = []
         for teller in members {
-            for peer in teller.reading.peers where peer.isPresent {
+            for endpoint in teller.reading.shardAddresses.compactMap(teller.link.endpoint.sibling)
+            where members.count < Self.membersMax {
+                // The user may have named a node otherwise than the others do.
+                let isKnown = members.contains { [$0.link.endpoint.address, $0.ownAddress].contains(endpoint.address) }
+                if isKnown { continue }
+                members.append(Member(endpoint))
+                members.last?.reading.isShard = true
+            }
+            for peer in teller.reading.peers where peer.isPresent && discoversPeers {
                 guard !members.contains(where: { $0.reading.id == peer.id }) else { continue }
                 guard let endpoint = teller.link.endpoint.sibling(peer.clientAddress) else {
                     if !unaddressed.contains(where: { $0.id == peer.id }) { unaddressed.append(peer) }
@@ -221,8 +240,10 @@ final class ClusterGatherer {
         guard !isSorted else { return }
         isSorted = true
         members = members.enumerated().sorted { left, right in
-            let (leftID, rightID) = (left.element.reading.id ?? 256, right.element.reading.id ?? 256)
-            return leftID != rightID ? leftID < rightID : left.offset < right.offset
+            func rank(_ node: NodeReading, _ place: Int) -> (Int, String, Int) {
+                (node.id ?? 256, node.isShard ? node.address : "", place)
+            }
+            return rank(left.element.reading, left.offset) < rank(right.element.reading, right.offset)
         }.map(\.element)
     }
 
@@ -252,7 +273,7 @@ extension ClusterReading {
 }
 
 extension NodeReading {
-    /// Takes in the replies to INFO and, where it was asked, A2.PEERS.
+    /// Takes in the replies to INFO and, where it was asked, A2.PEERS or CLUSTER NODES.
     mutating func take(information: ClusterReply, peers reply: ClusterReply?) {
         if let error = information.error {
             condition = .silent(error)
@@ -261,6 +282,12 @@ extension NodeReading {
         }
         take(information: information.informationFields)
         peers = isAnswering ? (reply?.elements ?? []).compactMap { PeerReading($0) } : []
+        let lines = String(decoding: isShard ? reply?.bytes ?? [] : [], as: UTF8.self).split(separator: "\n")
+        let rows = lines.map { $0.split(separator: " ") }.filter { $0.count > 2 && !$0[2].contains("noaddr") }
+        shardAddresses = rows.sorted {
+            ($0[2].hasPrefix("myself") ? "" : $0[1]) < ($1[2].hasPrefix("myself") ? "" : $1[1])
+        }
+        .map { Redirection.bracketed($0[1].prefix { $0 != "@" }) }
     }
 
     /// The node's clock was read at some time between question and reply; half way is the best guess.

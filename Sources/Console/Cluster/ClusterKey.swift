@@ -8,8 +8,11 @@ enum ClusterKey {
     private static let shownBytesMax = 64
 
     /// What there is to say of a key, with the requests that ask for it, in this order.
-    static func firstRequests(_ key: [UInt8]) -> [[[UInt8]]] {
-        [["TYPE"], ["PEXPIRETIME"], ["A2.META"]].map { words in words.map { Array($0.utf8) } + [key] }
+    static func firstRequests(_ key: [UInt8], of node: NodeReading) -> [[[UInt8]]] {
+        // TYPE holds the place of what the server does not know.
+        ["TYPE", node.majorVersion ?? 7 >= 7 ? "PEXPIRETIME" : "TYPE", node.isAnswering ? "A2.META" : "TYPE"].map {
+            request($0, key)
+        }
     }
 
     /// How the value of a type is read whole; nil: by no command.

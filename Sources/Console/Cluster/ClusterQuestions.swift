@@ -67,7 +67,9 @@ struct ClusterQuestions {
     }
 
     private func sides(of key: [UInt8], _ reading: inout ClusterReading) -> ViewSides {
-        let first = ask(&reading, responsive(reading)) { _ in ClusterKey.firstRequests(key) }
+        let nodes = reading.nodes
+        let first = ask(&reading, responsive(reading)) { ClusterKey.firstRequests(key, of: nodes[$0]) }
+            .filter { Redirection($0.value[0].value) == nil }
         let second = ask(&reading, first.keys.sorted()) { place in
             let type = first[place]?[0].text ?? "none"
             return [

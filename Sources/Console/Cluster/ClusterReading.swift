@@ -82,6 +82,12 @@ struct NodeReading: Equatable {
     var keysDiverged: Int64 = 0
     var comparisons: Int64 = 0
     var peers: [PeerReading] = []
+    /// All that INFO has said.
+    var information: [String: String] = [:]
+    /// It belongs to a Redis Cluster, where each primary has other keys.
+    var isShard = false
+    /// Of a shard: the nodes that CLUSTER NODES names, itself first.
+    var shardAddresses: [String] = []
 
     init(label: String, address: String) {
         self.label = label
@@ -90,8 +96,23 @@ struct NodeReading: Equatable {
 
     var isAnswering: Bool { condition == .answering }
 
+    /// Of Redis, or of the Redis that it stands for.
+    var majorVersion: Int? { information["redis_version"].flatMap { Int($0.prefix { $0 != "." }) } }
+
+    /// How far back `a2 snapshot restore --until` can go; nil where it cannot.
+    var undoReachSeconds: Int64? {
+        information["a2_undo_reach_seconds"].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 }
+    }
+
+    var isReplica: Bool { information["role"] == "slave" }
+
+    /// A field of INFO; 0 where it is missing.
+    func number(_ name: String) -> Int64 { information[name].flatMap { Int64($0) } ?? 0 }
+
     /// Whether a user who writes `name` means this node: by what the views call it, where it is, or its node id.
-    func isCalled(_ name: String) -> Bool { label == name || address == name || id.map { "\($0)" } == name }
+    func isCalled(_ name: String) -> Bool {
+        label == name || fullName == name || address == name || id.map { "\($0)" } == name
+    }
 }
 
 /// One direction of replication: what the reader has of what the writer wrote.
@@ -190,7 +211,8 @@ extension PeerReading {
 extension NodeReading {
     /// Takes in INFO's fields, of a2 or of whatever else speaks RESP.
     mutating func take(information fields: [String: String]) {
-        func number(_ name: String) -> Int64 { fields[name].flatMap { Int64($0) } ?? 0 }
+        information = fields
+        isShard = fields["a2_version"] == nil && fields["cluster_enabled"] == "1"
         if let version = fields["a2_version"] {
             condition = .answering
             self.version = "a2 \(version)"

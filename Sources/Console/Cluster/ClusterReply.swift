@@ -68,6 +68,11 @@ struct ClusterReply {
 
     func number(_ name: String) -> Int64? { self[name]?.number }
 
+    /// A count or a time, small enough for sums and for a change of its unit; 0 where it is none.
+    var amount: Int64 { min(max(number ?? 0, 0), 1 << 44) }
+
+    func amount(_ name: String) -> Int64 { self[name]?.amount ?? 0 }
+
     /// INFO's "field:value" lines.
     var informationFields: [String: String] {
         guard let bytes else { return [:] }
@@ -117,4 +122,9 @@ extension Replica {
         guard let generation = parts.count == 2 ? UInt8(parts[1]) : 0, generation < 4 else { return nil }
         self.init(node: node, generation: generation)
     }
+}
+
+/// A command out of its words, and arguments that may hold blanks or bytes.
+func request(_ words: String, _ arguments: [UInt8]...) -> [[UInt8]] {
+    words.utf8.split(separator: 0x20).map { Array($0) } + arguments
 }

@@ -28,7 +28,7 @@ final class ClusterStatus {
     func turn() -> Bool {
         if isOver { return false }
         defer {
-            isOver = watch.reading.map { $0.nodes.allSatisfy(\.condition.isForeign) } ?? false
+            isOver = watch.reading.map { $0.nodes.allSatisfy { $0.condition.isForeign || $0.isShard } } ?? false
             if isOver { watch.close() }
         }
         let before = cells
@@ -40,7 +40,7 @@ final class ClusterStatus {
 
     /// Empty until something is known, and where there is no cluster.
     var cells: [String] {
-        guard let reading = watch.reading else { return [] }
+        guard !isOver, let reading = watch.reading else { return [] }
         return Self.cells(reading, watch.digests)
     }
 

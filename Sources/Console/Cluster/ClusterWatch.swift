@@ -36,7 +36,7 @@ final class ClusterWatch {
         case partitions([Int])
     }
 
-    private let gatherer: ClusterGatherer
+    let gatherer: ClusterGatherer
     private var refresh: ClusterGatherer.Refresh?
     private(set) var reading: ClusterReading?
     /// Grows with every reading.
@@ -53,6 +53,8 @@ final class ClusterWatch {
     /// The user waits for an answer: what differs is looked at again after one lag interval, whatever it costs.
     var isHurried = false
     private var digestRounds = 0
+    /// Never twice in a row, so that it doubles the cost at most.
+    private var looksAgainSoon = false
     private static let digestShare: Int64 = 50
     private static let digestShareAfterEvents: Int64 = 5
     private var digestEnded: Int64 = 0
@@ -214,6 +216,12 @@ final class ClusterWatch {
             former.map { looks.agreements(after: $0) } ?? looks.looks.map { $0.isEqual ? .equal : .inFlight }
         digests = Digests(
             places: answers.map(\.place), agreements: agreements, looks: looks, monotonicMilliseconds: now)
+        // No write on its way explains such a difference, and the second look decides it.
+        let isSuspect = zip(agreements, looks.looks).contains { agreement, look in
+            agreement == .inFlight && look.versions.allSatisfy { $0 == look.versions.first }
+        }
+        looksAgainSoon = isSuspect && !looksAgainSoon
+        if looksAgainSoon { nextDigest = min(nextDigest, now + refreshMilliseconds) }
         return true
     }
 

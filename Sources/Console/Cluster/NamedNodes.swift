@@ -3,17 +3,32 @@
 ///     [console.nodes]
 ///     nyc = "redis://:secret@10.0.0.1:6379"
 ///     lon = "10.0.0.2"
+///     prod = { uri = "10.0.0.3", color = "red" }
 import Base
 import Client
 import OS
 import Options
 
+/// Of a prompt, so that production looks like it before FLUSHALL is typed.
+enum NodeColour: String, CaseIterable {
+    case red, green, yellow, blue, magenta, cyan
+
+    var escape: String { "\u{1B}[1;\(31 + (Self.allCases.firstIndex(of: self) ?? 0))m" }
+}
+
 struct NamedNodes {
+    private var colours: [String: NodeColour] = [:]
     private(set) var endpoints: [Endpoint] = []
 
     var names: [String] { endpoints.compactMap(\.name) }
 
     func find(_ name: String) -> Endpoint? { endpoints.first { $0.name == name } }
+
+    /// Also where the user has written the node's address.
+    func colour(of endpoint: Endpoint) -> NodeColour? {
+        colours[endpoint.label]
+            ?? endpoints.filter { $0.description == endpoint.description }.compactMap { colours[$0.label] }.first
+    }
 
     /// From the configuration that `a2 serve` would read; a file that cannot be read is none, one that is wrong is an
     /// error.
@@ -37,16 +52,33 @@ struct NamedNodes {
             if path.lowercased().hasSuffix(".json") { return nodes }
             members = try TOMLDocument.read(text).members
         } catch { throw .usage("\(path):\(error)") }
-        for member in members where member.path.count == 3 && member.path[0] == "console" && member.path[1] == "nodes" {
-            guard case .string(let uri) = member.value else {
-                throw .usage("\(path):\(member.line): console.nodes.\(member.path[2]) is not a string")
-            }
-            do {
-                var endpoint = try Endpoint(uri: uri)
-                endpoint.name = member.path[2]
-                nodes.endpoints.append(endpoint)
-            } catch { throw .usage("\(path):\(member.line): \(error)") }
+        for member in members where member.path.count >= 3 && member.path.starts(with: ["console", "nodes"]) {
+            do { try nodes.take(member) } catch { throw .usage("\(path):\(member.line): \(error)") }
+        }
+        if let name = nodes.colours.keys.sorted().first(where: { nodes.find($0) == nil }) {
+            throw .usage("\(path): console.nodes.\(name) has no uri")
         }
         return nodes
+    }
+
+    private mutating func take(_ member: ConfigurationMember) throws(ClientError) {
+        if case .table(let members) = member.value {
+            for inner in members { try take(inner) }
+            return
+        }
+        let place = member.path.joined(separator: ".")
+        guard case .string(let text) = member.value else { throw .usage("\(place) is not a string") }
+        switch member.path[3...].joined(separator: ".") {
+        case "", "uri":
+            var endpoint = try Endpoint(uri: text)
+            endpoint.name = member.path[2]
+            endpoints.append(endpoint)
+        case "color":
+            guard let colour = NodeColour(rawValue: text) else {
+                throw .usage("\(place) is none of " + NodeColour.allCases.map(\.rawValue).joined(separator: ", "))
+            }
+            colours[member.path[2]] = colour
+        default: throw .usage("\(place) is not known: a node has uri and color")
+        }
     }
 }

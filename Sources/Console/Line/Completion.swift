@@ -1,5 +1,6 @@
 /// What the tabulator can put at the cursor, and the hint beside the line: pure functions of the line.
 import Client
+import Options
 
 struct Completion: Equatable {
     enum Subject: Equatable {
@@ -8,12 +9,14 @@ struct Completion: Equatable {
         case option(of: String)
         case key
         case setting
+        /// Of a command of the console.
+        case flag(of: String)
 
         /// Whose spelling knows no case.
         var isWordOfServer: Bool {
             switch self {
             case .command, .subcommand, .option, .helpTopic: true
-            case .colonCommand, .node, .key, .setting: false
+            case .colonCommand, .node, .key, .setting, .flag: false
             }
         }
     }
@@ -37,8 +40,10 @@ struct Completion: Equatable {
             return
         }
         switch first.lowercased() {
-        case "help", "?":
-            subjects = texts.count == 1 ? [.helpTopic] : [.subcommand(of: texts[1].uppercased())]
+        case "help", "?", ":help":
+            subjects =
+                word.hasPrefix(":")
+                ? [.colonCommand] : texts.count == 1 ? [.helpTopic] : [.subcommand(of: texts[1].uppercased())]
             return
         case ":set":
             subjects = texts.count == 1 ? [.setting] : []
@@ -49,7 +54,7 @@ struct Completion: Equatable {
         default: break
         }
         if first.hasPrefix(":") {
-            subjects = [.key]
+            subjects = word.hasPrefix("-") ? [.flag(of: first)] : [.key]
             return
         }
         var found: [Subject] = []
@@ -83,6 +88,10 @@ struct Completion: Equatable {
                 found += matching(catalog.names) + catalog.groups.map { "@" + $0 }.filter { $0.hasPrefix(word) }
             case .option(let name): found += matching(Self.tokens(catalog.entries[name]?.syntax ?? ""))
             case .setting: found += settings.filter { $0.hasPrefix(word.lowercased()) }
+            case .flag(let name):
+                found += Self.arguments(ofColonCommand: name).split { " []".contains($0) }.map(String.init).filter {
+                    $0.hasPrefix(word)
+                }
             case .key: break
             }
         }
@@ -119,6 +128,7 @@ struct Completion: Equatable {
         guard !line.isEmpty, let words = Quoting.words(of: line) else { return "" }
         var texts = words.map { String(decoding: $0, as: UTF8.self) }
         while let first = texts.first, first.hasPrefix("@") || Int(first) != nil { texts.removeFirst() }
+        if texts.count == 1, texts[0].hasPrefix(":") { return arguments(ofColonCommand: texts[0]) }
         guard let (entry, nameWords) = catalog.find(texts) else { return "" }
         let endsWithSpace = line.hasSuffix(" ")
         if nameWords == texts.count, !endsWithSpace {
@@ -127,6 +137,10 @@ struct Completion: Equatable {
         let complete = texts.count - nameWords - (endsWithSpace ? 0 : 1)
         return rest(
             entry.syntax, after: complete, typed: Array(texts.dropFirst(nameWords)), endsWithSpace: endsWithSpace)
+    }
+
+    private static func arguments(ofColonCommand name: String) -> String {
+        (ConsoleCommand.own + ConsoleCommand.views).first { ":" + $0.name == name }?.arguments ?? ""
     }
 
     /// The parts of a syntax on its top level: "key", "[NX | XX]", "<a | b>".

@@ -1,32 +1,63 @@
-/// The hint behind the cursor: what may follow what has been typed, in faint letters that are gone with the next key.
-///
-/// libedit does not know of it. It is written while no key waits, and the cursor goes back by columns, because a position
-/// that the terminal keeps is wrong once the screen has scrolled.
+/// When the line is decorated: while no key waits, and never while the history is searched. The grey text and the menu
+/// are gone with the next key.
 import OS
 
 extension LineEditor {
-    /// The hint ends where the row does, one column early: a terminal whose last column is written may have gone on to
-    /// the next row.
-    func showHint() {
-        guard session.settings.showsHints, !isDumb, !isFinishing, !isSearching else { return }
-        let (before, behind) = lineAtCursor
-        guard behind.isEmpty, before != hintedLine else { return }
-        let hint = Completion.hint(before, catalog: session.catalog)
-        let columns = session.style.width
-        let column = (displayWidth(session.prompt.text) + displayWidth(before)) % max(columns, 1)
-        let gap = before.hasSuffix(" ") ? "" : " "
-        let room = columns - column - gap.count - 1
-        // A few letters of a hint say less than none.
-        guard !hint.isEmpty, column > 0, displayWidth(hint) <= room || room >= 12 else { return }
-        let text = gap + ViewText.cut(hint, to: room, isUnicode: session.settings.isUnicode)
-        Terminal.print("\u{1B}[2m\(text)\u{1B}[0m\u{1B}[\(displayWidth(text))D")
-        hintedLine = before
+    enum Decorated {
+        case not, inColour
+        /// Something stands behind or below the cursor.
+        case withHint
     }
 
-    /// Before anything else is written: the cursor stands where it begins.
+    func showHint() {
+        guard decorated == .not, !isDumb, !isSearching, unfinished == nil else { return }
+        guard session.settings.usesColor || !isFinishing else { return }
+        let (before, behind) = lineAtCursor
+        // libedit loses track of the letters that it has appended in a second row, and then overwrites them.
+        let (line, (columns, height)) = (shownPrompt + before + behind, ViewScreen.size)
+        if 1..<max(height, 1) ~= displayWidth(line) / columns, !line.unicodeScalars.contains(where: ViewText.isControl)
+        {
+            redraw()
+        }
+        decorated = .inColour
+        guard !(before + behind).isEmpty,
+            let decoration = LineDecoration(
+                prompt: shownPrompt, before: before, behind: behind, session.viewStyle, height: height)
+        else { return }
+        let colours =
+            session.settings.usesColor ? decoration.colouring(LineWords(before + behind).coloured(session.catalog)) : ""
+        let added = behind.isEmpty && !isFinishing ? additions(to: before, decoration) : ""
+        Terminal.print(colours + added)
+        if !added.isEmpty { decorated = .withHint }
+    }
+
+    private func additions(to line: String, _ decoration: LineDecoration) -> String {
+        let hint = session.settings.showsHints ? ViewText.plain(Completion.hint(line, catalog: session.catalog)) : ""
+        let suggestion = suggestion
+        var menu: [ViewLine] = []
+        if session.settings.showsMenu {
+            menu =
+                Completion(line, catalog: session.catalog)?.menu(session.catalog, nodes: session.knownNodeNames) ?? []
+            // The history has taken the place of the hint.
+            if menu.isEmpty, suggestion != nil, !hint.isEmpty { menu = [ViewLine(" " + hint, .dim)] }
+        }
+        let gap = line.hasSuffix(" ") || hint.isEmpty ? "" : " "
+        return decoration.adding(
+            grey: suggestion.map { ViewText.plain(String($0.prefix(1000))) } ?? gap + hint, menu: menu)
+    }
+
+    /// The rest of the latest line of the history that begins as this one does.
+    var suggestion: String? {
+        let (before, behind) = lineAtCursor
+        guard session.settings.showsHints, !isDumb, unfinished == nil, behind.isEmpty, !before.isEmpty,
+            let line = history.last(where: { $0.utf8.starts(with: before.utf8) }), line != before
+        else { return nil }
+        return String(decoding: line.utf8.dropFirst(before.utf8.count), as: UTF8.self)
+    }
+
+    /// Before anything else is written: the cursor stands where the hint begins.
     func hideHint() {
-        guard hintedLine != nil else { return }
-        hintedLine = nil
-        Terminal.print("\u{1B}[K")
+        if decorated == .withHint { Terminal.print("\u{1B}[J") }
+        decorated = .not
     }
 }

@@ -36,7 +36,13 @@ struct PastedLines {
         all[0] = before + all[0]
         rest = all.removeLast() + behind
         former = before + behind
-        lines = all.filter { !$0.trimmingBlanks.isEmpty }[...]
+        // An empty line inside quotes is a part of the value.
+        var open = ""
+        lines =
+            all.filter { line in
+                defer { open = LineWords(open + line).isQuoteOpen ? open + line + "\n" : "" }
+                return !open.isEmpty || !line.trimmingBlanks.isEmpty
+            }[...]
         isUndecided = true
     }
 
@@ -80,7 +86,7 @@ extension LineEditor {
             dropAhead()
             return nil
         }
-        Terminal.print(session.prompt.text + line + "\n")
+        Terminal.print(shownPrompt + line + "\n")
         return line
     }
 

@@ -14,16 +14,27 @@ import RESP
 
 /// Several parts: what pasted lines do is in LineEditor+Paste.swift, the hint behind the cursor in LineEditor+Hint.swift.
 final class LineEditor {
+    /// How far Ctrl-X Ctrl-E has come.
+    private enum Chord: Equatable {
+        case none, begun
+        case complete(line: String)
+    }
+
     let session: Session
     private(set) var editor: OpaquePointer?
-    private var input = TerminalInput()
+    var input = TerminalInput()
     var pasted = PastedLines()
     private var promptText = strdup("")
     private var rightText = strdup("")
     /// What stands at the right now.
     private var shownRight = ""
-    /// The line behind which a hint stands now.
-    var hintedLine: String?
+    var decorated = Decorated.not
+    /// Oldest first.
+    private(set) var history: [String] = []
+    /// The lines before this one, in which a quote is open.
+    var unfinished: String?
+    private var chord = Chord.none
+    private var heldKey: UInt8?
     private(set) var isFinishing = false
     var wasInterrupted = false
     var isEnding = false
@@ -63,17 +74,21 @@ final class LineEditor {
     }
 
     func remember(_ line: String) {
+        history.append(line)
         if let editor { a2_editor_remember(editor, line) }
     }
 
-    /// The next line; nil at the end or after Ctrl-C, which `wasInterrupted` tells apart.
-    func read() -> String? {
+    func readLine() -> String? {
         wasInterrupted = false
         input.fillAhead()
         while true {
             if let line = nextPastedLine() { return line }
             if wasInterrupted || isEnding { return nil }
             if let line = edit() { return line }
+            if case .complete(let line) = exchange(&chord, with: .none) {
+                editOutside(line)
+                continue
+            }
             // What was pasted ended the editing, for the user to be asked.
             guard pasted.isUndecided else { return nil }
             decide()
@@ -82,8 +97,7 @@ final class LineEditor {
 
     private func edit() -> String? {
         guard let editor else { return nil }
-        isReading = true
-        isFinishing = false
+        (isReading, isFinishing, decorated) = (true, false, .not)
         // Only here: a program that the console starts would be surprised by the marks.
         if !isDumb { Terminal.print("\u{1B}[?2004h") }
         defer {
@@ -92,7 +106,7 @@ final class LineEditor {
         }
         var length = 0
         guard let text = a2_editor_read(editor, &length) else {
-            if wasInterrupted || pasted.isUndecided { a2_editor_reset(editor) }
+            if wasInterrupted || pasted.isUndecided || chord != .none { a2_editor_reset(editor) }
             return nil
         }
         return String(decoding: UnsafeRawBufferPointer(start: text, count: length), as: UTF8.self)
@@ -108,6 +122,7 @@ final class LineEditor {
     // MARK: The loop
 
     private func readByte() -> Int32 {
+        if let byte = heldKey.take() { return Int32(byte) }
         while true {
             // Not for each key of many: that would be three system calls.
             let isQuiet = input.hasKeys && a2_console_signals_peek() == 0
@@ -133,8 +148,8 @@ final class LineEditor {
             switch input.next() {
             case .key(let byte):
                 hideHint()
-                if byte == 0x0A || byte == 0x0D { finish() }
-                return Int32(byte)
+                if let result = take(key: byte) { return result }
+                continue
             case .paste(let bytes):
                 hideHint()
                 if take(paste: bytes) { return Int32(A2_EDITOR_INTERRUPTED) }
@@ -155,6 +170,35 @@ final class LineEditor {
                 return Int32(A2_EDITOR_END)
             }
         }
+    }
+
+    /// What libedit gets of a key; nil where the key is the console's own.
+    private func take(key byte: UInt8) -> Int32? {
+        let (controlX, controlE): (UInt8, UInt8) = (0x18, 0x05)
+        if exchange(&chord, with: .none) == .begun {
+            guard byte == controlE else {
+                // libedit's own chords, such as Ctrl-X Ctrl-X.
+                heldKey = byte
+                return Int32(controlX)
+            }
+            chord = .complete(line: line)
+            erase()
+            return Int32(A2_EDITOR_INTERRUPTED)
+        }
+        if byte == controlX, !isSearching {
+            chord = .begun
+            return nil
+        }
+        if let rest = input.restOfForwardKey(byte), let suggestion {
+            for _ in 0..<rest { _ = input.next() }
+            insert(suggestion)
+            return nil
+        }
+        if byte == 0x0A || byte == 0x0D {
+            finish()
+            showHint()
+        }
+        return Int32(byte)
     }
 
     /// Ctrl-Z: the shell gets a terminal as it knows it, and the line is there again afterwards.
@@ -214,7 +258,7 @@ final class LineEditor {
         a2_editor_redraw(editor)
     }
 
-    private func redraw() {
+    func redraw() {
         guard isReading, let editor, !isDumb else { return }
         erase()
         a2_editor_redraw(editor)
@@ -223,11 +267,12 @@ final class LineEditor {
     /// Goes to where the prompt begins, however many rows the line has, and clears from there.
     func erase() {
         guard editor != nil, !isDumb else { return }
-        hintedLine = nil
+        decorated = .not
         var (rows, columns): (Int32, Int32) = (0, 0)
         a2_terminal_size(&rows, &columns)
-        let before = lineAtCursor.before
-        let up = (displayWidth(session.prompt.text) + displayWidth(before)) / max(Int(columns), 1)
+        let (before, behind) = lineAtCursor
+        let up = LineDecoration.cursorRow(
+            behind: shownPrompt + before, on: behind.unicodeScalars.first, columns: Int(columns))
         Terminal.print("\r" + (up > 0 ? "\u{1B}[\(up)A" : "") + "\u{1B}[J")
     }
 
@@ -235,7 +280,12 @@ final class LineEditor {
 
     private func prompt() -> UnsafeMutablePointer<CChar>? {
         free(promptText)
-        promptText = strdup(session.prompt.text)
+        var text = shownPrompt
+        if session.settings.usesColor, !isDumb, let colour = session.colour {
+            // libedit drops an escape that no letter follows: the blank stays behind it.
+            text = "\u{1}\(colour.escape)\u{1}\(text.dropLast())\u{1}\u{1B}[0m\u{1} "
+        }
+        promptText = strdup(text)
         return promptText
     }
 
@@ -259,8 +309,8 @@ final class LineEditor {
 
     /// The state of the cluster, while nothing is typed and as far as there is room.
     private func rightText(_ line: String) -> String {
-        guard !isFinishing, !isDumb, line.isEmpty, session.settings.showsStatus else { return "" }
-        return status?.text(columns: session.style.width - displayWidth(session.prompt.text) - 3) ?? ""
+        guard !isFinishing, !isDumb, line.isEmpty, unfinished == nil, session.settings.showsStatus else { return "" }
+        return status?.text(columns: session.style.width - displayWidth(shownPrompt) - 3) ?? ""
     }
 
     /// Takes what was pasted where one line fits, false; else it has become `pasted`, true, and the editing ends.

@@ -5,7 +5,11 @@ import RESP
 
 /// Columns on a terminal.
 func displayWidth(_ text: String) -> Int {
-    text.unicodeScalars.reduce(0) { $0 + ($1.isASCII ? 1 : max(Int(a2_character_width($1.value)), 0)) }
+    text.unicodeScalars.reduce(0) { $0 + displayWidth($1) }
+}
+
+func displayWidth(_ scalar: Unicode.Scalar) -> Int {
+    scalar.isASCII ? 1 : max(Int(a2_character_width(scalar.value)), 0)
 }
 
 struct PromptState: Equatable {
@@ -14,7 +18,9 @@ struct PromptState: Equatable {
     private(set) var isInTransaction = false
     /// Commands that EXEC would run.
     private var queuedCount = 0
-    private var isWatching = false
+    /// Inside MULTI: EXEC has to fail.
+    private var hasRefusedCommand = false
+    private(set) var isWatching = false
     var isConnected = false
     var isSubscribed = false
     var isMonitoring = false
@@ -34,6 +40,12 @@ struct PromptState: Equatable {
         self = PromptState(label: label, database: database)
     }
 
+    /// Whether another connection could take this one's place: at most an empty MULTI would have to be said again.
+    var mayMove: Bool { queuedCount == 0 && !hasRefusedCommand && !isWatching && !isSubscribed && !isMonitoring }
+
+    /// The console can ask for itself, and gets the reply.
+    var isPlain: Bool { !isInTransaction && !isSubscribed && !isMonitoring }
+
     /// What ends with the connection, if it is lost while `words` await their reply; nil where nothing was begun on it.
     func loss(during words: [[UInt8]] = []) -> String? {
         if isInTransaction {
@@ -51,8 +63,13 @@ struct PromptState: Equatable {
     mutating func answered(_ words: [[UInt8]], _ reply: ReplyValue) {
         guard let name = words.first.map({ String(decoding: $0, as: UTF8.self).uppercased() }) else { return }
         if let error = reply.errorText {
+            hasRefusedCommand = isInTransaction
             // EXEC is over even when it was refused.
-            if name == "EXEC", error.hasPrefix("EXECABORT") { endTransaction(applying: false) }
+            if name == "EXEC",
+                ["EXECABORT", "MOVED", "ASK", "CROSSSLOT", "TRYAGAIN", "CLUSTERDOWN"].contains(where: error.hasPrefix)
+            {
+                endTransaction(applying: false)
+            }
             return
         }
         if reply.text == "QUEUED", isInTransaction {
@@ -79,7 +96,7 @@ struct PromptState: Equatable {
     private mutating func endTransaction(applying: Bool) {
         if applying, let queuedDatabase { database = queuedDatabase }
         queuedDatabase = nil
-        (isInTransaction, isWatching, queuedCount) = (false, false, 0)
+        (isInTransaction, isWatching, hasRefusedCommand, queuedCount) = (false, false, false, 0)
     }
 
     private static func number(_ word: [UInt8]) -> Int? { Int(String(decoding: word, as: UTF8.self)) }

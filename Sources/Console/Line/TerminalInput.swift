@@ -91,6 +91,18 @@ struct TerminalInput {
         keyAt = 0
     }
 
+    /// The same, as if pasted.
+    mutating func paste(_ bytes: [UInt8]) {
+        pieces.insert(contentsOf: [.pasted(bytes), .typed(Array(keys[keyAt...]))], at: 0)
+        (keys, keyAt) = ([], 0)
+    }
+
+    /// Where `byte` begins the right arrow or is Ctrl-F: how many more bytes belong to the key.
+    func restOfForwardKey(_ byte: UInt8) -> Int? {
+        if byte == 0x06 { return 0 }
+        return byte == 0x1B && ["[C", "OC"].contains { keys[keyAt...].starts(with: $0.utf8) } ? 2 : nil
+    }
+
     /// Reads what is there; false at the end of the terminal.
     mutating func fill() -> Bool {
         guard let bytes = StandardInput.piece() else { return true }

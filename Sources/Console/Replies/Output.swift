@@ -10,7 +10,9 @@ final class Output {
     private var bytes: [UInt8] = []
     private static let pieceBytes = 64 * 1024
     /// Kept instead of written: for a pipe to the shell, the pager, a table.
-    private var isCapturing = false
+    var isCapturing: Bool { !outer.isEmpty }
+    /// What had been kept when another capture began.
+    private var outer: [[UInt8]] = []
     /// Ctrl-C came while something was printed: the rest of it is dropped.
     private(set) var isStopped = false
     /// Why nothing can be printed any more.
@@ -37,13 +39,11 @@ final class Output {
 
     func capture() {
         flush()
-        isCapturing = true
+        outer.append(exchange(&bytes, with: []))
     }
 
     func captured() -> [UInt8] {
-        isCapturing = false
-        defer { bytes = [] }
-        return bytes
+        exchange(&bytes, with: outer.popLast() ?? [])
     }
 
     func flush() {

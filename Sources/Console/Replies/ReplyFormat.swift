@@ -4,6 +4,8 @@ import Client
 import RESP
 
 enum ReplyFormat: String, Sendable, CaseIterable {
+    /// `PrettyFormat` where that knows the reply; else as `typed`, with readable UTF-8.
+    case pretty
     /// Quotes, numbers and types.
     case typed
     case raw, json, csv, table
@@ -14,7 +16,9 @@ enum ReplyFormat: String, Sendable, CaseIterable {
         delimiters: ReplyDelimiters = ReplyDelimiters()
     ) {
         switch self {
-        case .typed: TypedFormat(output: output, style: style).write(reply, indent: "")
+        case .typed, .pretty:
+            TypedFormat(output: output, style: style, showsUTF8: self == .pretty && style.isUnicode).write(
+                reply, indent: "")
         case .raw:
             RawFormat(output: output, delimiter: delimiters.elements, pairDelimiter: delimiters.pairs).write(reply)
             output.append(delimiters.replies)
@@ -43,11 +47,16 @@ struct ReplyStyle: Sendable {
     var width = 80
     /// A person reads it: what is wider than the terminal is broken where it can be read.
     var isTerminal = false
+    var isUnicode = true
+
+    var view: ViewStyle { ViewStyle(width: isTerminal ? width : 200, usesColour: usesColor, isUnicode: isUnicode) }
+
+    func paint(_ text: String, _ tone: ViewTone) -> String { usesColor ? tone.paint(text) : text }
 
     func error(_ text: String) -> String { usesColor ? "\u{1B}[31m\(text)\u{1B}[0m" : text }
 
     /// Faint, and not grey: bright black is the background in some colour schemes, Solarized Dark among them.
-    func dim(_ text: String) -> String { usesColor ? "\u{1B}[2m\(text)\u{1B}[0m" : text }
+    func dim(_ text: String) -> String { paint(text, .dim) }
 }
 
 func doubleText(_ number: Double) -> [UInt8] {
@@ -59,6 +68,7 @@ func doubleText(_ number: Double) -> [UInt8] {
 private struct TypedFormat {
     let output: Output
     let style: ReplyStyle
+    let showsUTF8: Bool
 
     func write(_ reply: ReplyValue, indent: String, endsLine: Bool = true) {
         switch reply {
@@ -66,7 +76,7 @@ private struct TypedFormat {
         case .error(let text):
             output.append(style.error("(error) " + String(decoding: harmless(text), as: UTF8.self)))
         case .integer(let number): output.append("(integer) \(number)")
-        case .bulk(let bytes): output.append(Quoting.quoted(bytes))
+        case .bulk(let bytes): output.append(showsUTF8 ? ViewText.quoted(bytes) : Quoting.quoted(bytes))
         case .verbatim(_, let text): output.append(text)
         case .null, .nullArray: output.append(style.dim("(nil)"))
         case .double(let number):

@@ -5,6 +5,10 @@ import RESP
 struct TableFormat {
     let output: Output
     let style: ReplyStyle
+    /// For `PrettyFormat`: blanks and colours part the columns, and one huge cell does not push the others off the screen.
+    var isLight = false
+
+    private static let lightCellBytesMax = 1024
 
     func write(_ reply: ReplyValue) {
         switch reply.plain {
@@ -34,7 +38,7 @@ struct TableFormat {
     }
 
     /// Nested values in one line.
-    private func cell(_ value: ReplyValue) -> String {
+    func cell(_ value: ReplyValue) -> String {
         switch value.plain {
         case .null, .nullArray: return "(nil)"
         case .array(let elements), .set(let elements), .push(let elements):
@@ -43,27 +47,35 @@ struct TableFormat {
             return "{" + pairs.map { cell($0.key) + ": " + cell($0.value) }.joined(separator: ", ") + "}"
         default:
             let bytes = value.bytes ?? []
+            if isLight, bytes.count > Self.lightCellBytesMax {
+                // Not inside a letter.
+                let end = bytes[157...160].lastIndex { !UTF8.isContinuation($0) } ?? 160
+                return cell(.bulk(Array(bytes[..<end])))
+                    + "\(style.view.sign("…", "...")) (\(ViewNumber.bytes(Int64(bytes.count))))"
+            }
             guard let text = String(validating: bytes, as: UTF8.self),
-                !text.unicodeScalars.contains(where: { $0.value < 32 || $0.value == 127 })
-            else { return Quoting.quoted(bytes) }
-            return text
+                !text.unicodeScalars.contains(where: ViewText.isHidden)
+            else { return ViewText.quoted(bytes) }
+            let misleads =
+                bytes.isEmpty || bytes.first == 0x20 || bytes.last == 0x20 || bytes.first == 0x22 || text == "(nil)"
+            return isLight && misleads ? ViewText.quoted(bytes) : text
         }
     }
 
-    private func rows(_ head: [String], _ rows: [[String]]) {
+    func rows(_ head: [String], _ rows: [[String]]) {
         if rows.isEmpty { return output.append("(empty)\n") }
         var widths = head.map(displayWidth)
         for row in rows {
             for (index, text) in row.enumerated() { widths[index] = max(widths[index], displayWidth(text)) }
         }
         // The last column may take several lines, as long as it has half of the terminal.
-        let columnsBefore = widths.dropLast().reduce(0) { $0 + $1 + Self.separator.count }
+        let columnsBefore = widths.dropLast().reduce(0) { $0 + $1 + separator.count }
         if style.isTerminal, columnsBefore + (widths.last ?? 0) > style.width {
             if columnsBefore > style.width / 2 { return records(head, rows) }
             widths[widths.count - 1] = style.width - columnsBefore
         }
-        line(head, widths)
-        output.append(widths.map { String(repeating: "-", count: $0) }.joined(separator: "-+-") + "\n")
+        line(head, widths, isHead: true)
+        if !isLight { output.append(widths.map { String(repeating: "-", count: $0) }.joined(separator: "-+-") + "\n") }
         for row in rows {
             if output.isStopped { return }
             line(row, widths)
@@ -76,22 +88,24 @@ struct TableFormat {
         for (index, row) in rows.enumerated() {
             if output.isStopped { return }
             output.append(style.dim("-[ \(index + 1) ]" + String(repeating: "-", count: names)) + "\n")
-            for (name, text) in zip(head, row) {
-                line([name, text], [names, max(style.width - names - Self.separator.count, 1)])
+            for (name, text) in zip(head, row) where !isLight || !text.isEmpty {
+                line([name, text], [names, max(style.width - names - separator.count, 1)])
             }
         }
     }
 
-    private static let separator = " | "
+    private var separator: String { isLight ? "  " : " | " }
 
-    private func line(_ cells: [String], _ widths: [Int]) {
+    private func line(_ cells: [String], _ widths: [Int], isHead: Bool = false) {
         guard let last = cells.last, let room = widths.last else { return }
-        var before = zip(cells, widths).dropLast().map { cell, width in
-            cell + String(repeating: " ", count: max(width - displayWidth(cell), 0)) + Self.separator
+        func tone(_ column: Int) -> ViewTone { !isLight ? .plain : isHead ? .dim : column == 0 ? .name : .plain }
+        var before = cells.dropLast().enumerated().map { column, cell in
+            style.paint(cell, tone(column)) + String(repeating: " ", count: max(widths[column] - displayWidth(cell), 0))
+                + separator
         }.joined()
         for piece in Self.pieces(last, columns: room) {
-            output.append(before + piece + "\n")
-            before = widths.dropLast().map { String(repeating: " ", count: $0) + Self.separator }.joined()
+            output.append(before + style.paint(piece, tone(cells.count - 1)) + "\n")
+            before = widths.dropLast().map { String(repeating: " ", count: $0) + separator }.joined()
         }
     }
 

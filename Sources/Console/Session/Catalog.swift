@@ -104,6 +104,9 @@ struct Catalog: Sendable {
     /// The reply of COMMAND: flags and key positions.
     mutating func readCommands(_ reply: ReplyValue) {
         guard !reply.isError, let rows = reply.elements, !rows.isEmpty else { return }
+        // A server without COMMAND DOCS is not to be offered the commands of a2.
+        let known = Set(rows.compactMap { $0.elements?.first?.text?.uppercased() })
+        entries = entries.filter { known.contains(String($0.key.prefix { $0 != " " })) }
         for row in rows { readCommand(row) }
         knowsFlags = true
     }

@@ -39,6 +39,10 @@ struct ColonCommand: Sendable {
                 return connect(session, words)
             }),
         ColonCommand("function", run: LibraryEditing.run),
+        ColonCommand("show", run: KeyShowing.run),
+        ColonCommand("edit", run: KeyEditing.run),
+        ColonCommand("more", run: { $0.showMore($1) }),
+        ColonCommand("watch", run: CommandWatch.run),
         ColonCommand(
             "named",
             run: { session, _ in

@@ -95,15 +95,16 @@ public enum ConsoleMain {
 
 extension Session {
     /// Waits; false when a signal ended it.
-    func pause(milliseconds: Int) -> Bool {
+    func pause(milliseconds: Int) -> Bool { (try? wait(milliseconds: milliseconds)) != nil }
+
+    func wait(milliseconds: Int) throws(CallFailure) {
         output.flush()
         let end = SystemClock.monotonicMilliseconds + Int64(milliseconds)
         while true {
             let left = end - SystemClock.monotonicMilliseconds
-            if left <= 0 { return true }
+            if left <= 0 { return }
             _ = Readiness.wait(signals, timeoutMilliseconds: Int(left))
-            let bits = a2_console_signals_take()
-            if bits & Int32(A2_SIGNALLED_INTERRUPT | A2_SIGNALLED_END) != 0 { return false }
+            try throwOnSignal()
         }
     }
 }

@@ -159,7 +159,9 @@ struct ConsolePlan {
             return
         }
         if !lines.isEmpty {
-            if !operands.isEmpty { throw arguments.usage("-c and a command exclude each other") }
+            if !operands.isEmpty {
+                throw arguments.usage("-c and a command exclude each other; " + ConsoleCommand.clusterFlagAdvice)
+            }
             way = .commands(lines)
             return
         }

@@ -5,6 +5,7 @@ struct ConsoleSettings {
     var format: ReplyFormat?
     var delimiters = ReplyDelimiters()
     var showsHints = true
+    var showsMenu = true
     var completesKeys = true
     var usesPager = false
     var showsStatus = true
@@ -21,8 +22,9 @@ struct ConsoleSettings {
     var isQuiet = false
 
     static let names = [
-        "hints", "nohints", "keys", "nokeys", "pager", "nopager", "status", "nostatus", "timing", "notiming", "color",
-        "nocolor", "readonly", "noreadonly", "ask", "noask", "typed", "raw", "json", "csv", "table",
+        "hints", "nohints", "menu", "nomenu", "keys", "nokeys", "pager", "nopager", "status", "nostatus", "timing",
+        "notiming", "color",
+        "nocolor", "readonly", "noreadonly", "ask", "noask", "pretty", "typed", "raw", "json", "csv", "table",
     ]
 
     /// One word of `:set`; false when it is none.
@@ -34,6 +36,7 @@ struct ConsoleSettings {
         let isOn = !word.hasPrefix("no")
         switch isOn ? word : String(word.dropFirst(2)) {
         case "hints": showsHints = isOn
+        case "menu": showsMenu = isOn
         case "keys": completesKeys = isOn
         case "pager": usesPager = isOn
         case "status": showsStatus = isOn
@@ -49,9 +52,9 @@ struct ConsoleSettings {
     var summary: String {
         func word(_ isOn: Bool, _ name: String) -> String { isOn ? name : "no" + name }
         return [
-            word(showsHints, "hints"), word(completesKeys, "keys"), word(usesPager, "pager"),
+            word(showsHints, "hints"), word(showsMenu, "menu"), word(completesKeys, "keys"), word(usesPager, "pager"),
             word(showsStatus, "status"), word(showsTiming, "timing"), word(usesColor, "color"),
-            word(isReadOnly, "readonly"), word(!isSure, "ask"), (format ?? .typed).rawValue,
+            word(isReadOnly, "readonly"), word(!isSure, "ask"), (format ?? .pretty).rawValue,
         ].joined(separator: " ")
     }
 }

@@ -3,7 +3,12 @@ import Options
 
 enum HelpText {
     static func text(_ topic: [String], _ catalog: Catalog, _ style: ReplyStyle) -> String {
-        guard let first = topic.first else { return overview(catalog, width: max(style.width, 40)) }
+        guard var first = topic.first else { return HelpOverview.lines(style.view).written(style.view) }
+        if first.lowercased() == "lines" { return lines(catalog, width: max(style.width, 40)) }
+        var also = ""
+        if topic.count == 1, ColonCommand.names.contains(first) {
+            if catalog.find([first]) == nil { first = ":" + first } else { also = text([":" + first], catalog, style) }
+        }
         if first.hasPrefix("@") {
             let group = String(first.dropFirst()).lowercased()
             let rows = catalog.entries.values.filter { $0.group == group }.sorted { $0.name < $1.name }
@@ -14,14 +19,16 @@ enum HelpText {
         if first.hasPrefix(":") {
             let rows = colonRows.filter { $0.usage.split(separator: " ").first.map(String.init) == first.lowercased() }
             return rows.isEmpty
-                ? "There is no '\(first)'. Try help.\n" : rows.map { "\n  \($0.usage)\n  \($0.summary)\n" }.joined()
+                ? "There is no '\(first)'. Try help.\n"
+                : rows.map { "\n  \($0.usage)\n" + wrapped($0.summary, indent: 2, width: max(style.width, 40)) }
+                    .joined()
         }
         let name = topic.joined(separator: " ").uppercased()
         var rows = catalog.entries.values.filter { $0.name == name || $0.name.hasPrefix(name + " ") }
         if rows.isEmpty { rows = catalog.entries.values.filter { $0.name.hasPrefix(name) } }
         if rows.isEmpty { return "There is no command '\(name)'. Try help.\n" }
         let sorted = rows.sorted { $0.name < $1.name }
-        return sorted.map { entry($0, style, isShort: rows.count > 1) }.joined()
+        return sorted.map { entry($0, style, isShort: rows.count > 1) }.joined() + also
     }
 
     private static func entry(_ entry: Catalog.Entry, _ style: ReplyStyle, isShort: Bool) -> String {
@@ -45,22 +52,9 @@ enum HelpText {
             + ColonViews.help
     }
 
-    private static func overview(_ catalog: Catalog, width: Int) -> String {
-        let groups = catalog.groups.map { "@" + $0 }.joined(separator: " ")
-        let lines = [
-            ("help COMMAND, help @GROUP", "what a command does; groups: " + groups), ("N COMMAND", "N times"),
-            ("COMMAND | SHELL", "the reply through a shell command"),
-            ("@NODE COMMAND, @all COMMAND", "on another node, on every node"), ("connect HOST PORT, clear, quit", ""),
-        ]
-        var text = "A line is a command of the server, or one of these:\n"
-        for (usage, meaning) in lines {
-            text += "  \(usage)\n" + (meaning.isEmpty ? "" : wrapped(meaning, indent: 6, width: width))
-        }
-        for row in colonRows { text += "  \(row.usage)\n" + wrapped(row.summary, indent: 6, width: width) }
-        let keys =
-            "Keys: Tab completes, Up and Down walk the history, Ctrl-R searches it, Ctrl-C drops the line or ends what "
-            + "runs, Ctrl-Z stops the console for a while, Ctrl-D ends it. What is pasted runs when you say so."
-        return text + wrapped(keys, indent: 0, width: width)
+    private static func lines(_ catalog: Catalog, width: Int) -> String {
+        let groups = "Groups: " + catalog.groups.map { "@" + $0 }.joined(separator: " ")
+        return (ConsoleCommand.lineNotes + [groups]).map { wrapped($0, indent: 0, width: width) }.joined()
     }
 
     private static func wrapped(_ text: String, indent: Int, width: Int) -> String {

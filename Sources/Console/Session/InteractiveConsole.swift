@@ -27,6 +27,9 @@ enum InteractiveConsole {
             Terminal.printError("\(error)\n")
             if error.exitStatus == ExitStatus.authentication { return error.exitStatus }
         }
+        if let server = session.server, !session.settings.isQuiet {
+            Terminal.print(session.style.dim(server.greeting(columns: session.style.width)) + "\n")
+        }
         if session.connection?.needsAuthentication == true {
             Terminal.print("This server wants a password: AUTH [user] password\n")
         }
@@ -53,8 +56,9 @@ enum InteractiveConsole {
             }
             let isBlank = line.trimmingBlanks.isEmpty
             if !isBlank, !line.hasPrefix(" "), !Caution.isSecret(Quoting.words(of: line) ?? secretSafe(line)) {
-                editor.remember(line)
-                history?.append(line)
+                let remembered = line.utf8.contains(0x0A) ? LineWords(line).onOneLine : line
+                editor.remember(remembered)
+                history?.append(remembered)
             }
             if !isBlank { stopAhead(session.run(line: line), session, editor) }
         }

@@ -37,6 +37,7 @@ enum KeyModes {
         try walk(session, plan) { keys throws(CallFailure) in
             for key in keys {
                 switch session.format {
+                case .pretty: session.output.append(ViewText.quoted(key))
                 case .typed: session.output.append(Quoting.quoted(key))
                 case .json: JSONFormat(output: session.output).write(.bulk(key))
                 case .csv: session.output.append(Quoting.quoted(key))
@@ -69,7 +70,7 @@ enum KeyModes {
         }
     }
 
-    private static let sizes: [String: (command: String, unit: String)] = [
+    static let sizes: [String: (command: String, unit: String)] = [
         "string": ("STRLEN", "bytes"), "list": ("LLEN", "items"), "set": ("SCARD", "members"),
         "hash": ("HLEN", "fields"), "zset": ("ZCARD", "members"), "stream": ("XLEN", "entries"),
     ]

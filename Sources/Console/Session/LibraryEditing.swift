@@ -1,6 +1,5 @@
 /// `:function`: libraries of functions out of files, and through the user's editor.
 import Base
-import CEdit
 import Client
 import OS
 import Options
@@ -34,14 +33,11 @@ enum LibraryEditing {
     private static func edit(_ name: String, _ session: Session) throws -> Int32 {
         let stored = try text(of: name, session)
         let before = stored ?? Array("#!lua name=\(name)\n".utf8)
-        let path = (Environment.all["TMPDIR"] ?? "/tmp") + "/a2-library-\(String(Entropy.seed, radix: 16)).lua"
-        let quoted = "'" + path.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "'\\''") + "'"
-        // The shell's input is the text, so the editor reads the terminal that errors go to.
-        let command = "umask 077 && set -C && cat > \(quoted) && ${VISUAL:-${EDITOR:-vi}} \(quoted) <&2"
-        guard a2_run_shell(command, before, before.count) == 0 else {
+        let file = EditedFile(suffix: "lua")
+        let path = file.path
+        guard let after = try? file.edit(before) else {
             return session.fail("the editor failed; the text stays in \(path)", ExitStatus.negative)
         }
-        let after = try Files.read(path)
         session.output.append(after == before ? "nothing changed\n" : difference(before, after))
         session.finishOutput()
         if after != before {
@@ -52,7 +48,7 @@ enum LibraryEditing {
             let status = load(after, session)
             guard status == ExitStatus.success else { return session.fail("the text stays in \(path)", status) }
         }
-        _ = RawFile.remove(path)
+        file.remove()
         return ExitStatus.success
     }
 

@@ -65,14 +65,14 @@ extension Session {
             let outcome = try exchange(words, on: connection)
             (status, milliseconds) = (outcome.status, outcome.answered - started)
             if status == ExitStatus.success { rememberCredentials(words) }
-            prompt.isSubscribed = connection.isSubscribed
-            prompt.isMonitoring = connection.isMonitoring
+            prompt.isSubscribed = self.connection?.isSubscribed == true
+            prompt.isMonitoring = self.connection?.isMonitoring == true
         } catch let error as ClientError {
             return failed(.client(error), during: words)
         } catch let error as CallFailure {
             return failed(error, during: words)
         } catch { preconditionFailure("\(error)") }
-        if isInteractive, !isPiping, milliseconds >= 500 || settings.showsTiming {
+        if isInteractive, !output.isCapturing, milliseconds >= 500 || settings.showsTiming {
             output.append("(\(String(fixed: Double(milliseconds) / 1000, decimals: milliseconds < 100 ? 3 : 2))s)\n")
         }
         finishOutput()
@@ -86,8 +86,14 @@ extension Session {
     ) throws(CallFailure) -> (status: Int32, answered: Int64) {
         do { try connection.send(words) } catch { throw .client(error) }
         var (status, answered) = (ExitStatus.success, SystemClock.monotonicMilliseconds)
-        while connection.repliesAwaited > 0 {
-            guard let reply = try nextReply(connection) else { break }
+        while let connection = self.connection, connection.repliesAwaited > 0 {
+            guard let first = try nextReply(connection) else { break }
+            let reply: ReplyValue
+            do { reply = try follow(first, of: words) } catch {
+                // A MULTI that lacks this command must not go on at another node.
+                prompt.answered(words, first)
+                throw error
+            }
             answered = SystemClock.monotonicMilliseconds
             prompt.answered(words, reply)
             if reply.isError { status = ExitStatus.negative }
@@ -102,15 +108,13 @@ extension Session {
             fail("(error) " + error, ExitStatus.negative)
             return
         }
-        guard settings.usesPager, isInteractive, !isPiping else { return write(reply, of: words) }
-        output.capture()
-        write(reply, of: words)
-        page(output.captured())
+        paged { write(reply, of: words) }
     }
 
     /// In the format chosen; what is a text for people is printed as one.
     private func write(_ reply: ReplyValue, of words: [[UInt8]]) {
-        if format == .typed || format == .table, Self.isText(words), reply.bytes != nil, !reply.isError {
+        if format == .pretty, PrettyFormat(output: output, style: style).write(reply, of: words, catalog) { return }
+        if [.pretty, .typed, .table].contains(format), Self.isText(words), reply.bytes != nil, !reply.isError {
             output.append(reply.bytes ?? [])
             if reply.bytes?.last != 0x0A { output.append(0x0A) }
             return
@@ -159,6 +163,8 @@ extension Session {
         Terminal.printError(text + "\n")
         return status
     }
+
+    func fail(usageOf name: String) -> Int32 { fail("Usage: " + ConsoleCommand.named(name).usage, ExitStatus.usage) }
 
     /// `words` are the command that has no reply.
     func failed(_ failure: CallFailure, during words: [[UInt8]] = []) -> Int32 {
@@ -232,25 +238,19 @@ extension Session {
 
     // MARK: Pipes
 
-    /// "GET x | jq": what stands before a bar that stands alone outside quotes, and what behind it.
+    /// "GET x | jq": what stands before a bar that stands alone outside quotes, and what behind it. Only the console's
+    /// own commands can end in "> FILE": to XREADGROUP the sign is an argument.
     static func splitPipe(_ line: String) -> (command: String, shell: String)? {
-        let bytes = Array(line.utf8)
-        var quote: UInt8?
-        var index = 0
-        while index < bytes.count {
-            let byte = bytes[index]
-            if let open = quote {
-                if byte == UInt8(ascii: "\\") { index += 1 } else if byte == open { quote = nil }
-            } else if byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "'") {
-                quote = byte
-            } else if byte == UInt8(ascii: "|"), index > 0, bytes[index - 1] == 0x20 {
-                let command = String(decoding: bytes[..<index], as: UTF8.self).trimmingBlanks
-                let shell = String(decoding: bytes[(index + 1)...], as: UTF8.self).trimmingBlanks
-                return command.isEmpty || shell.isEmpty ? nil : (command, shell)
-            }
-            index += 1
+        let words = LineWords(line)
+        let end = words.bytes.count
+        if let bar = words.pipe {
+            let shell = words.text(bar + 1..<end).trimmingBlanks
+            return shell.isEmpty ? nil : (words.text(0..<bar).trimmingBlanks, shell)
         }
-        return nil
+        guard line.hasPrefix(":"), !line.hasPrefix(":watch"), let sign = words.ranges.dropLast().last,
+            [">", ">>"].contains(words.text(sign))
+        else { return nil }
+        return (words.text(0..<sign.lowerBound).trimmingBlanks, "cat " + words.text(sign.lowerBound..<end))
     }
 
     /// All that a line can be: a command, `@NODE COMMAND`, a view. An error is shown, and starts no shell.
@@ -258,6 +258,12 @@ extension Session {
         guard let words = Quoting.words(of: command), !words.isEmpty else {
             return fail("Invalid argument(s)", ExitStatus.usage)
         }
+        let former = settings.format
+        let wantsJSON =
+            command.hasPrefix(":")
+            && (shell.split(separator: " ").first == "jq" || shell.hasPrefix("cat >") && shell.hasSuffix(".json"))
+        if wantsJSON { settings.format = .json }
+        defer { if wantsJSON { settings.format = former } }
         isPiping = true
         output.capture()
         let status = run(words: words)
@@ -276,16 +282,6 @@ extension Session {
         Terminal.print(String(repeating: " ", count: style.width) + "\r\u{1B}[K")
     }
 
-    /// Through $PAGER when it is longer than the screen.
-    private func page(_ bytes: [UInt8]) {
-        var (rows, columns): (Int32, Int32) = (0, 0)
-        a2_terminal_size(&rows, &columns)
-        let lines = bytes.reduce(0) { $0 + ($1 == 0x0A ? 1 : 0) }
-        guard lines >= Int(rows), !output.isStopped else { return output.append(bytes) }
-        let pager = Environment.all["PAGER"].flatMap { $0.isEmpty ? nil : $0 } ?? "less -R"
-        let status = bytes.withView { a2_run_shell(pager, $0.start, $0.count) }
-        if status == 127 { output.append(bytes) }
-    }
 }
 
 extension String {

@@ -16,6 +16,11 @@ extension Session {
     /// Names for the tabulator and for errors. The cluster has 300 ms to answer.
     var nodeNames: [String] {
         readCluster(limitMilliseconds: 300)
+        return knownNodeNames
+    }
+
+    /// The same without asking.
+    var knownNodeNames: [String] {
         let names = ownNodes.map(\.label) + cluster.nodes.map(\.reading.label)
         return names.enumerated().filter { names.firstIndex(of: $0.element) == $0.offset }.map(\.element)
     }
@@ -56,9 +61,13 @@ extension Session {
 
     func run(_ words: [[UInt8]], onNodes name: String) -> Int32 {
         guard !words.isEmpty else { return fail("@\(name) stands before a command", ExitStatus.usage) }
+        if words[0].first == UInt8(ascii: ":") {
+            return fail("@\(name) stands before a command of the server; :node NODE goes to a node", ExitStatus.usage)
+        }
         if name == "all" {
             let found = readCluster()
-            return run(words, on: found.nodes.map { endpoint(of: $0) }, unaddressed: found.unaddressed)
+            defer { finishOutput() }
+            return paged { run(words, on: found.nodes.map { endpoint(of: $0) }, unaddressed: found.unaddressed) }
         }
         if let target = endpoint(named: name) { return run(words, on: [target], unaddressed: []) }
         return fail(unknownNode: name)
@@ -110,7 +119,7 @@ extension Session {
         return status
     }
 
-    private func connection(to node: Endpoint) throws(CallFailure) -> Connection {
+    func connection(to node: Endpoint) throws(CallFailure) -> Connection {
         if let known = others[OtherNode(node)], known.isOpen, known.repliesAwaited == 0 {
             // One that was closed meanwhile shows it when it is read.
             if (try? known.receive()) != nil || known.isOpen { return known }

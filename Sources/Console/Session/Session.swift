@@ -44,6 +44,12 @@ final class Session {
     var isQuitting = false
     /// What is printed goes to a shell command and not to the terminal.
     var isPiping = false
+    /// What a server has said of itself when a user connected to it.
+    private(set) var server: NodeReading?
+    /// It stays while the console goes from node to node of one cluster.
+    private(set) var colour: NodeColour?
+    /// The rest of the last reply, for `:more`.
+    var unshown: ArraySlice<UInt8> = []
 
     init(
         _ endpoint: Endpoint, settings: ConsoleSettings, nodes: NamedNodes, givenNodes: [Endpoint],
@@ -57,21 +63,23 @@ final class Session {
         self.timeoutMilliseconds = timeoutMilliseconds
         self.isInteractive = isInteractive
         self.signals = signals
+        colour = nodes.colour(of: endpoint)
         isTerminalOutput = Terminal.isTerminal(1)
         prompt = PromptState(label: endpoint.label, database: endpoint.database)
     }
 
     /// Types and quotes are for people: programs get the bytes.
     var format: ReplyFormat {
-        if isPiping, settings.format == .typed { return .raw }
-        return settings.format ?? (isTerminalOutput && !isPiping ? .typed : .raw)
+        if isPiping, settings.format == .typed || settings.format == .pretty { return .raw }
+        return settings.format ?? (isTerminalOutput && !isPiping ? .pretty : .raw)
     }
 
     var style: ReplyStyle {
         var (rows, columns): (Int32, Int32) = (0, 0)
         a2_terminal_size(&rows, &columns)
         return ReplyStyle(
-            usesColor: settings.usesColor && !isPiping, width: Int(columns), isTerminal: isTerminalOutput && !isPiping)
+            usesColor: settings.usesColor && !isPiping, width: Int(columns), isTerminal: isTerminalOutput && !isPiping,
+            isUnicode: settings.isUnicode)
     }
 
     // MARK: Connecting
@@ -91,9 +99,26 @@ final class Session {
     func connect(to other: Endpoint) throws(ClientError) {
         let made = try open(other, timeoutMilliseconds: timeoutMilliseconds)
         lost()
-        endpoint = other
-        if !cluster.nodes.contains(where: { $0.endpoint.address == other.description }) { cluster.forgetAll() }
+        (endpoint, others) = (other, [:])
+        if !cluster.nodes.contains(where: { $0.endpoint.address == other.description }) {
+            cluster.forgetAll()
+            colour = nil
+        }
+        colour = nodes.colour(of: other) ?? colour
         use(made)
+    }
+
+    /// Goes on at another node of a Redis Cluster. The connection that it leaves waits for the next redirection.
+    func move(to other: Connection) {
+        var left = endpoint
+        left.database = prompt.database
+        others[OtherNode(other.endpoint)] = nil
+        others[OtherNode(left)] = connection
+        connection = other
+        (endpoint.host, endpoint.port, endpoint.socketPath, endpoint.name) = (
+            other.endpoint.host, other.endpoint.port, nil, nil
+        )
+        prompt.connected(label: endpoint.label, database: prompt.database)
     }
 
     /// Ctrl-C, or the end of the process: asked while a connection is made.
@@ -102,21 +127,36 @@ final class Session {
     }
 
     private func open(_ target: Endpoint, timeoutMilliseconds: Int) throws(ClientError) -> Connection {
-        try Connection(
+        let made = try Connection(
             target, protocolVersion: version, timeoutMilliseconds: timeoutMilliseconds, clientName: Self.clientName,
             mayBeUnauthenticated: isInteractive, isGivenUp: Self.isSignalled)
+        let asks = isInteractive && !made.needsAuthentication
+        learnServer(asks ? try made.call("INFO", timeoutMilliseconds: self.timeoutMilliseconds) : .null, at: target)
+        return made
     }
+
+    private func learnServer(_ information: ReplyValue, at target: Endpoint) {
+        let fields = ClusterReply(information).informationFields
+        server = fields.isEmpty ? nil : NodeReading(label: target.description, address: target.description)
+        server?.take(information: fields)
+    }
+
+    /// The user's own name for the node comes first.
+    private var label: String { nodes.find(endpoint.label)?.name ?? server?.promptName ?? endpoint.label }
 
     private func use(_ made: Connection) {
         connection = made
-        prompt.connected(label: endpoint.label, database: made.endpoint.database)
+        prompt.connected(label: label, database: made.endpoint.database)
         if isInteractive, !made.needsAuthentication { learnCommands(made) }
     }
 
     /// Asks for what hints and completion need, without waiting for it.
     private func learnCommands(_ connection: Connection) {
-        connection.append([Array("COMMAND".utf8), Array("DOCS".utf8)])
-        background.append { session, reply in session.catalog.readDocs(reply) }
+        catalog = .builtIn
+        if server?.majorVersion ?? 7 >= 7 {
+            connection.append(request("COMMAND DOCS"))
+            background.append { session, reply in session.catalog.readDocs(reply) }
+        }
         connection.append([Array("COMMAND".utf8)])
         background.append { session, reply in session.catalog.readCommands(reply) }
         _ = try? connection.flush()
@@ -173,9 +213,14 @@ final class Session {
         guard let password = given.last else { return }
         endpoint.user = given.count > 1 ? given.first : nil
         endpoint.password = password
+        // They belong to the former user.
+        others = [:]
         guard let connection, connection.needsAuthentication else { return }
         connection.hasAuthenticated()
-        if isInteractive { learnCommands(connection) }
+        guard isInteractive else { return }
+        learnServer((try? ask("INFO")) ?? .null, at: endpoint)
+        prompt.label = label
+        learnCommands(connection)
     }
 
     // MARK: Asking
@@ -231,8 +276,7 @@ final class Session {
 
     /// The keys that begin with `prefix`, as many as are found within the budget; none where asking would disturb.
     func keys(beginning prefix: [UInt8], budgetMilliseconds: Int64 = 50, limit: Int = 200) -> [[UInt8]] {
-        guard settings.completesKeys, let connection, !prompt.isInTransaction, !prompt.isSubscribed,
-            !prompt.isMonitoring, !connection.needsAuthentication
+        guard settings.completesKeys, let connection, prompt.isPlain, !connection.needsAuthentication
         else { return [] }
         let deadline = SystemClock.monotonicMilliseconds + budgetMilliseconds
         var found: Set<[UInt8]> = []

@@ -23,7 +23,10 @@ enum ColonViews {
         context.database = session.prompt.database
         context.style = session.viewStyle
         context.isJSON = session.settings.format == .json
-        context.isTerminal = session.isTerminalOutput && !session.isPiping && Terminal.isTerminal(0)
+        context.isTerminal =
+            session.isTerminalOutput && !session.output.isCapturing && Terminal.isTerminal(0)
+            && session.settings.hasCursor
+        context.isReadOnly = session.settings.isReadOnly
         if !context.isTerminal {
             context.print = { text in
                 session.output.append(text)
@@ -59,11 +62,7 @@ extension Session {
         }
     }
 
-    var viewStyle: ViewStyle {
-        let style = style
-        return ViewStyle(
-            width: style.isTerminal ? style.width : 200, usesColour: style.usesColor, isUnicode: settings.isUnicode)
-    }
+    var viewStyle: ViewStyle { style.view }
 }
 
 extension ClusterEndpoint {

@@ -35,6 +35,7 @@ extension NodeReading {
         case .answering where isCutOff: ViewCell("cut off", .bad)
         case .answering:
             writeGate.isEmpty ? ViewCell("up", .good) : ViewCell("no writes", .warning)
+        case .foreign where information["role"] != nil: ViewCell(isReplica ? "replica" : "primary")
         case .foreign: ViewCell("not a2", .dim)
         case .silent: ViewCell(isRefusing ? "no access" : "down", .bad)
         }
@@ -55,6 +56,7 @@ extension NodeReading {
         case .answering where writeGate.isEmpty:
             evictionWarning.isEmpty ? nil : ViewLine("\(label): \(evictionWarning)", .warning)
         case .answering: ViewLine("\(label) takes no writes: \(writeGate)", .warning)
+        case .foreign where isShard: nil
         case .foreign(let version): ViewLine("\(label) is \(version), not an a2 node: it has no peers to tell of", .dim)
         case .silent(let reason): ViewLine((label == address ? label : "\(label) (\(address))") + ": \(reason)", .bad)
         }

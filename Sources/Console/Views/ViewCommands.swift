@@ -1,6 +1,7 @@
 /// The views as commands: `:lag`, `:digest --partitions` and the like, typed or given with -c.
 ///
-/// To add one: a row of Options/ConsoleCommands and one here, a question in `ClusterQuestions`, a view. All take --json and --timeout.
+/// To add one: a row of Options/ConsoleCommands and one here, and a `Survey`, or a question in `ClusterQuestions` with
+/// its view. All take --json and --timeout.
 import Base
 import Glibc
 import OS
@@ -16,6 +17,7 @@ struct ViewContext {
     var isJSON = false
     /// Standard input and output are a terminal, so that `:top` may take it.
     var isTerminal = false
+    var isReadOnly = false
     var isStopped: () -> Bool = { false }
     var print: (String) -> Void = { Terminal.print($0) }
 }
@@ -62,6 +64,16 @@ struct ViewCommand: Sendable {
             run: { $0.show($0.questions.meta($0.key, all: $0.has("all"))) }),
         ViewCommand("map", flags: ["dot"], run: map),
         ViewCommand("probe", valued: ["from", "limit"], run: probe),
+        ViewCommand("versions", run: { $0.run(VersionSurvey(), rowsMax: .max) }),
+        ViewCommand("past", valued: ["since"], run: SurveyCommands.past),
+        ViewCommand("events", flags: ["all"], valued: ["since"], run: SurveyCommands.events),
+        ViewCommand("slow", flags: ["all"], valued: ["since"], run: SurveyCommands.slow),
+        ViewCommand("clients", flags: ["all", "blocked"], valued: ["by"], run: SurveyCommands.clients),
+        ViewCommand("memory", flags: ["all"], valued: ["limit"], run: SurveyCommands.memory),
+        ViewCommand("hot", flags: ["all"], valued: ["monitor"], run: SurveyCommands.hot),
+        ViewCommand(
+            "groups", takesKey: true,
+            run: { $0.run(GroupSurvey(key: $0.key), database: $0.context.database, rowsMax: .max) }),
     ]
 
     static func named(_ name: String) -> ViewCommand? { all.first { $0.name == name } }
@@ -75,7 +87,7 @@ struct ViewCommand: Sendable {
 }
 
 /// One call of a view.
-private struct ViewInvocation {
+struct ViewInvocation {
     let context: ViewContext
     let questions: ClusterQuestions
     private(set) var key: [UInt8] = []
@@ -124,10 +136,12 @@ private struct ViewInvocation {
 
     func value(_ flag: String) -> String? { values[flag] }
 
-    func milliseconds(_ flag: String) throws(ViewUsage) -> Int64? {
+    func milliseconds(_ flag: String, hoursMax: Int = 1) throws(ViewUsage) -> Int64? {
         guard let text = values[flag] else { return nil }
-        guard let duration = parseDuration(text), duration >= .milliseconds(10), duration <= .seconds(3600) else {
-            throw ViewUsage(description: "--\(flag) takes a time from 10ms to 1h such as 500ms or 2s, not '\(text)'")
+        guard let duration = parseDuration(text), duration >= .milliseconds(10), duration <= .seconds(3600 * hoursMax)
+        else {
+            throw ViewUsage(
+                description: "--\(flag) takes a time from 10ms to \(hoursMax)h such as 500ms or 2s, not '\(text)'")
         }
         let parts = duration.components
         return parts.seconds * 1000 + parts.attoseconds / 1_000_000_000_000_000
@@ -197,21 +211,16 @@ private func top(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     let watch = ClusterWatch(invocation.questions.gatherer)
     if let interval = try invocation.milliseconds("interval") { watch.refreshMilliseconds = interval }
     let context = invocation.context
-    if context.isTerminal, !context.isJSON,
-        let status = ViewTopScreen.run(watch, context.style, isStopped: context.isStopped)
-    {
-        return status
-    }
+    let session = ViewTopSession(watch, context)
+    defer { session.close() }
+    if context.isTerminal, !context.isJSON, let status = ViewTopScreen.run(session) { return status }
     // Once, for a script: when the digests have been compared, and what differed has been looked at again.
     watch.isHurried = true
-    var session = ViewTopSession(watch)
     while !context.isStopped() {
-        watch.turn(SystemClock.monotonicMilliseconds)
-        session.update()
-        if watch.isComplete { break }
-        ClusterPoll.sleep(until: watch.links, timeoutMilliseconds: 20)
+        _ = session.turn()
+        if session.isComplete { break }
+        ClusterPoll.sleep(until: session.links, timeoutMilliseconds: 20)
     }
-    defer { watch.close() }
-    guard let view = session.view(SystemClock.monotonicMilliseconds) else { return ExitStatus.negative }
+    guard let view = session.view(context.style) else { return ExitStatus.negative }
     return invocation.show(view)
 }

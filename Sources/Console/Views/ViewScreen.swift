@@ -59,9 +59,9 @@ final class ViewScreen {
         // Each line clears what stood behind it: without that the screen would flicker.
         var text = "\u{1B}[H"
         for (index, line) in lines.enumerated() {
-            text += (index > 0 ? "\r\n" : "") + line.written(style) + "\u{1B}[K"
+            text += (index > 0 ? "\r\n" : "") + line.written(style) + (line.width < style.width ? "\u{1B}[K" : "")
         }
-        Terminal.print(text + "\u{1B}[J")
+        Terminal.print(text)
     }
 
     /// Keys that have been pressed; nil at the end of the terminal.
@@ -73,60 +73,4 @@ final class ViewScreen {
         if count < 0 { return errno == EINTR || errno == EAGAIN ? [] : nil }
         return count == 0 ? nil : ViewTopSession.keys(Array(bytes.prefix(count)))
     }
-}
-
-enum ViewTopScreen {
-    /// Until the user leaves. The status for a script: that of the last reading.
-    static func run(_ watch: ClusterWatch, _ style: ViewStyle, isStopped: () -> Bool) -> Int32? {
-        guard var screen = ViewScreen() else { return nil }
-        var session = ViewTopSession(watch)
-        var (size, isNew, raised) = ((width: 0, height: 0), true, Int32(0))
-        defer {
-            screen.restore()
-            watch.close()
-            if raised > 0 { kill(getpid(), raised) }
-        }
-        while true {
-            let now = SystemClock.monotonicMilliseconds
-            if !session.isPaused, watch.turn(now) { isNew = true }
-            session.update()
-            let current = ViewScreen.size
-            if current != size { (size, isNew) = (current, true) }
-            var style = style
-            style.width = size.width
-            let view = session.view(now)
-            if isNew {
-                let waiting = [ViewLine("asking the nodes…", .dim)]
-                screen.draw(view?.screen(height: size.height, style) ?? waiting, style)
-            }
-            isNew = false
-            // Short enough to notice another size of the terminal and signals.
-            let due = session.isPaused ? 100 : min(max(watch.dueMilliseconds - now, 0), 100)
-            ClusterPoll.sleep(
-                until: session.isPaused ? [] : watch.links, others: [0], timeoutMilliseconds: due)
-            if let signal = screen.pendingSignal() {
-                raised = signal
-                return 128 + signal
-            }
-            guard let keys = screen.keys(), !isStopped() else { return status(view) }
-            for key in keys {
-                isNew = true
-                if key == .character(Self.suspendKey) {
-                    screen.restore()
-                    a2_terminal_suspend()
-                    guard let again = ViewScreen() else { return status(view) }
-                    screen = again
-                    continue
-                }
-                if session.press(key, offsetMax: view?.offsetMax(height: size.height, style) ?? 0) {
-                    return status(view)
-                }
-            }
-        }
-    }
-
-    /// Ctrl-Z.
-    private static let suspendKey: UInt8 = 26
-
-    private static func status(_ view: ViewTop?) -> Int32 { view?.status ?? ExitStatus.negative }
 }

@@ -6,8 +6,12 @@
 /// What a cell says besides its text. Without colour the text says it alone.
 enum ViewTone: Equatable {
     case plain, dim, strong, good, warning, bad
+    /// Of a key or a field; of a word of the syntax or a number; of what has changed.
+    case name, keyword, marked
 
-    fileprivate var escape: String {
+    func paint(_ text: String) -> String { self == .plain ? text : escape + text + "\u{1B}[0m" }
+
+    private var escape: String {
         switch self {
         case .plain: ""
         case .dim: "\u{1B}[2m"
@@ -15,6 +19,9 @@ enum ViewTone: Equatable {
         case .good: "\u{1B}[32m"
         case .warning: "\u{1B}[33m"
         case .bad: "\u{1B}[1;31m"
+        case .name: "\u{1B}[36m"
+        case .keyword: "\u{1B}[35m"
+        case .marked: "\u{1B}[7m"
         }
     }
 }
@@ -58,7 +65,7 @@ struct ViewLine: Equatable {
             guard room > 0 else { break }
             let kept = ViewText.cut(cell.text, to: room, isUnicode: style.isUnicode)
             room -= ViewText.width(kept)
-            text += style.usesColour && cell.tone != .plain ? cell.tone.escape + kept + "\u{1B}[0m" : kept
+            text += style.usesColour ? cell.tone.paint(kept) : kept
         }
         // Spaces at the end of a line would be copied with it.
         guard !style.usesColour else { return text }
@@ -70,6 +77,15 @@ struct ViewLine: Equatable {
 extension [ViewLine] {
     /// Each line with its end.
     func written(_ style: ViewStyle) -> String { map { $0.written(style) + "\n" }.joined() }
+
+    /// These lines in `width` columns, and others at their right.
+    func beside(_ others: [ViewLine], width: Int) -> [ViewLine] {
+        (0..<Swift.max(count, others.count)).map { row in
+            let left = row < count ? self[row] : .empty
+            guard row < others.count else { return left }
+            return ViewLine(left.cells + [ViewCell(ViewText.padded("", to: width - left.width))] + others[row].cells)
+        }
+    }
 
     /// Sentences are broken between words instead of being cut; what continues one is indented.
     func wrapped(_ style: ViewStyle) -> [ViewLine] { flatMap { $0.wrapped(style) } }
@@ -98,12 +114,15 @@ struct ViewColumn {
     var isWhole = false
     /// 0 stays whatever the width; of the others the highest leaves first.
     var rank = 0
+    /// Others leave for it only until it has this width; then it is cut.
+    var sufficientWidth = Int.max
 }
 
 struct ViewTable {
     var columns: [ViewColumn]
     var rows: [[ViewCell]] = []
     var hasTitles = true
+    var hidesEmptyColumns = false
     var indent = 0
 
     private static let gap = 2
@@ -116,9 +135,13 @@ struct ViewTable {
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
         var shown = Array(columns.indices)
+        if hidesEmptyColumns {
+            shown.removeAll { column in rows.allSatisfy { column >= $0.count || $0[column].text.isEmpty } }
+        }
         var widths = columns.indices.map(naturalWidth)
         func total() -> Int { shown.reduce(0) { $0 + widths[$1] } + max(shown.count - 1, 0) * Self.gap + indent }
-        while total() > style.width, let rank = shown.map({ columns[$0].rank }).max(), rank > 0,
+        func spare() -> Int { shown.reduce(0) { $0 + max(widths[$1] - columns[$1].sufficientWidth, 0) } }
+        while total() - spare() > style.width, let rank = shown.map({ columns[$0].rank }).max(), rank > 0,
             let leaving = shown.last(where: { columns[$0].rank == rank })
         {
             shown.removeAll { $0 == leaving }

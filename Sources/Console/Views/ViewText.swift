@@ -1,5 +1,6 @@
 /// How wide text stands in a terminal, and how it is made to fit: what every view measures by.
 import Base
+import Client
 
 enum ViewText {
     /// Columns of a terminal; 0 for what combines with the character before it.
@@ -49,7 +50,7 @@ enum ViewText {
         return String(kept)
     }
 
-    private static func isControl(_ scalar: Unicode.Scalar) -> Bool {
+    static func isControl(_ scalar: Unicode.Scalar) -> Bool {
         scalar.value < 0x20 || 0x7F..<0xA0 ~= scalar.value || 0x2028...0x202E ~= scalar.value
     }
 
@@ -62,34 +63,23 @@ enum ViewText {
 
     static func quoted(_ bytes: [UInt8]) -> String {
         // Whole characters of UTF-8 stay readable; what is none is spelled byte by byte.
-        let text = String(decoding: bytes, as: UTF8.self)
-        let isText = Array(text.utf8) == bytes && !text.unicodeScalars.contains { $0.value > 0x7E && isControl($0) }
+        guard let text = String(validating: bytes, as: UTF8.self), text.unicodeScalars.count < bytes.count else {
+            return Quoting.quoted(bytes)
+        }
         var result = "\""
-        for byte in bytes {
-            switch byte {
-            case UInt8(ascii: "\""): result += "\\\""
-            case UInt8(ascii: "\\"): result += "\\\\"
-            case 10: result += "\\n"
-            case 13: result += "\\r"
-            case 9: result += "\\t"
-            case 32..<127: result.unicodeScalars.append(Unicode.Scalar(byte))
-            default:
-                if isText, byte >= 128 { continue }
-                result += "\\x" + hexadecimal(byte)
+        for scalar in text.unicodeScalars {
+            if isHidden(scalar) || scalar == "\"" || scalar == "\\" {
+                result += Quoting.quoted(Array(scalar.utf8)).dropFirst().dropLast()
+            } else {
+                result.unicodeScalars.append(scalar)
             }
         }
-        guard isText, bytes.contains(where: { $0 >= 128 }) else { return result + "\"" }
-        return "\"" + text.unicodeScalars.map { escaped($0) }.joined() + "\""
+        return result + "\""
     }
 
-    private static func escaped(_ scalar: Unicode.Scalar) -> String {
-        if scalar.value >= 128 { return String(Character(scalar)) }
-        return String(quoted([UInt8(scalar.value)]).dropFirst().dropLast())
-    }
-
-    private static func hexadecimal(_ byte: UInt8) -> String {
-        let digits = String(byte, radix: 16)
-        return byte < 16 ? "0" + digits : digits
+    /// It would steer the terminal, or let two different texts look the same. The joiner of emoji does neither.
+    static func isHidden(_ scalar: Unicode.Scalar) -> Bool {
+        isControl(scalar) || !scalar.isASCII && scalar.value != 0x200D && scalar.properties.generalCategory == .format
     }
 }
 
@@ -106,6 +96,11 @@ enum ViewNumber {
         return "\(seconds / 86_400) d \(seconds / 3600 % 24) h"
     }
 
+    /// For what is known to the second.
+    static func duration(seconds: Int64) -> String {
+        seconds < 60 ? "\(seconds) s" : duration(milliseconds: min(seconds, 1 << 50) * 1000)
+    }
+
     /// "950", "12.3k", "4.0M".
     static func count(_ value: Int64) -> String {
         let units: [(Double, String)] = [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k")]
@@ -115,6 +110,17 @@ enum ViewNumber {
             return (value < 0 ? "-" : "") + String(fixed: magnitude / size, decimals: 1) + name
         }
         return "\(value)"
+    }
+
+    /// "1 key", "12.3k keys".
+    static func count(_ value: some BinaryInteger, _ noun: String) -> String {
+        "\(count(Int64(value))) \(noun)\(value == 1 ? "" : "s")"
+    }
+
+    /// "0.4%", "37%".
+    static func share(_ part: Int64, of whole: Int64) -> String {
+        let percent = Double(part) * 100 / Double(max(whole, 1))
+        return String(fixed: percent, decimals: percent < 0.1 && part > 0 ? 2 : percent < 10 ? 1 : 0) + "%"
     }
 
     /// "512 B", "1.5 KB", "2.0 GB".
@@ -156,6 +162,13 @@ extension ViewNumber {
     /// "15:31:02", UTC.
     static func timeOfDay(unixMilliseconds: Int64) -> String {
         String(moment(unixMilliseconds: unixMilliseconds).dropFirst(11).prefix(8))
+    }
+
+    /// With month and day where it is more than half a day ago.
+    static func time(unixMilliseconds: Int64, now: Int64) -> String {
+        let day =
+            unixMilliseconds < now - 43_200_000 ? moment(unixMilliseconds: unixMilliseconds).dropFirst(5).prefix(6) : ""
+        return day + timeOfDay(unixMilliseconds: unixMilliseconds)
     }
 
     /// Of the Gregorian calendar, counted from a year that begins in March so that leap days come last.

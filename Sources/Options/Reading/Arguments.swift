@@ -187,7 +187,8 @@ public struct Arguments: Sendable {
         // A flag where a value belongs is a value forgotten. One that is meant has the spelling with '='.
         guard let next = rest.first, !isKnownFlag(next) else {
             let meant = rest.first.map { "; if '\($0)' is meant, write --\(flag.name)=\($0)" } ?? ""
-            throw usage("\(spelled) needs a value: \(placeholder)" + meant)
+            throw usage(
+                "\(spelled) needs a value: \(placeholder)" + (flag.adviceWithoutValue.map { "; " + $0 } ?? meant))
         }
         rest = rest.dropFirst()
         given.append((flag.name, next))

@@ -28,6 +28,8 @@ public struct CommandFlag: Sendable {
     /// The heading it stands under in help.
     public let section: String
     public let summary: String
+    /// For a letter that takes no value in another program.
+    private(set) var adviceWithoutValue: String?
 
     public init(
         _ name: String, letter: Character? = nil, value: String? = nil, words: [String] = [],
@@ -46,6 +48,12 @@ public struct CommandFlag: Sendable {
     /// `-p, --port PORT`.
     public var spelling: String {
         (letter.map { "-\($0), " } ?? "") + "--" + name + (value.map { " " + $0 } ?? "")
+    }
+
+    func withoutValue(advise text: String) -> CommandFlag {
+        var flag = self
+        flag.adviceWithoutValue = text
+        return flag
     }
 }
 

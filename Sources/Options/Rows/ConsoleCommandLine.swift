@@ -9,10 +9,13 @@ extension Subcommand {
         description: "Without a command, reads lines from the terminal, with completion, hints and history, or from "
             + "standard input. With one, runs it and ends: what follows the first operand belongs to the command, so "
             + "flags stand before it. NODE is a name from [console.nodes] of the configuration file, or a URI. Lines "
-            + "may be commands of the server, of the console (:help lists them), or either behind @NODE or @all.",
+            + "may be commands of the server, of the console (:help lists them), or either behind @NODE or @all. "
+            + "The server may also be Redis, Valkey or a cluster of them: MOVED and ASK are followed.",
         examples: [
             ("a2 console", "talk to 127.0.0.1:6379"),
             ("a2 console -p 7000 SET greeting hello", "run one command"),
+            ("a2 console -c :top", "what is wrong, since when and why; -c :help lists all views"),
+            ("a2 console -c :memory -c :hot", "what fills the server, and which keys are used most"),
             ("a2 console --node paris:6379 --node tokyo:6379 -c :lag", "show how far each node is behind"),
             ("a2 console --json HGETALL user:1", "print a reply as JSON"),
         ],
@@ -22,7 +25,8 @@ extension Subcommand {
                 ("A2_CONFIG", "The file with [console.nodes]; default: as for a2 serve."),
                 ("A2_CONSOLE_HISTORY", "The history file; empty for none."),
                 ("A2_CONSOLE_RC", "The file of lines that run first."),
-                ("PAGER", "Shows replies longer than the screen."),
+                ("EDITOR", "The editor of :edit and Ctrl-X Ctrl-E, unless VISUAL names one."),
+                ("PAGER", "Shows replies longer than the screen; without it :more does."),
             ],
             files: [
                 ("~/.a2console_history", "Lines typed before, without those that carry secrets."),
@@ -33,7 +37,8 @@ extension Subcommand {
     private static let consoleFlags: [CommandFlag] = [
         CommandFlag(
             "command", letter: "c", value: "COMMAND", isRepeatable: true, section: "What runs",
-            "Run a line as if typed; may be repeated."),
+            "Run a line as if typed; may be repeated."
+        ).withoutValue(advise: ConsoleCommand.clusterFlagAdvice),
         CommandFlag("database", letter: "n", value: "N", section: "Connection", "Database to select."),
         CommandFlag("ipv4", letter: "4", section: "Connection", "Of a name's addresses, try those of IPv4 first."),
         CommandFlag("ipv6", letter: "6", section: "Connection", "Of a name's addresses, try those of IPv6 first."),
@@ -63,7 +68,7 @@ extension Subcommand {
             "yes", section: "What runs",
             "Do not ask before commands that destroy much, nor before running pasted lines."),
         CommandFlag("raw", section: "Output", "Print replies without quotes and numbering."),
-        CommandFlag("no-raw", section: "Output", "Print replies with quotes and numbering, even to a file."),
+        CommandFlag("no-raw", section: "Output", "Print replies as redis-cli does on a terminal, even to a file."),
         CommandFlag(
             "delimiter", letter: "d", value: "TEXT", section: "Output",
             "What stands between the elements of a raw reply. Default: the end of a line."),

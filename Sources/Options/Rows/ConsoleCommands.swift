@@ -17,13 +17,17 @@ public struct ConsoleCommand: Sendable {
 
     private init(_ name: String, _ summary: String) { self.init(name, "", summary) }
 
+    /// For a user who writes -c as for redis-cli.
+    public static let clusterFlagAdvice = "a cluster needs no -c here, MOVED and ASK are always followed"
+
     /// Of the console itself.
     public static let own: [ConsoleCommand] = [
         ConsoleCommand("help", "[COMMAND | @GROUP | :COMMAND]", "Shows help."),
         ConsoleCommand(
             "set", "[OPTION ...]",
-            "Shows or changes how the console behaves: hints, keys, pager, status, timing, color, readonly, ask, or one of "
-                + "the formats typed, raw, json, csv, table; 'no' in front of one of the former switches it off."),
+            "Shows or changes how the console behaves: hints, menu, keys, pager, status, timing, color, readonly, ask, or one of "
+                + "the formats pretty, typed (as redis-cli), raw, json, csv, table; 'no' in front of one of the former switches it off."
+        ),
         ConsoleCommand(
             "connect", "NODE | HOST PORT | URI",
             "Connects to another server; where that fails, the connection there is stays."),
@@ -32,6 +36,17 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand(
             "function", "edit LIBRARY | load FILE ...",
             "Opens a library of functions in $EDITOR, shows what changed and loads it; or loads libraries from files."),
+        ConsoleCommand(
+            "show", "KEY [--json]",
+            "Shows a key of every type with its size and time to live; of a collection up to 1000 elements."),
+        ConsoleCommand(
+            "edit", "KEY",
+            "Opens a string, hash, list, set or sorted set in $EDITOR and writes it under WATCH. The key keeps its time "
+                + "to live. Where it has changed meanwhile, asks whether to merge, overwrite or drop."),
+        ConsoleCommand("more", "[all]", "Shows the next screen of a long reply, or all that is left of it."),
+        ConsoleCommand(
+            "watch", "TIME [N] COMMAND",
+            "Runs a command or a view every TIME, until Ctrl-C or N times, and marks what has changed."),
         ConsoleCommand("named", "Lists the nodes that have a name."),
         ConsoleCommand("timing", "Switches the time of every reply on or off."),
         ConsoleCommand("history", "[N]", "Shows the last lines of the history."),
@@ -41,7 +56,9 @@ public struct ConsoleCommand: Sendable {
     /// Views of the cluster: the node that is asked tells of the others. All take --json and --timeout.
     public static let views: [ConsoleCommand] = [
         ConsoleCommand(
-            "top", "[--interval TIME]", "Shows all nodes at once, live: lag, digests, rates, queues, clocks."),
+            "top", "[--interval TIME]",
+            "Shows all nodes at once, live: what is wrong, since when and why, then rates, lag and events. The keys 1 to "
+                + "7 choose a pane, r repairs, w saves the screen, ? lists the others. In a script it prints once."),
         ConsoleCommand("nodes", "Shows who is there and how each does."),
         ConsoleCommand(
             "lag", "[--watch TIME]", "Shows how far each node is behind each other, in time and frames."),
@@ -54,6 +71,26 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand(
             "probe", "[--from NODE] [--limit TIME]",
             "Writes a marker on each node and measures when the others show it."),
+        ConsoleCommand(
+            "versions", "Shows the vector clocks: the latest write of each replica that each node has applied."),
+        ConsoleCommand("past", "[--since TIME]", "Shows the last hour of each node: rates, lag, memory, clients."),
+        ConsoleCommand("events", "[--since TIME] [--all]", "Shows the notices and slow commands of all nodes by time."),
+        ConsoleCommand(
+            "slow", "[--since TIME] [--all]", "Shows the slow logs of all nodes, the slowest command first."),
+        ConsoleCommand(
+            "clients", "[--by memory|rate|idle] [--blocked] [--all]",
+            "Shows the clients of all nodes, and what the blocked ones wait for. In :top, k closes a connection."),
+        ConsoleCommand(
+            "memory", "[--limit TIME] [--all]",
+            "Shows what fills the database, by prefix: a guess at once, refined until every key is measured, TIME is over "
+                + "or Ctrl-C is pressed. Of a Redis Cluster it adds up all shards."),
+        ConsoleCommand(
+            "hot", "[--monitor TIME] [--all]",
+            "Shows the keys used most in the last seconds. Redis and Valkey do not keep them: --monitor listens to "
+                + "MONITOR for TIME, which can halve their throughput meanwhile."),
+        ConsoleCommand(
+            "groups", "KEY",
+            "Shows the consumer groups of a stream: what is pending with which consumer, as each node knows it."),
     ]
 
     public static func named(_ name: String) -> ConsoleCommand {
@@ -63,23 +100,28 @@ public struct ConsoleCommand: Sendable {
         return row
     }
 
+    /// For the manual and `:help lines`.
+    public static let lineNotes: [String] = [
+        "A line is a command of the server, or one of these:",
+        "help COMMAND or help @GROUP shows what a command does; connect HOST PORT goes elsewhere; clear and "
+            + "quit do what they say.",
+        "N COMMAND runs a command N times. COMMAND | SHELL sends the reply, or a view, through a shell command.",
+        "VIEW > FILE saves a view, VIEW >> FILE appends it. A view is JSON where it goes to jq or to a file named .json.",
+        "A line goes on while a quote is open. Ctrl-X Ctrl-E opens it in the editor. Grey text behind the cursor "
+            + "is the syntax, or a line of the history, which the right arrow takes.",
+        "The prompt has the colour of its node: in [console.nodes] write prod = { uri = \"10.0.0.1\", color = "
+            + "\"red\" }. There are red, green, yellow, blue, magenta and cyan.",
+        "@NODE COMMAND runs it on another node: its name in the views or in [console.nodes], its id or its "
+            + "address. @all COMMAND runs it on every node that the views show.",
+        "Tab completes commands, their words and keys; Ctrl-R searches the history, Ctrl-C drops the line or "
+            + "ends what runs. What is pasted waits: one line for Return, several for an answer.",
+    ]
+
     /// For the manual.
     static var manualSections: [(heading: String, paragraphs: [String])] {
         func lines(_ rows: [ConsoleCommand]) -> [String] { rows.map { $0.usage + ": " + $0.summary } }
         return [
-            (
-                "Lines",
-                [
-                    "A line is a command of the server, or one of these:",
-                    "help COMMAND or help @GROUP shows what a command does; connect HOST PORT goes elsewhere; clear and "
-                        + "quit do what they say.",
-                    "N COMMAND runs a command N times. COMMAND | SHELL sends the reply, or a view, through a shell command.",
-                    "@NODE COMMAND runs it on another node: its name in the views or in [console.nodes], its id or its "
-                        + "address. @all COMMAND runs it on every node that the views show.",
-                    "Tab completes commands, their words and keys; Ctrl-R searches the history, Ctrl-C drops the line or "
-                        + "ends what runs. What is pasted waits: one line for Return, several for an answer.",
-                ]
-            ),
+            ("Lines", lineNotes),
             ("Commands of the console", lines(own)),
             (
                 "Views of the cluster",

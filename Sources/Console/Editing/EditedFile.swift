@@ -1,0 +1,31 @@
+/// A text on its way through the user's editor, in a file that only the user can read.
+import CEdit
+import OS
+
+struct EditFailure: Error, CustomStringConvertible {
+    let description: String
+
+    init(_ description: String) { self.description = description }
+}
+
+struct EditedFile {
+    let path: String
+
+    /// Editors choose their colours by the suffix.
+    init(suffix: String) {
+        path = (Environment.all["TMPDIR"] ?? "/tmp") + "/a2-edit-\(String(Entropy.seed, radix: 16)).\(suffix)"
+    }
+
+    func edit(_ text: [UInt8]) throws -> [UInt8] {
+        remove()
+        let quoted = "'" + path.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "'\\''") + "'"
+        // A command of the shell, as git takes it: it may have arguments and quotes.
+        let editor = ["VISUAL", "EDITOR"].compactMap { Environment.all[$0] }.first { !$0.isEmpty } ?? "vi"
+        // The shell's input is the text, so the editor reads the terminal that errors go to.
+        let command = "umask 077 && set -C && cat > \(quoted) && \(editor) \(quoted) <&2"
+        guard a2_run_shell(command, text, text.count) == 0 else { throw EditFailure("the editor failed") }
+        return try Files.read(path)
+    }
+
+    func remove() { _ = RawFile.remove(path) }
+}

@@ -1,0 +1,133 @@
+/// `:edit KEY`: the value goes through the user's editor, and is written only over the value that the user has seen.
+///
+/// WATCH begins when the editor has ended, and the value is read again under it: a connection that was closed during a
+/// long edit loses nothing. Whatever fails, the user's text stays in its file.
+import Client
+import Options
+import RESP
+
+struct KeyEditing {
+    private let session: Session
+    private let key: [UInt8]
+    private let file: EditedFile
+    /// What the user's text was made from.
+    private var base: EditableValue
+
+    private static let elementsMax: Int64 = 100_000
+
+    @Sendable
+    static func run(_ session: Session, _ words: [[UInt8]]) -> Int32 {
+        guard words.count == 1 else { return session.fail(usageOf: "edit") }
+        if session.settings.isReadOnly { return session.fail("read-only: :edit writes", ExitStatus.negative) }
+        guard session.prompt.isPlain, !session.prompt.isWatching else {
+            return session.fail(":edit cannot write inside WATCH, MULTI, SUBSCRIBE or MONITOR", ExitStatus.usage)
+        }
+        var path: String?
+        do {
+            var editing = try KeyEditing(words[0], session)
+            path = editing.file.path
+            session.output.append(try editing.run() + "\n")
+            editing.file.remove()
+            session.finishOutput()
+            return ExitStatus.success
+        } catch {
+            let status =
+                (error as? CallFailure).map { session.failed($0) } ?? session.fail("\(error)", ExitStatus.negative)
+            return path.map { session.fail("the text stays in \($0)", status) } ?? status
+        }
+    }
+
+    private init(_ key: [UInt8], _ session: Session) throws {
+        (self.key, self.session) = (key, session)
+        let type = try session.askOwner(request("TYPE", key)).text ?? ""
+        guard let form = type == "none" ? .string : EditableValue.Form(rawValue: type) else {
+            throw EditFailure("a \(ViewText.plain(type)) cannot be edited")
+        }
+        if form != .string, let words = ClusterKey.sizeRequest(type: type, key),
+            try session.askOwner(words).integer ?? 0 > Self.elementsMax
+        {
+            throw EditFailure("a \(type) of more than \(Self.elementsMax) elements cannot be edited")
+        }
+        base = EditableValue(form, reply: try session.askOwner(form.readRequest(key)))
+        let text = base.text
+        if form == .string, text.contains(0) || String(validating: text, as: UTF8.self) == nil { base.form = .binary }
+        file = EditedFile(suffix: IndentedJSON.isDocument(text) ? "json" : "txt")
+    }
+
+    /// What became of it, for the user.
+    private mutating func run() throws -> String {
+        let text = try file.edit(base.text)
+        if text == base.text { return "nothing changed" }
+        var wanted = try value(of: text)
+        while let current = try write(wanted) {
+            let what = current.rows.isEmpty ? "deleted meanwhile, with its time to live" : "changed meanwhile" + author
+            switch try choice("\(what): (m)erge, (o)verwrite, (d)rop? ", "mod", else: what) {
+            case "d": return "dropped"
+            case "m":
+                let merged = LineMerge.merge(base: base.text, mine: wanted.text, theirs: current.text)
+                wanted = try value(of: LineMerge.hasMarks(merged) ? try file.edit(merged) : merged)
+            default: break
+            }
+            base = current
+        }
+        return wanted.rows.isEmpty ? "deleted: no element is left" : "written"
+    }
+
+    /// Opens the editor again until the text makes sense.
+    private func value(of first: [UInt8]) throws -> EditableValue {
+        var text = first
+        while true {
+            do throws(EditFailure) {
+                if LineMerge.hasMarks(text), !LineMerge.hasMarks(base.text) {
+                    throw EditFailure("the marks of the merge are still there")
+                }
+                return try EditableValue(base.form, text: text)
+            } catch {
+                guard try choice("\(error): (e)dit again, (q)uit? ", "eq", else: "\(error)") == "e" else {
+                    throw EditFailure("not written")
+                }
+                text = try file.edit(text)
+            }
+        }
+    }
+
+    private func choice(_ question: String, _ letters: String, else reason: String) throws -> Character {
+        while let answer = session.askLine?(question) {
+            if let letter = answer.lowercased().first, letters.contains(letter) { return letter }
+        }
+        throw EditFailure("not written: " + reason)
+    }
+
+    /// Nil when it is written; else the value that another client has made meanwhile.
+    private func write(_ wanted: EditableValue) throws -> EditableValue? {
+        // A key can be touched and stay the same.
+        for _ in 0..<10 {
+            _ = try session.askOwner(request("WATCH", key))
+            // Not `session.ask` alone, which would go on over a new connection that watches nothing.
+            guard let connection = session.connection else { break }
+            func ask(_ words: [[UInt8]], undo: String) throws -> ReplyValue {
+                let reply = try session.ask(words, on: connection)
+                guard let error = reply.errorText ?? reply.elements?.compactMap(\.errorText).first else { return reply }
+                _ = try session.ask(request(undo), on: connection)
+                throw EditFailure(ViewText.plain(error))
+            }
+            let current = EditableValue(base.form, reply: try ask(base.form.readRequest(key), undo: "UNWATCH"))
+            guard current == base else {
+                _ = try session.ask("UNWATCH")
+                return current
+            }
+            _ = try ask(request("MULTI"), undo: "UNWATCH")
+            for words in wanted.commands(from: base, key: key) { _ = try ask(words, undo: "DISCARD") }
+            if try !ask(request("EXEC"), undo: "UNWATCH").isNull { return nil }
+        }
+        throw EditFailure("not written: other clients write the key all the time")
+    }
+
+    /// " by node-2", where the server knows it.
+    private var author: String {
+        guard session.server?.promptName != nil, base.form.type == "string",
+            let id = (try? session.ask(request("A2.META", key)))?["replica"]?.text?.prefix(while: \.isNumber)
+        else { return "" }
+        return " by " + (session.endpoint(named: String(id))?.label ?? "node \(id)")
+    }
+}

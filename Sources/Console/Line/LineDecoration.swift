@@ -1,0 +1,103 @@
+/// What is drawn over and around the line that libedit has drawn: colours, grey text behind it, a menu below.
+///
+/// libedit knows nothing of it, and finds the same letters in the same cells. All moves are relative, because a position
+/// that the terminal keeps is wrong once the screen has scrolled.
+struct LineDecoration {
+    /// Cells from the beginning of the prompt.
+    private let start: Int
+    private let cursor: Int
+    private let end: Int
+    private let style: ViewStyle
+    private let rowsBelow: Int
+
+    /// Nil where the cells are not certain: libedit spells control characters out, a wide letter does not fit into the
+    /// last column, and the beginning of a very long line has left the screen.
+    init?(prompt: String, before: String, behind: String, _ style: ViewStyle, height: Int) {
+        var cell = 0
+        for scalar in (prompt + before + behind).unicodeScalars {
+            let width = displayWidth(scalar)
+            if width == 0 || ViewText.isControl(scalar) || cell % style.width + width > style.width { return nil }
+            cell += width
+            if cell >= style.width * height { return nil }
+        }
+        (start, cursor, end) = (displayWidth(prompt), cell - displayWidth(behind), cell)
+        rowsBelow = height - 1 - cell / style.width
+        self.style = style
+    }
+
+    /// Counted from the prompt's. A wide letter that does not fit into a row begins the next.
+    static func cursorRow(behind text: String, on letter: Unicode.Scalar?, columns: Int) -> Int {
+        func place(_ cell: Int, _ width: Int) -> Int { cell % columns + width > columns ? cell + 1 : cell }
+        let cell = text.unicodeScalars.reduce(0) { place($0, displayWidth($1)) + displayWidth($1) }
+        return place(cell, letter.map(displayWidth) ?? 0) / columns
+    }
+
+    func colouring(_ line: ViewLine) -> String {
+        // A terminal that has written its last column goes to the next row with the next letter only.
+        move(from: cursor, to: start) + line.written(ViewStyle(width: .max, usesColour: true))
+            + (end.isMultiple(of: style.width) ? " \r" : "") + move(from: end, to: cursor)
+    }
+
+    /// For a cursor at the end of the line. Nothing touches the last column.
+    func adding(grey: String, menu: [ViewLine]) -> String {
+        var (text, at, narrower) = ("", end, style)
+        narrower.width -= 1
+        let room = narrower.width - end % style.width
+        // A few letters of a hint say less than none.
+        if !grey.isEmpty, displayWidth(grey) <= room || room >= 12 {
+            let shown = ViewText.cut(grey, to: room, isUnicode: style.isUnicode)
+            if displayWidth(shown) <= room { (text, at) = (ViewTone.dim.paint(shown), at + displayWidth(shown)) }
+        }
+        for line in menu.prefix(rowsBelow) {
+            text += "\r\n" + line.written(narrower) + "\r"
+            at = (at / style.width + 1) * style.width
+        }
+        return text + move(from: at, to: end)
+    }
+
+    private func move(from: Int, to: Int) -> String {
+        func steps(_ count: Int, _ on: String, _ back: String) -> String {
+            count == 0 ? "" : "\u{1B}[\(abs(count))\(count > 0 ? on : back)"
+        }
+        return steps(to / style.width - from / style.width, "B", "A")
+            + steps(to % style.width - from % style.width, "C", "D")
+    }
+}
+
+extension Completion {
+    private static let menuRowsMax = 6
+
+    /// What the word under the cursor can become, each with its arguments. Only the tabulator asks the server.
+    func menu(_ catalog: Catalog, nodes: [String]) -> [ViewLine] {
+        if word.isEmpty, subjects == [.command] { return [] }
+        // A value is more likely there, and the hint names the options.
+        if case .option = subjects.first, word.count < 2 { return [] }
+        var words = candidates(
+            catalog, colonCommands: ColonCommand.names, nodes: nodes, settings: ConsoleSettings.names)
+        if words.map({ $0.uppercased() }) == [word.uppercased()] { return [] }
+        // The short names are the everyday commands.
+        words.sort { ($0.utf8.count, $0) < ($1.utf8.count, $1) }
+        let shown = words.prefix(words.count > Self.menuRowsMax ? Self.menuRowsMax - 1 : words.count)
+        let width = shown.map(displayWidth).max() ?? 0
+        let rows = shown.map {
+            ViewLine([
+                ViewCell(" " + ViewText.padded($0, to: width + 2)),
+                ViewCell(ViewText.plain(note(on: $0, catalog) ?? ""), .dim),
+            ])
+        }
+        return rows
+            + (words.count > shown.count
+                ? [ViewLine(" and \(words.count - shown.count) more: Tab lists them", .dim)] : [])
+    }
+
+    private func note(on name: String, _ catalog: Catalog) -> String? {
+        let entry: Catalog.Entry?
+        switch subjects.first {
+        case .colonCommand: return HelpOverview.brief(of: name)
+        case .command, .helpTopic: entry = catalog.entries[name]
+        case .subcommand(let parent): entry = catalog.entries[parent + " " + name]
+        default: return nil
+        }
+        return entry.map { $0.syntax.isEmpty ? $0.summary : $0.syntax }
+    }
+}

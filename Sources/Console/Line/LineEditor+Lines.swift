@@ -1,0 +1,34 @@
+/// A command of several lines: it goes on while a quote is open, or is written in the user's editor.
+import OS
+import Options
+
+extension LineEditor {
+    var shownPrompt: String { unfinished == nil ? session.prompt.text : "...> " }
+
+    /// The next command; nil at the end or after Ctrl-C, which `wasInterrupted` tells apart.
+    func read() -> String? {
+        defer { unfinished = nil }
+        while let line = readLine() {
+            let text = withUnfinished(line)
+            guard LineWords(text).isQuoteOpen else { return text }
+            unfinished = text
+        }
+        return nil
+    }
+
+    private func withUnfinished(_ line: String) -> String { unfinished.map { $0 + "\n" + line } ?? line }
+
+    /// Ctrl-X Ctrl-E. What comes back is taken as a paste is: one command waits for Return, several for an answer.
+    func editOutside(_ line: String) {
+        let file = EditedFile(suffix: "redis")
+        defer { file.remove() }
+        do {
+            let text = String(decoding: try file.edit(Array((withUnfinished(line) + "\n").utf8)), as: UTF8.self)
+            unfinished = nil
+            input.paste(Array(LineWords(text).onOneLine.utf8))
+        } catch {
+            session.fail("\(error)", ExitStatus.negative)
+            input.paste(Array(line.utf8))
+        }
+    }
+}

@@ -1,0 +1,46 @@
+/// A value that is an object or an array of JSON, indented. Only the blanks change: numbers and escapes stay as they are.
+import Options
+
+enum IndentedJSON {
+    static func isDocument(_ bytes: [UInt8]) -> Bool {
+        guard bytes.count > 2, "{[".utf8.contains(bytes[0]), let text = String(validating: bytes, as: UTF8.self),
+            !text.unicodeScalars.contains(where: { $0.value >= 0x20 && ViewText.isHidden($0) })
+        else { return false }
+        return (try? JSONReader.read(text, keepsNumbersAsText: true)) != nil
+    }
+
+    static func text(_ bytes: [UInt8], _ style: ReplyStyle) -> String? {
+        guard isDocument(bytes) else { return nil }
+        var (text, depth, former) = ("", 0, Unicode.Scalar(" " as Unicode.Scalar))
+        var next = token(in: bytes, from: 0)
+        while let range = next {
+            next = token(in: bytes, from: range.upperBound)
+            let first = Unicode.Scalar(bytes[range.lowerBound])
+            let (hasOpened, closes) = (former == "{" || former == "[", first == "}" || first == "]")
+            depth += (hasOpened ? 1 : 0) - (closes ? 1 : 0)
+            if former == "," || hasOpened != closes { text += "\n" + String(repeating: "  ", count: depth) }
+            if former == ":" { text += " " }
+            let isName = next.map { bytes[$0.lowerBound] == UInt8(ascii: ":") } ?? false
+            let tone: ViewTone =
+                isName ? .name : first == "\"" ? .good : isSign(bytes[range.lowerBound]) ? .plain : .keyword
+            text += style.paint(String(decoding: bytes[range], as: UTF8.self), tone)
+            former = first
+        }
+        return text
+    }
+
+    private static func isSign(_ byte: UInt8) -> Bool { "{}[],:".utf8.contains(byte) }
+
+    /// The document is known to be valid, so every string ends.
+    private static func token(in bytes: [UInt8], from: Int) -> Range<Int>? {
+        guard let start = bytes[from...].firstIndex(where: { $0 > 0x20 }) else { return nil }
+        var end = start + 1
+        if bytes[start] == UInt8(ascii: "\"") {
+            while bytes[end] != UInt8(ascii: "\"") { end += bytes[end] == UInt8(ascii: "\\") ? 2 : 1 }
+            end += 1
+        } else if !isSign(bytes[start]) {
+            end = bytes[start...].firstIndex { $0 <= 0x20 || isSign($0) } ?? bytes.count
+        }
+        return start..<end
+    }
+}

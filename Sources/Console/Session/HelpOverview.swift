@@ -1,0 +1,45 @@
+/// `:help` alone: all that the console can do, in a few words each, on one screen of 80 by 24.
+enum HelpOverview {
+    private static let groups: KeyValuePairs<String, KeyValuePairs<String, String>> = [
+        "Ask": [
+            ":show KEY": "any type, size, TTL", ":edit KEY": "change it in $EDITOR",
+            ":groups KEY": "what is pending where",
+            ":watch 1s CMD": "again, changes marked", "@NODE CMD": "on another node, or @all",
+            "CMD | SHELL": "pipe; also :VIEW > FILE",
+            ":more": "the rest of a long reply", ":function": "edit or load libraries",
+        ],
+        "Look": [
+            ":top": "what is wrong and why", ":events": "what happened when", ":past": "the last hour's figures",
+            ":memory": "what fills it, by prefix", ":hot": "the keys used most", ":clients": "who is there, who waits",
+            ":slow": "the slowest commands",
+        ],
+        "Cluster": [
+            ":nodes": "who is there", ":lag": "who is behind whom", ":map": "who sends to whom",
+            ":probe": "time a write's way",
+            ":digest": "which keys differ", ":diff KEY": "a key on every node", ":meta KEY": "its stamps and parts",
+            ":versions": "the vector clocks",
+        ],
+        "Console": [
+            ":node NODE": "go to another node", ":connect URI": "go to another server",
+            ":named": "the nodes with names",
+            ":set": "formats, hints, pager", ":timing": "time every reply", ":history": "the last lines",
+            ":help TOPIC": "GET, @list, :top, lines", ":quit": "or Ctrl-D",
+        ],
+    ]
+
+    static func brief(of name: String) -> String? {
+        groups.flatMap(\.value).first { $0.key.prefix { $0 != " " } == name }?.value
+    }
+
+    static func lines(_ style: ViewStyle) -> [ViewLine] {
+        groups.flatMap { title, rows -> [ViewLine] in
+            let lines = rows.map {
+                ViewLine([ViewCell(" " + ViewText.padded($0.key, to: 14), .name), ViewCell($0.value)])
+            }
+            let height = style.width >= 80 ? (lines.count + 1) / 2 : lines.count
+            return [ViewLine(title, .strong)] + Array(lines[..<height]).beside(Array(lines[height...]), width: 40)
+        }
+            + [ViewLine("Every view takes --json. Tab completes, Ctrl-R searches, Ctrl-X Ctrl-E edits.", .dim)].wrapped(
+                style)
+    }
+}

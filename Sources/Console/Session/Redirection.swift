@@ -1,0 +1,79 @@
+/// MOVED and ASK: a Redis Cluster says where a key is, and the console asks there.
+///
+/// After MOVED the prompt stands at the other node, so that a WATCH and its MULTI meet on one connection.
+import Client
+import OS
+import RESP
+
+struct Redirection: Equatable {
+    let host: String?
+    let port: UInt16
+    /// ASK: the slot is on its way, and only this command goes there.
+    let isForOnce: Bool
+
+    init?(_ reply: ReplyValue) {
+        guard let words = reply.errorText?.split(separator: " "), words.count == 3,
+            ["MOVED", "ASK"].contains(words[0]),
+            UInt16(words[1]) != nil, let target = try? Endpoint(uri: Self.bracketed(words[2]))
+        else { return nil }
+        // Without a host the node means the one that it was reached at.
+        host = words[2] == ":\(target.port)" ? nil : target.host
+        (port, isForOnce) = (target.port, words[0] == "ASK")
+    }
+
+    /// Redis writes addresses of IPv6 without brackets.
+    static func bracketed(_ address: Substring) -> String {
+        guard let colon = address.lastIndex(of: ":"), address[..<colon].contains(":") else { return String(address) }
+        return "[\(address[..<colon])]\(address[colon...])"
+    }
+}
+
+extension Session {
+    /// Nodes that disagree send a client around for ever.
+    private static let redirectionsMax = 8
+
+    /// The reply of the node that has the key. The redirection stays the reply where following it would lose what the
+    /// user has begun on this connection.
+    func follow(_ first: ReplyValue, of words: [[UInt8]]) throws(CallFailure) -> ReplyValue {
+        var reply = first
+        for _ in 0..<Self.redirectionsMax {
+            guard let redirection = Redirection(reply) else { break }
+            let moves = prompt.mayMove && !redirection.isForOnce
+            let name = String(decoding: words[0], as: UTF8.self).uppercased()
+            guard moves || !prompt.isInTransaction && !["WATCH", "SSUBSCRIBE"].contains(name) else { break }
+            var target = endpoint
+            (target.host, target.port) = (redirection.host ?? endpoint.host, redirection.port)
+            (target.socketPath, target.name, target.database) = (nil, nil, prompt.database)
+            if isInteractive, !output.isCapturing {
+                Terminal.print(style.dim(viewStyle.sign("→ ", "-> ") + ViewText.plain(target.description)) + "\n")
+            }
+            let other = try connection(to: target)
+            if moves {
+                let isInTransaction = prompt.isInTransaction
+                if isInTransaction { _ = try ask("DISCARD") }
+                move(to: other)
+                if isInTransaction {
+                    let begun = try ask("MULTI")
+                    if begun.isError { return begun }
+                    prompt.answered(request("MULTI"), begun)
+                }
+            }
+            do {
+                if redirection.isForOnce { _ = try ask(request("ASKING"), on: other) }
+                reply = try ask(words, on: other)
+            } catch {
+                // A BLPOP that stayed behind would take an element.
+                others[OtherNode(target)] = nil
+                throw error
+            }
+        }
+        return reply
+    }
+
+    /// One command of the console's own about a key, wherever that is. An error is a failure.
+    func askOwner(_ words: [[UInt8]]) throws(CallFailure) -> ReplyValue {
+        let reply = try follow(try ask(words), of: words)
+        if let error = reply.errorText { throw .client(.refused(ViewText.plain(error))) }
+        return reply
+    }
+}

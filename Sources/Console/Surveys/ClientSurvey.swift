@@ -1,0 +1,140 @@
+/// `:clients`: the connections of all nodes, and what the blocked ones wait for.
+import OS
+
+/// A line of CLIENT LIST.
+struct ClientReading {
+    let fields: [(name: String, value: String)]
+    var commandsPerSecond: Int64?
+
+    static func list(_ text: [UInt8]) -> [ClientReading] {
+        text.split(separator: 0x0A).map { line in
+            ClientReading(
+                fields: line.split(separator: 0x20).map { field in
+                    let name = field.prefix { $0 != UInt8(ascii: "=") }
+                    let texts = [name, field.dropFirst(name.count + 1)].map {
+                        ViewText.plain(String(decoding: $0, as: UTF8.self))
+                    }
+                    return (texts[0], texts[1])
+                })
+        }
+    }
+
+    subscript(name: String) -> String { fields.first { $0.name == name }?.value ?? "" }
+
+    /// Bounded, so that seconds can become milliseconds.
+    func number(_ name: String) -> Int64 { min(max(Int64(self[name]) ?? 0, 0), 1 << 50) }
+
+    var isBlocked: Bool { self["flags"].contains("b") }
+
+    private var doing: ViewCell {
+        let command = self["cmd"] == "NULL" ? "" : self["cmd"]
+        if isBlocked { return ViewCell("waits: \(command) \(self["waits-for"])".trimmingBlanks, .keyword) }
+        let topics = number("sub") + number("psub") + number("ssub")
+        if topics > 0 { return ViewCell("hears " + ViewNumber.count(topics, "channel")) }
+        return ViewCell(self["flags"].contains("x") ? "multi, \(self["multi"]) queued" : command)
+    }
+
+    static let columns = [
+        ViewColumn(title: "ID", isRight: true), ViewColumn(title: "ADDRESS", rank: 4),
+        ViewColumn(title: "NAME", rank: 2, sufficientWidth: 12),
+        ViewColumn(title: "DOING", sufficientWidth: 20), ViewColumn(title: "CMDS/S", isRight: true, rank: 3),
+        ViewColumn(title: "IDLE", isRight: true, rank: 1), ViewColumn(title: "MEMORY", isRight: true, rank: 5),
+        ViewColumn(title: "AGE", isRight: true, rank: 6), ViewColumn(title: "USER", rank: 7),
+        ViewColumn(title: "DB", isRight: true, rank: 8),
+        ViewColumn(title: "FLAGS", rank: 9), ViewColumn(title: "LIBRARY", rank: 10),
+    ]
+
+    var cells: [ViewCell] {
+        let rest = [
+            commandsPerSecond.map { ViewNumber.count($0) } ?? "", ViewNumber.duration(seconds: number("idle")),
+            ViewNumber.bytes(number("tot-mem")), ViewNumber.duration(seconds: number("age")), self["user"], self["db"],
+            self["flags"],
+            "\(self["lib-name"]) \(self["lib-ver"])".trimmingBlanks,
+        ]
+        return [ViewCell(self["id"]), ViewCell(self["addr"]), ViewCell(self["name"], .name), doing]
+            + rest.map { ViewCell($0) }
+    }
+
+    static func table(_ clients: [ClientReading]) -> ViewTable {
+        var table = ViewTable(columns)
+        (table.rows, table.hidesEmptyColumns) = (clients.map(\.cells), true)
+        return table
+    }
+}
+
+final class ClientSurvey: Survey {
+    enum Order: String {
+        case memory, rate, idle
+
+        var next: Order { self == .memory ? .rate : self == .rate ? .idle : .memory }
+
+        fileprivate var title: String { self == .rate ? "CMDS/S" : rawValue.uppercased() }
+
+        fileprivate func measure(_ client: ClientReading) -> Int64 {
+            self == .rate ? client.commandsPerSecond ?? 0 : client.number(self == .idle ? "idle" : "tot-mem")
+        }
+    }
+
+    var order = Order.memory
+    var showsBlockedOnly = false
+    private var found: [String: (clients: [ClientReading], milliseconds: Int64)] = [:]
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] { [request("CLIENT LIST")] }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        var clients = ClientReading.list(try replies[0].checked().bytes ?? []).filter {
+            $0["name"] != ClusterEndpoint.clientName
+        }
+        let now = SystemClock.monotonicMilliseconds
+        defer { found[node.address] = (clients, now) }
+        guard clients.first?["tot-cmds"].isEmpty == false else { return nil }
+        // A rate needs a second look.
+        guard let former = found[node.address] else { return 250 }
+        let counts = Dictionary(former.clients.map { ($0["id"], $0.number("tot-cmds")) }) { first, _ in first }
+        for (index, client) in clients.enumerated() {
+            clients[index].commandsPerSecond =
+                max(client.number("tot-cmds") - (counts[client["id"]] ?? 0), 0) * 1000
+                / max(now - former.milliseconds, 1)
+        }
+        return nil
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        let all = reading.paired(with: found).flatMap { node, found in
+            found.clients.map { (node: node, client: $0, measure: order.measure($0)) }
+        }
+        let blocked = all.filter(\.client.isBlocked)
+        let rows = (showsBlockedOnly ? blocked : all).sorted { $0.measure > $1.measure }.map { node, client, _ in
+            let own: ViewJSON = [
+                "node": .text(node.label), "blocked": .boolean(client.isBlocked),
+                "commands_per_second": .number(client.commandsPerSecond),
+            ]
+            let fields = client.fields.map { name, value in
+                let number = ["name", "user", "lib-name", "lib-ver", "waits-for"].contains(name) ? nil : Int64(value)
+                return ViewJSON.Member(
+                    name: String(name.map { $0 == "-" ? "_" : $0 }), value: number.map { .integer($0) } ?? .text(value))
+            }
+            return ViewList.Row(
+                cells: [reading.nameCell(node)] + client.cells, json: .object(own.members + fields),
+                removal: NodeOrder(nodes: [node.label], command: "CLIENT KILL ID \(client["id"])"))
+        }
+        var list = ViewList(
+            name: "clients",
+            summary: "\(ViewNumber.count(all.count, "client")), \(blocked.count) blocked; by \(order.rawValue)",
+            columns: [ViewColumn(title: "NODE", isWhole: true)] + ClientReading.columns, rows: rows,
+            facts: ["clients": .number(all.count), "blocked": .number(blocked.count)])
+        for index in list.columns.indices where list.columns[index].title == order.title {
+            list.columns[index].rank = 0
+        }
+        // A blocked client takes little memory and sends nothing: it stands at the end of a long list.
+        let waits = Dictionary(grouping: blocked) { "\($0.client["cmd"]) \($0.client["waits-for"])".trimmingBlanks }
+        let most = waits.sorted { ($1.value.count, $0.key) < ($0.value.count, $1.key) }.prefix(3)
+        if !most.isEmpty {
+            list.notes.append("waiting: " + most.map { "\($0.value.count) in \($0.key)" }.joined(separator: ", "))
+        }
+        if order == .rate, all.contains(where: { $0.client["tot-cmds"].isEmpty }) {
+            list.notes.append("this version of Redis does not count a client's commands")
+        }
+        return list
+    }
+}

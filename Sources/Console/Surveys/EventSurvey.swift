@@ -1,0 +1,161 @@
+/// `:events` and `:slow`: what the nodes have noted in their logs and slow logs, merged.
+import OS
+
+/// An entry of SLOWLOG GET.
+private struct SlowCommand {
+    let unixMilliseconds: Int64
+    let microseconds: Int64
+    let words: String
+    let client: String
+
+    init?(_ reply: ClusterReply) {
+        guard let parts = reply.elements, parts.count >= 4 else { return nil }
+        (unixMilliseconds, microseconds) = (parts[1].amount * 1000, parts[2].amount)
+        words = (parts[3].elements ?? []).map { ViewText.key($0.bytes ?? []) }.joined(separator: " ")
+        client = parts[4...].prefix(2).compactMap(\.text).joined(separator: " ").trimmingBlanks
+    }
+
+    /// A console has sent it by itself.
+    var isOfConsole: Bool {
+        client.hasSuffix(ClusterEndpoint.clientName)
+            || client.hasSuffix(Session.clientName) && words.hasPrefix("COMMAND")
+    }
+
+    var took: String {
+        microseconds < 1000 ? "\(microseconds) us" : ViewNumber.duration(milliseconds: microseconds / 1000)
+    }
+}
+
+final class SlowSurvey: Survey {
+    fileprivate let sinceMilliseconds: Int64
+    fileprivate var found: [String: [SlowCommand]] = [:]
+
+    init(sinceMilliseconds: Int64 = 0) { self.sinceMilliseconds = sinceMilliseconds }
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] { [request("SLOWLOG GET 128")] }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        // A slow log knows whole seconds.
+        found[node.address] = (try replies[0].checked().elements ?? []).compactMap(SlowCommand.init).filter {
+            $0.unixMilliseconds + 999 >= sinceMilliseconds
+        }
+        return nil
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        let all = reading.paired(with: found).flatMap { node, found in found.map { (node: node, slow: $0) } }
+        let rows = all.sorted { $0.slow.microseconds > $1.slow.microseconds }.map { node, slow in
+            ViewList.Row(
+                cells: [
+                    ViewCell(slow.took),
+                    ViewCell(
+                        ViewNumber.time(unixMilliseconds: slow.unixMilliseconds, now: SystemClock.wallMilliseconds),
+                        .dim),
+                    reading.nameCell(node), ViewCell(slow.words), ViewCell(slow.client),
+                ],
+                json: [
+                    "node": .text(node.label), "unix_ms": .integer(slow.unixMilliseconds),
+                    "microseconds": .integer(slow.microseconds),
+                    "command": .text(slow.words), "client": .text(slow.client),
+                ])
+        }
+        return ViewList(
+            name: "slow", summary: ViewNumber.count(rows.count, "command") + " beyond slowlog-log-slower-than",
+            columns: [
+                ViewColumn(title: "TOOK", isRight: true), ViewColumn(title: "UTC", isWhole: true),
+                ViewColumn(title: "NODE", isWhole: true),
+                ViewColumn(title: "COMMAND", sufficientWidth: 24),
+                ViewColumn(title: "CLIENT", rank: 1, sufficientWidth: 21),
+            ], rows: rows)
+    }
+}
+
+final class EventSurvey: Survey {
+    private struct Event {
+        let unixMilliseconds: Int64
+        let level: String
+        let text: String
+        /// With peers called as the views call them.
+        var shortText: String?
+    }
+
+    private let slow: SlowSurvey
+    /// Oldest first. They stay when their node goes down or starts again.
+    private var found: [String: [Event]] = [:]
+
+    private static let eventsMax = 1000
+
+    init(sinceMilliseconds: Int64 = 0) { slow = SlowSurvey(sinceMilliseconds: sinceMilliseconds) }
+
+    private func since(_ node: NodeReading) -> Int64 {
+        found[node.address]?.last?.unixMilliseconds ?? slow.sinceMilliseconds
+    }
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] {
+        slow.requests(to: node) + (node.isAnswering ? [request("A2.EVENTS \(since(node))")] : [])
+    }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        _ = try slow.take(replies, from: node)
+        guard replies.count > 1 else { return nil }
+        let new = (try replies[1].checked().elements ?? []).map {
+            Event(
+                unixMilliseconds: $0.amount("unix-ms"), level: $0.text("level"), text: $0.text("text"),
+                shortText: Self.shortened($0.text("text"), node.peers))
+        }
+        // The events of the last millisecond come again.
+        let first = new.map(\.unixMilliseconds).min() ?? .max
+        found[node.address] = ((found[node.address] ?? []).filter { $0.unixMilliseconds < first } + new).suffix(
+            Self.eventsMax)
+        return nil
+    }
+
+    /// "node 2 (node-2 in us, 10.0.0.2:7379)" would fill half of a row.
+    private static func shortened(_ text: String, _ peers: [PeerReading]) -> String {
+        peers.filter { !$0.name.isEmpty }.reduce(text) { text, peer in
+            guard let name = text.firstRange(of: "node \(peer.id) (\(peer.name)"),
+                let end = text[name.upperBound...].firstIndex(of: ")")
+            else { return text }
+            return text[..<name.lowerBound] + peer.name + text[end...].dropFirst()
+        }
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        let all = reading.nodes.flatMap { node in
+            let slow = (slow.found[node.address] ?? []).reversed().filter { !$0.isOfConsole }.map {
+                let words = ViewText.cut($0.words, to: 60, isUnicode: style.isUnicode)
+                return Event(
+                    unixMilliseconds: $0.unixMilliseconds, level: "slow",
+                    text: "slow: \(words), \($0.took), \($0.client)")
+            }
+            return ((found[node.address] ?? []) + slow).map { (node: node.label, event: $0) }
+        }
+        let now = SystemClock.wallMilliseconds
+        let rows = all.sorted { $0.event.unixMilliseconds < $1.event.unixMilliseconds }.reversed().map { node, event in
+            ViewList.Row(
+                cells: [
+                    ViewCell(
+                        ViewNumber.time(unixMilliseconds: event.unixMilliseconds, now: now),
+                        event.level == "warning" ? .warning : .dim),
+                    ViewCell(reading.nodes.count > 1 ? node : ""),
+                    ViewCell(event.shortText ?? event.text, event.level == "error" ? .bad : .plain),
+                ],
+                json: [
+                    "node": .text(node), "unix_ms": .integer(event.unixMilliseconds), "level": .text(event.level),
+                    "text": .text(event.text),
+                ])
+        }
+        return ViewList(
+            name: "events", summary: ViewNumber.count(rows.count, "event"),
+            columns: [
+                ViewColumn(title: "UTC", isWhole: true), ViewColumn(title: "NODE", isWhole: true),
+                ViewColumn(title: "EVENT"),
+            ],
+            rows: rows, notes: reading.foreignVersion.map { ["\($0) tells of slow commands alone"] } ?? [], isLog: true)
+    }
+}
+
+extension ClusterReading {
+    /// Of a server that is no node of a2.
+    var foreignVersion: String? { nodes.first(where: \.condition.isForeign)?.version }
+}

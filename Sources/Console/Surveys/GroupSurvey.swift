@@ -1,0 +1,91 @@
+/// `:groups KEY`: the consumer groups of a stream, and what is pending with which consumer. Nodes that know the same
+/// share a row, so that a region which has handed out more than the others know of stands apart.
+import OS
+
+final class GroupSurvey: Survey {
+    private struct Standing: Hashable {
+        let group: [UInt8]
+        /// Nil: the group as a whole.
+        let consumer: [UInt8]?
+        let pending: Int64
+        let undelivered: Int64?
+        let oldest: String?
+        let deliveredMilliseconds: Int64?
+        let deliveries: Int64?
+
+        init(_ reply: ClusterReply, in group: ClusterReply?) {
+            self.group = (group ?? reply)["name"]?.bytes ?? []
+            consumer = group == nil ? nil : reply["name"]?.bytes
+            (pending, undelivered) = (reply.amount("pel-count"), reply.number("lag"))
+            let first = reply["pending"]?.elements?.first?.elements ?? []
+            (oldest, deliveredMilliseconds, deliveries) = (
+                first.first?.text, first.dropLast().last?.amount, first.last?.amount
+            )
+        }
+
+        var order: [UInt8] { group + [0] + (consumer.map { [0] + $0 } ?? []) }
+    }
+
+    private let key: [UInt8]
+    private var found: [String: ClusterReply] = [:]
+
+    init(key: [UInt8]) { self.key = key }
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] { [request("XINFO STREAM", key) + request("FULL COUNT 1")] }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        if Redirection(replies[0].value) == nil { found[node.address] = try replies[0].checked() }
+        return nil
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        var knowing: [Standing: [String]] = [:]
+        for (node, stream) in reading.paired(with: found) {
+            for group in stream["groups"]?.elements ?? [] {
+                let consumers = (group["consumers"]?.elements ?? []).map { Standing($0, in: group) }
+                for standing in [Standing(group, in: nil)] + consumers {
+                    knowing[standing, default: []].append(node.label)
+                }
+            }
+        }
+        let sorted = knowing.sorted {
+            $0.key.order == $1.key.order
+                ? $0.value[0] < $1.value[0] : $0.key.order.lexicographicallyPrecedes($1.key.order)
+        }
+        let length = found.values.map { $0.amount("length") }.max() ?? 0
+        return ViewList(
+            name: "groups",
+            summary: found.isEmpty
+                ? "no node shows such a stream"
+                : "\(ViewNumber.count(Set(knowing.keys.map(\.group)).count, "group")) on a stream of length \(length)",
+            columns: [
+                ViewColumn(title: "GROUP/CONSUMER", sufficientWidth: 16),
+                ViewColumn(title: "UNREAD", isRight: true, rank: 2), ViewColumn(title: "PENDING", isRight: true),
+                ViewColumn(title: "OLDEST", rank: 4), ViewColumn(title: "HELD FOR", isRight: true, rank: 1),
+                ViewColumn(title: "TRIES", isRight: true, rank: 3), ViewColumn(title: "ONLY ON"),
+            ], rows: sorted.map { row($0.key, $0.value) }, facts: ["key": .bytes(key), "length": .integer(length)],
+            isMissing: found.isEmpty)
+    }
+
+    private func row(_ standing: Standing, _ nodes: [String]) -> ViewList.Row {
+        let held = standing.deliveredMilliseconds.map { max(SystemClock.wallMilliseconds - $0, 0) }
+        let texts: [String?] = [
+            standing.undelivered.map { "\($0)" }, "\(standing.pending)", standing.oldest,
+            held.map(ViewNumber.duration(milliseconds:)),
+            standing.deliveries.map { "\($0)" },
+        ]
+        let name =
+            standing.consumer.map { ViewCell("  " + ViewText.key($0), .name) }
+            ?? ViewCell(ViewText.key(standing.group), .strong)
+        return ViewList.Row(
+            cells: [name] + texts.map { ViewCell($0 ?? "") } + [
+                ViewCell(nodes.count < found.count ? nodes.joined(separator: " ") : "", .warning)
+            ],
+            json: [
+                "group": .bytes(standing.group), "consumer": standing.consumer.map(ViewJSON.bytes) ?? .null,
+                "unread": .number(standing.undelivered),
+                "pending": .integer(standing.pending), "oldest_id": .text(standing.oldest), "held_ms": .number(held),
+                "deliveries": .number(standing.deliveries), "nodes": .list(nodes.map { .text($0) }),
+            ])
+    }
+}

@@ -1,0 +1,121 @@
+/// `:memory`: what fills a database, by prefix, with SCAN and MEMORY USAGE, which every server knows.
+///
+/// SCAN goes by the hashes of names, so the keys measured so far are a sample of all. A rare giant is found by the whole
+/// walk alone.
+final class MemorySurvey: Survey {
+    private struct Walk {
+        /// Nil behind the last key.
+        var cursor: [UInt8]? = [0x30]
+        /// Found, and to be measured with the next step.
+        var keys: [[UInt8]] = []
+        var keyCount: Int64 = 0
+
+        var isOver: Bool { cursor == nil && keys.isEmpty }
+    }
+
+    /// Every node of a2 has all keys: the one that the user has named is asked.
+    private let address: String
+    private var walks: [String: Walk] = [:]
+    private let tree = PrefixTree()
+    private var refusedCount = 0
+
+    init(address: String) { self.address = address }
+
+    var hasGuess: Bool { tree.tally.keys > 0 }
+
+    private func concerns(_ node: NodeReading) -> Bool { node.isShard ? !node.isReplica : node.address == address }
+
+    func requests(to node: NodeReading) -> [[[UInt8]]] {
+        guard concerns(node) else { return [] }
+        let (walk, usage) = (walks[node.address] ?? Walk(), request("MEMORY USAGE"))
+        let scan = walk.cursor.map { [request("SCAN", $0) + request("COUNT 1000")] } ?? []
+        return (walks[node.address] == nil ? [request("DBSIZE")] : walk.keys.map { usage + [$0] }) + scan
+    }
+
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
+        var walk = walks[node.address] ?? Walk()
+        if walks[node.address] == nil { walk.keyCount = try replies[0].checked().amount }
+        for (key, reply) in zip(walk.keys, replies) where !reply.isNull {
+            guard let error = reply.error else {
+                tree.add(key, bytes: reply.amount)
+                continue
+            }
+            // One key may have moved or be closed to the user; another error would meet every key.
+            guard Redirection(reply.value) != nil || error.hasPrefix("NOPERM") && error.contains("key") else {
+                throw SurveyFailure(reason: error)
+            }
+            refusedCount += 1
+        }
+        let parts = walk.cursor == nil ? [] : try replies[replies.count - 1].checked().elements ?? []
+        walk.cursor = parts.first?.bytes.flatMap { $0 == [0x30] ? nil : $0 }
+        walk.keys = (parts.last?.elements ?? []).compactMap(\.bytes)
+        walks[node.address] = walk
+        return walk.isOver ? nil : 0
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        let nodes = reading.nodes.filter { concerns($0) && (!$0.condition.isSilent || walks[$0.address] != nil) }
+        let isExact = !nodes.isEmpty && nodes.allSatisfy { walks[$0.address]?.isOver == true }
+        let measured = tree.tally.keys
+        let keyCount = isExact ? measured : max(walks.values.reduce(0) { $0 + $1.keyCount }, measured)
+        let found = tree.patterns().map {
+            (
+                pattern: $0.tally.keys == 1 ? $0.tally.largest.key : $0.pattern,
+                tally: $0.tally.scaled(by: Double(keyCount) / Double(max(measured, 1)))
+            )
+        }
+        .sorted {
+            $0.tally.bytes == $1.tally.bytes
+                ? $0.pattern.lexicographicallyPrecedes($1.pattern) : $0.tally.bytes > $1.tally.bytes
+        }
+        let bytes = found.reduce(0) { $0 + $1.tally.bytes }
+        let rows = found.map { pattern, tally in
+            ViewList.Row(
+                cells: [
+                    ViewCell(ViewText.key(pattern), .name), ViewCell(ViewNumber.count(tally.keys)),
+                    ViewCell(ViewNumber.bytes(tally.bytes)),
+                    ViewCell(ViewNumber.share(tally.bytes, of: bytes)),
+                    ViewBars.bar(tally.bytes, of: found[0].tally.bytes, style),
+                    ViewCell(ViewNumber.bytes(tally.bytes / tally.keys)),
+                    ViewCell(
+                        ViewText.padded(ViewNumber.bytes(tally.largest.bytes), to: 8, isRight: true) + " "
+                            + ViewText.key(tally.largest.key)),
+                ],
+                json: [
+                    "prefix": .bytes(pattern), "keys": .integer(tally.keys), "bytes": .integer(tally.bytes),
+                    "largest_key": .bytes(tally.largest.key), "largest_bytes": .integer(tally.largest.bytes),
+                ])
+        }
+        let place = nodes.count == 1 ? nodes[0].label : ViewNumber.count(nodes.count, "shard")
+        let state = isExact ? "all measured" : "a guess from \(ViewNumber.share(measured, of: keyCount)) of them"
+        return ViewList(
+            name: "memory",
+            summary: isExact || hasGuess
+                ? "\(place): \(ViewNumber.bytes(bytes)) in \(ViewNumber.count(keyCount, "key")), \(state)"
+                : "no key is measured yet",
+            columns: Self.columns, rows: rows,
+            facts: [
+                "exact": .boolean(isExact), "keys": .integer(keyCount), "keys_measured": .integer(measured),
+                "bytes": .integer(bytes),
+            ],
+            notes: refusedCount > 0
+                ? ["left out: \(ViewNumber.count(refusedCount, "key")) that the server refused to measure"] : [])
+    }
+
+    private static let columns = [
+        ViewColumn(title: "PREFIX", sufficientWidth: 20), ViewColumn(title: "KEYS", isRight: true),
+        ViewColumn(title: "MEMORY", isRight: true),
+        ViewColumn(title: "SHARE", isRight: true, rank: 4), ViewColumn(title: "", isWhole: true, rank: 1),
+        ViewColumn(title: "EACH", isRight: true, rank: 3), ViewColumn(title: " LARGEST", rank: 2, sufficientWidth: 26),
+    ]
+}
+
+extension PrefixTree.Tally {
+    /// The largest key counts once: one giant in a small sample does not stand for a thousand.
+    func scaled(by factor: Double) -> Self {
+        Self(
+            keys: 1 + Int64(Double(keys - 1) * factor),
+            bytes: largest.bytes + Int64(min(Double(bytes - largest.bytes) * factor, 0x1p50)),
+            largest: largest)
+    }
+}

@@ -1,0 +1,118 @@
+/// A question to all nodes whose answer is a list: clients, events, hot keys. The same survey is a view of its own and a
+/// pane of `:top`, so nothing here waits.
+import OS
+
+protocol Survey: AnyObject {
+    /// What to send next; nothing for a node that is not concerned.
+    func requests(to node: NodeReading) -> [[[UInt8]]]
+    /// Returns after how many milliseconds the node is to be asked on; nil when its answer is whole.
+    func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64?
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList
+}
+
+struct SurveyFailure: Error {
+    let reason: String
+}
+
+extension ClusterReply {
+    @discardableResult
+    func checked() throws(SurveyFailure) -> ClusterReply {
+        if let error { throw SurveyFailure(reason: error) }
+        return self
+    }
+}
+
+/// Asks each node at its own pace, over a connection of its own: a node that hangs holds no other up.
+final class SurveyRun {
+    private final class Asked {
+        let link: ClusterLink
+        var isAwaited = false
+        var dueMilliseconds: Int64 = 0
+        var isWhole = false
+        var failure: String?
+
+        init(_ endpoint: ClusterEndpoint) { link = ClusterLink(endpoint) }
+    }
+
+    private let survey: any Survey
+    private let gatherer: ClusterGatherer
+    private let select: [[[UInt8]]]
+    private let repeatMilliseconds: Int64?
+    /// By address.
+    private var asked: [String: Asked] = [:]
+
+    init(_ survey: any Survey, _ gatherer: ClusterGatherer, database: Int = 0, repeatMilliseconds: Int64? = nil) {
+        (self.survey, self.gatherer, self.repeatMilliseconds) = (survey, gatherer, repeatMilliseconds)
+        select = database == 0 ? [] : [request("SELECT \(database)")]
+    }
+
+    var links: [ClusterLink] { asked.values.map(\.link) }
+
+    /// After a turn: every node has answered to the end once, or has failed.
+    var isWhole: Bool { asked.values.allSatisfy(\.isWhole) }
+
+    func commandsSent(to address: String) -> Int64 { asked[address]?.link.commandsSent ?? 0 }
+
+    /// Whether there is something new.
+    @discardableResult
+    func turn(_ reading: ClusterReading) -> Bool {
+        var isNew = false
+        for (place, node) in reading.nodes.enumerated() {
+            let now = SystemClock.monotonicMilliseconds
+            let one = asked[node.address] ?? Asked(gatherer.link(place).endpoint)
+            asked[node.address] = one
+            one.link.advance(now)
+            if one.isAwaited, let outcome = one.link.outcome {
+                take(outcome, one, node, now)
+                isNew = true
+            }
+            guard !one.isAwaited, now >= one.dueMilliseconds else { continue }
+            let requests = node.condition.isSilent ? [] : survey.requests(to: node)
+            one.isAwaited = !requests.isEmpty
+            if requests.isEmpty {
+                one.isWhole = true
+                continue
+            }
+            one.link.ask(
+                select + requests, connectMilliseconds: gatherer.limits.connectMilliseconds,
+                silenceMilliseconds: gatherer.limits.silenceMilliseconds, now: now)
+        }
+        return isNew
+    }
+
+    private func take(_ outcome: ClusterLink.Outcome, _ one: Asked, _ node: NodeReading, _ now: Int64) {
+        (one.isAwaited, one.failure) = (false, nil)
+        var pause: Int64?
+        switch outcome {
+        case .failure(let reason): one.failure = reason
+        case .replies(let replies):
+            do {
+                if !select.isEmpty { try replies[0].checked() }
+                pause = try survey.take(Array(replies.dropFirst(select.count)), from: node)
+            } catch { one.failure = error.reason }
+        }
+        if pause == nil { one.isWhole = true }
+        // A server that refuses a command counts each attempt among its errors.
+        let isRefused = ["NOPERM", "ERR unknown"].contains { one.failure?.hasPrefix($0) == true }
+        one.dueMilliseconds = isRefused ? .max : (pause ?? repeatMilliseconds).map { now + $0 } ?? .max
+    }
+
+    func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
+        var list = survey.list(reading, style)
+        list.asked = reading.nodes
+        list.failures = reading.nodes.filter { !$0.condition.isSilent }.compactMap { node in
+            asked[node.address]?.failure.map { (node.label, $0) }
+        }
+        return list
+    }
+}
+
+extension ClusterReading {
+    /// What was found on each node that still answers, by its address.
+    func paired<Found>(with found: [String: Found]) -> [(node: NodeReading, found: Found)] {
+        nodes.filter { !$0.condition.isSilent }.compactMap { node in found[node.address].map { (node, $0) } }
+    }
+
+    /// Empty where there is one node, so that the column goes.
+    func nameCell(_ node: NodeReading) -> ViewCell { ViewCell(nodes.count > 1 ? node.label : "") }
+}

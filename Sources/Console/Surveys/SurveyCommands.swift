@@ -1,0 +1,96 @@
+/// The surveys as commands: their flags, and the wait until every node has answered.
+import OS
+
+enum SurveyCommands {
+    @Sendable
+    static func past(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
+        let survey = PastSurvey()
+        survey.lengthMilliseconds = try invocation.milliseconds("since")
+        return invocation.run(survey, rowsMax: .max)
+    }
+
+    @Sendable
+    static func events(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
+        invocation.run(
+            EventSurvey(sinceMilliseconds: try since(invocation)), rowsMax: invocation.has("since") ? .max : 30)
+    }
+
+    @Sendable
+    static func slow(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
+        invocation.run(SlowSurvey(sinceMilliseconds: try since(invocation)))
+    }
+
+    private static func since(_ invocation: ViewInvocation) throws(ViewUsage) -> Int64 {
+        try invocation.milliseconds("since", hoursMax: 1000).map { SystemClock.wallMilliseconds - $0 } ?? 0
+    }
+
+    @Sendable
+    static func clients(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
+        guard let order = ClientSurvey.Order(rawValue: invocation.value("by") ?? "memory") else {
+            throw ViewUsage(description: "--by takes memory, rate or idle")
+        }
+        let survey = ClientSurvey()
+        (survey.order, survey.showsBlockedOnly) = (order, invocation.has("blocked"))
+        return invocation.run(survey)
+    }
+
+    @Sendable
+    static func hot(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
+        let (survey, gatherer) = (HotSurvey(), invocation.questions.gatherer)
+        if let length = try invocation.milliseconds("monitor") {
+            for node in gatherer.nodes(of: gatherer.read()) where node.reading.condition.isForeign {
+                survey.monitor(node, milliseconds: length, isStopped: invocation.context.isStopped)
+            }
+        }
+        return invocation.run(survey)
+    }
+
+    @Sendable
+    static func memory(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
+        let context = invocation.context
+        let end = try invocation.milliseconds("limit").map { SystemClock.monotonicMilliseconds + $0 } ?? .max
+        let survey = MemorySurvey(address: context.endpoints.first?.address ?? "")
+        // A peer that hangs would hold up the first guess, and has nothing to add to it.
+        invocation.questions.gatherer.discoversPeers = false
+        let isLive = context.isTerminal && !context.isJSON
+        var (block, nextDrawing) = (LiveBlock(), Int64(0))
+        let list = invocation.gather(survey, database: context.database) { list in
+            let now = SystemClock.monotonicMilliseconds
+            if isLive, survey.hasGuess, now >= nextDrawing {
+                block.draw(
+                    list().lines(context.style) + [ViewLine("measuring on; Ctrl-C keeps this guess", .dim)],
+                    context.style)
+                nextDrawing = SystemClock.monotonicMilliseconds + 250
+            }
+            return now < end || !survey.hasGuess
+        }
+        if isLive { block.draw([], context.style) }
+        return invocation.show(list)
+    }
+}
+
+extension ViewInvocation {
+    /// With its sentence and notes, such a list fits a screen of 24 rows.
+    static let rowsMax = 16
+
+    func run(_ survey: some Survey, database: Int = 0, rowsMax: Int = rowsMax) -> Int32 {
+        show(gather(survey, database: database, rowsMax: rowsMax) { _ in true })
+    }
+
+    fileprivate func gather(
+        _ survey: some Survey, database: Int, rowsMax: Int = rowsMax, while goesOn: (() -> ViewList) -> Bool
+    ) -> ViewList {
+        let reading = questions.gatherer.read()
+        let run = SurveyRun(survey, questions.gatherer, database: database)
+        func list() -> ViewList {
+            var list = run.list(reading, context.style)
+            if !has("all") { list.rowsMax = rowsMax }
+            return list
+        }
+        while true {
+            run.turn(reading)
+            guard !run.isWhole, !context.isStopped(), goesOn(list) else { return list() }
+            ClusterPoll.sleep(until: run.links, timeoutMilliseconds: 20)
+        }
+    }
+}

@@ -1,0 +1,39 @@
+/// The names of the keys that have diverged, for the sentences of `:top`. The comparison waits for nodes, so it has a
+/// thread and connections of its own.
+import Base
+import OS
+
+final class DivergedKeySearch: Sendable {
+    struct Key {
+        let name: [UInt8]
+        /// Those that do not show what most show.
+        let nodes: [String]
+    }
+
+    /// Those that had diverged when it began.
+    let partitions: [Int]
+    /// The search writes the keys, the console's thread cancels.
+    private let state = Guarded<(keys: [Key]?, isCancelled: Bool)>((nil, false))
+
+    init(partitions: [Int], _ endpoints: [ClusterEndpoint], _ limits: ClusterLimits) throws(SystemError) {
+        self.partitions = partitions
+        _ = try Thread.start(name: "a2-compare") { [self] in
+            let gatherer = ClusterGatherer(endpoints, discovers: false, limits: limits)
+            gatherer.isStopped = { self.state.withLock { $0.isCancelled } }
+            let reading = ClusterComparison(gatherer, gatherer.read()).run()
+            let keys = reading.keys.filter {
+                $0.agreement == .diverged && $0.fingerprints.count == reading.compared.count
+            }.map {
+                Key(
+                    name: $0.key,
+                    nodes: AgreementLook(fingerprints: $0.fingerprints, versions: []).outliers.map(reading.label))
+            }
+            state.withLock { $0.keys = keys }
+        }
+    }
+
+    /// Nil: not yet.
+    var keys: [Key]? { state.withLock { $0.keys } }
+
+    func cancel() { state.withLock { $0.isCancelled = true } }
+}

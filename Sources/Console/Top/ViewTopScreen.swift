@@ -1,0 +1,51 @@
+/// The loop of `:top` on a terminal: asks, draws, takes keys, and gives the terminal back.
+import CEdit
+import Glibc
+import OS
+import Options
+
+enum ViewTopScreen {
+    /// Ctrl-Z.
+    private static let suspendKey: UInt8 = 26
+
+    /// Until the user leaves. The status for a script: that of the last reading.
+    static func run(_ session: ViewTopSession) -> Int32? {
+        guard var screen = ViewScreen() else { return nil }
+        var (style, height, view, raised) = (session.context.style, 0, ViewTop?.none, Int32(0))
+        var (isNew, nextDrawing) = (true, Int64(0))
+        var status: Int32 { view?.status ?? ExitStatus.negative }
+        defer {
+            screen.restore()
+            if raised > 0 { kill(getpid(), raised) }
+        }
+        func draw() {
+            (style.width, height) = ViewScreen.size
+            view = session.view(style)
+            screen.draw(view?.screen(height: height, style) ?? [ViewLine("asking the nodes", .dim)], style)
+            // The pane of memory has news a thousand times a second.
+            (isNew, nextDrawing) = (false, SystemClock.monotonicMilliseconds + 100)
+        }
+        while true {
+            if session.turn() || ViewScreen.size != (style.width, height) { isNew = true }
+            if isNew, view == nil || SystemClock.monotonicMilliseconds >= nextDrawing { draw() }
+            // Short enough to notice another size of the terminal and signals.
+            ClusterPoll.sleep(until: session.links, others: [0], timeoutMilliseconds: 50)
+            if let signal = screen.pendingSignal() {
+                raised = signal
+                return 128 + signal
+            }
+            guard let keys = screen.keys(), !session.context.isStopped() else { return status }
+            for key in keys {
+                if key == .character(suspendKey) {
+                    screen.restore()
+                    a2_terminal_suspend()
+                    guard let again = ViewScreen() else { return status }
+                    screen = again
+                } else if session.press(key, on: view, height: height, style) {
+                    return status
+                }
+                draw()
+            }
+        }
+    }
+}

@@ -1,0 +1,150 @@
+/// What the keys of `:top` do.
+import OS
+
+extension ViewTopSession {
+    enum Key: Equatable {
+        case character(UInt8)
+        case up, down, left, right, pageUp, pageDown, escape
+    }
+
+    /// `view` is what the user sees. Returns whether it is to be left.
+    func press(_ key: Key, on view: ViewTop?, height: Int, _ style: ViewStyle) -> Bool {
+        if key == .character(3) { return true }
+        choices.message = nil
+        let rowMax = view?.rowMax(height: height, style) ?? 0
+        func move(_ rows: Int) { choices.row = max(min(min(choices.row, rowMax) + rows, rowMax), 0) }
+        switch (choices.mode, key) {
+        case (.confirming(let order), _):
+            choices.mode = .browsing
+            if key == .character(UInt8(ascii: "y")) { send(order) }
+        case (.filtering, .character(let byte)): type(byte)
+        case (.browsing, .escape) where choices.filter.isEmpty: return true
+        case (.browsing, .escape), (.filtering, .escape): (choices.mode, choices.filter) = (.browsing, "")
+        case (_, .escape): choices.mode = .browsing
+        case (_, .up): move(-1)
+        case (_, .down): move(1)
+        case (_, .pageUp): move(-10)
+        case (_, .pageDown): move(10)
+        case (_, .left): show(paneNumber + TopChoices.Pane.allCases.count - 1)
+        case (_, .right), (_, .character(9)): show(paneNumber + 1)
+        case (_, .character(let byte)):
+            if "qQ:".utf8.contains(byte) { return true }
+            press(letter: Unicode.Scalar(byte), on: view, height: height, style)
+        }
+        return false
+    }
+
+    private func press(letter: Unicode.Scalar, on view: ViewTop?, height: Int, _ style: ViewStyle) {
+        switch letter {
+        case "1"..."7": show(Int(letter.value) - 0x31)
+        case "?", "h": (choices.mode, choices.row) = (choices.mode == .help ? .browsing : .help, 0)
+        case "p", " ": choices.isPaused.toggle()
+        case "+", "=": changeRefresh(by: -1)
+        case "-": changeRefresh(by: 1)
+        case "/": (choices.mode, choices.filter) = (.filtering, "")
+        case "t":
+            choices.spanMilliseconds =
+                [600_000, PastSurvey.hourMilliseconds].first { $0 > choices.spanMilliseconds } ?? 60_000
+        case "s" where choices.pane == .clients: clients.order = clients.order.next
+        case "s":
+            choices.sort = choices.sort.next
+            choices.message = "nodes by " + choices.sort.word
+        case "b" where choices.pane == .clients: clients.showsBlockedOnly.toggle()
+        case "\r", "\n":
+            if choices.mode != .browsing {
+                choices.mode = .browsing
+            } else if choices.pane == .nodes {
+                choices.mode = .opened
+            } else if let row = view?.selectedRow {
+                (choices.mode, choices.row) = (.reading(row.json), 0)
+            }
+        case "k" where choices.mode == .browsing:
+            if let order = view?.selectedRow?.removal { choices.mode = .confirming(order) }
+        case "r":
+            let nodes = (view?.reading.nodes ?? []).filter { !$0.peers.isEmpty }.map(\.label)
+            if nodes.isEmpty {
+                choices.message = "no node has peers to compare with"
+            } else {
+                send(NodeOrder(nodes: nodes, command: "A2.SYNC"))
+            }
+        case "w": if let view { save(view, height: height, style) }
+        default: break
+        }
+    }
+
+    private var paneNumber: Int { TopChoices.Pane.allCases.firstIndex(of: choices.pane) ?? 0 }
+
+    private func show(_ number: Int) {
+        choices.pane = TopChoices.Pane.allCases[number % TopChoices.Pane.allCases.count]
+        (choices.mode, choices.row, choices.filter, choices.isPaused) = (.browsing, 0, "", false)
+    }
+
+    private func type(_ byte: UInt8) {
+        switch byte {
+        case 0x0A, 0x0D: choices.mode = .browsing
+        case 0x08, 0x7F: _ = choices.filter.popLast()
+        case 0x20..<0x7F: choices.filter.unicodeScalars.append(Unicode.Scalar(byte))
+        default: break
+        }
+    }
+
+    private func send(_ order: NodeOrder) {
+        choices.message = (context.isReadOnly ? "read-only: not sent: " : "sending ") + order.text
+        if !context.isReadOnly { self.order = SurveyRun(OrderSurvey(order), watch.gatherer) }
+    }
+
+    /// For the owner alone: the screen names keys and clients.
+    private func save(_ view: ViewTop, height: Int, _ style: ViewStyle) {
+        let digits = ViewNumber.moment(unixMilliseconds: SystemClock.wallMilliseconds).filter(\.isNumber)
+        let name = "a2-\(choices.pane.rawValue)-\(digits.prefix(8))-\(digits.dropFirst(8).prefix(6))"
+        let plain = ViewStyle(width: style.width, isUnicode: style.isUnicode)
+        do {
+            try Files.replace(
+                name + ".txt", with: Array(view.screen(height: height, plain).written(plain).utf8), permissions: 0o600)
+            try Files.replace(name + ".json", with: Array((view.json.text + "\n").utf8), permissions: 0o600)
+            choices.message = "saved \(name).txt and .json"
+        } catch { choices.message = "not saved: \(error)" }
+    }
+
+    /// More often is the previous choice.
+    private func changeRefresh(by step: Int) {
+        let choices = Self.refreshChoices
+        let index = choices.lastIndex { $0 <= watch.refreshMilliseconds } ?? 0
+        watch.refreshMilliseconds = choices[min(max(index + step, 0), choices.count - 1)]
+        watch.refreshNow()
+    }
+
+    /// Keys out of what the terminal sent; a lone escape byte is the escape key.
+    static func keys(_ bytes: [UInt8]) -> [Key] {
+        var keys: [Key] = []
+        var at = 0
+        while at < bytes.count {
+            let byte = bytes[at]
+            at += 1
+            guard byte == 27 else {
+                keys.append(.character(byte))
+                continue
+            }
+            guard at + 1 < bytes.count, bytes[at] == UInt8(ascii: "[") || bytes[at] == UInt8(ascii: "O") else {
+                keys.append(.escape)
+                continue
+            }
+            at += 1
+            // Parameters, then one byte that says which key.
+            let start = at
+            while at < bytes.count, bytes[at] < 0x40 { at += 1 }
+            guard at < bytes.count else { break }
+            switch (bytes[at], bytes[start]) {
+            case (UInt8(ascii: "A"), _): keys.append(.up)
+            case (UInt8(ascii: "B"), _): keys.append(.down)
+            case (UInt8(ascii: "C"), _): keys.append(.right)
+            case (UInt8(ascii: "D"), _): keys.append(.left)
+            case (UInt8(ascii: "~"), UInt8(ascii: "5")): keys.append(.pageUp)
+            case (UInt8(ascii: "~"), UInt8(ascii: "6")): keys.append(.pageDown)
+            default: break
+            }
+            at += 1
+        }
+        return keys
+    }
+}

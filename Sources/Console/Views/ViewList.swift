@@ -1,0 +1,90 @@
+/// What a survey has found: a sentence, and a table with a document for each row.
+struct ViewList: ClusterView {
+    struct Row {
+        var cells: [ViewCell]
+        var json: ViewJSON
+        /// What `k` does with it in `:top`.
+        var removal: NodeOrder?
+    }
+
+    let name: String
+    var summary: String
+    var columns: [ViewColumn]
+    /// The most important first.
+    var rows: [Row]
+    var facts: KeyValuePairs<String, ViewJSON> = [:]
+    var notes: [String] = []
+    /// Read like a log: the first row stands at the bottom, and the last column goes on in further lines.
+    var isLog = false
+    /// What was asked for is not there.
+    var isMissing = false
+    var rowsMax = Int.max
+    var asked: [NodeReading] = []
+    var failures: [(node: String, reason: String)] = []
+
+    var isNegative: Bool { isMissing || !failures.isEmpty || asked.contains { $0.condition.isSilent } }
+
+    var remarks: [ViewLine] {
+        failures.map { ViewLine("\($0.node): \($0.reason)", .bad) } + notes.map { ViewLine($0, .dim) }
+    }
+
+    func table(_ rows: some Sequence<Row>) -> ViewTable {
+        var table = ViewTable(columns)
+        (table.rows, table.hidesEmptyColumns) = (rows.map(\.cells), true)
+        return table
+    }
+
+    func lines(_ style: ViewStyle) -> [ViewLine] {
+        var table = table(rows.prefix(rowsMax))
+        if isLog { table.rows = Self.wrapped(table.rows.reversed(), style) }
+        let hidden = rows.count > rowsMax ? [ViewLine("and \(rows.count - rowsMax) more: --all lists them", .dim)] : []
+        let silent = asked.filter(\.condition.isSilent).compactMap(\.remark)
+        let hasNews = !rows.isEmpty || silent.count + failures.count < max(asked.count, 1)
+        return (hasNews ? [ViewLine(summary)].wrapped(style) : []) + (rows.isEmpty ? [] : table.lines(style))
+            + (hidden + silent + remarks).wrapped(style)
+    }
+
+    private static func wrapped(_ rows: [[ViewCell]], _ style: ViewStyle) -> [[ViewCell]] {
+        var narrower = style
+        for column in (rows.first ?? []).indices.dropLast() {
+            narrower.width -= 2 + (rows.map { ViewText.width($0[column].text) }.max() ?? 0)
+        }
+        return rows.flatMap { row in
+            [ViewLine(Array(row.suffix(1)))].wrapped(narrower).enumerated().map { index, line in
+                row.dropLast().map { index == 0 ? $0 : ViewCell("") } + line.cells
+            }
+        }
+    }
+
+    var json: ViewJSON {
+        let nodes = asked.map { node in
+            ViewJSON.node(node, ["failure": .text(failures.first { $0.node == node.label }?.reason)])
+        }
+        let rest: ViewJSON = [
+            "rows": .list(rows.map(\.json)), "notes": .list(notes.map { .text($0) }), "nodes": .list(nodes),
+        ]
+        return .object(ViewJSON.view(name, facts).members + rest.members)
+    }
+}
+
+extension ViewJSON {
+    var members: [Member] { if case .object(let members) = self { members } else { [] } }
+}
+
+/// Numbers as bars, in block letters, which every font has.
+enum ViewBars {
+    static func bar(_ value: Int64, of most: Int64, _ style: ViewStyle) -> ViewCell {
+        let length = Double(min(max(value, 0), max(most, 0))) / Double(max(most, 1)) * Double(min(style.width / 8, 24))
+        return ViewCell(String(repeating: style.sign("█", "#"), count: Int(length.rounded())), .dim)
+    }
+
+    /// The largest is as high as a line, unless it is below `mostMin`: a full bar would make much of nothing. A time of
+    /// which nothing is known stays blank.
+    static func sparkline(_ values: [Int64?], mostMin: Int64 = 20, _ style: ViewStyle) -> ViewCell {
+        guard let most = values.compactMap({ $0 }).max().map({ max($0, mostMin) }) else { return ViewCell("") }
+        // A full block would touch the row above.
+        let levels = Array(style.sign("▁▂▃▄▅▆▇", "_.:-=*#"))
+        return ViewCell(
+            String(values.map { $0.map { levels[Int(Double(max($0, 0)) / Double(most) * 6.999)] } ?? " " }), .dim)
+    }
+}
