@@ -75,6 +75,8 @@ def files():
     node.process.wait()
     node.start()
     assert node.call("MGET stock rate") == [b"7", b"2"]
+    shown = subprocess.run([BINARY, "console", "-p", str(node.port), "-c", ":quota rate"], capture_output=True, text=True).stdout
+    assert "2 left of 5" in shown and "node-1 5 2 3 ok" in " ".join(shown.split()), shown
     other = Node(number=2)
     for line in f"export-rdb redis://127.0.0.1:{node.port} -o left.rdb", f"import-rdb left.rdb --into redis://127.0.0.1:{other.port}":
         ran = a2("snapshot " + line)

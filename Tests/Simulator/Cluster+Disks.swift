@@ -127,6 +127,8 @@ extension Cluster {
             return readOwnFrames(index, node)
         }
         if slots[index].disk?.sync == .always, node.replicator.knowsOwnPast { slots[index].disk?.isWhole = true }
+        // A server renews it when a peer's stamp comes, and a gift may follow that at once.
+        if plan.hasQuotas { renewLease(index) }
         let entries = node.core.takeEntries()
         if entries.isEmpty { return }
         noteName(index, node)

@@ -32,7 +32,7 @@ import Testing
             "QUOTASET k 5 1 → OK", "QUOTASET l 3 0 → OK", "QUOTATAKE 2 k l AMOUNT 4 → 1 3 3 -1 -1 1",
             "QUOTATAKE 2 k l AMOUNT 3 DRYRUN → 0 3 3 0 -1 1", "QUOTATAKE 2 k l AMOUNT 3 WAIT 5 → 0 3 0 0 -1 1",
             "GET k → 2", "QUOTATAKE 2 k k → ERR*",
-            "QUOTAGET k DETAILS → kind sliding mode strict limit 5 window 1 burst 0 remaining 2 here 2 resting 3*",
+            "QUOTAGET k DETAILS → kind sliding mode strict limit 5 window-ms 1000 burst 0 remaining 2 here 2 resting 3*",
         ],
         [
             "QUOTASET k -1 1 → ERR*", "QUOTASET k 1 nan → ERR*", "QUOTASET k 1 0 FIXED → ERR*",
@@ -42,7 +42,8 @@ import Testing
         ],
         [
             "QUOTASET k 9 0 → OK", "DECR k → 8",
-            "EVAL redis.call('restore',KEYS[2],0,redis.call('dump',KEYS[1])) 2 k l → ", "QUOTAGET l → 8 0 8",
+            "EVAL redis.call('restore',KEYS[2],0,redis.call('dump',KEYS[1])) 2 k l → ", "QUOTASET l 9 0 → OK",
+            "QUOTAGET l → 9 0 8",
             "CONFIG SET maxmemory-policy allkeys-lru maxmemory 1 → OK", "SET {a}m v → OOM*", "DBSIZE → 2",
         ],
     ]

@@ -127,6 +127,25 @@ import Testing
             Rule("a sale is on the disk before the reply", .repliesUnsynced, budget, crashAfterAll),
             Rule("a node that lost its disk rests", .trustsEmptyDisk, long, wipeAfterAll),
             Rule("a node that lost its disk has lost its stock", .trustsEmptyDisk, budget, wipeAfterAll),
+            Rule("a deleted budget is marked before it is forgotten", .forgetsBudgetsAtOnce, budget) { world, quota in
+                for index in 0..<3 { world.call(index, "DECRBY \(quota.name) 10") }
+                world.call(0, "INCRBY \(quota.name) 30")
+                world.call(0, "DEL \(quota.name)")
+                // Node 3 is the first to write, and is cut off at that moment.
+                world.scenario.node(0).core.node.diskGate = WriteGate("held")
+                world.scenario.node(1).core.node.diskGate = WriteGate("held")
+                let frames = world.scenario.node(2).core.sent.count
+                for step in 0..<5000 where world.scenario.node(2).core.sent.count == frames {
+                    if step % 100 == 0 { world.cluster.syncNow(1, world.scenario.node(1)) }
+                    world.pass(3)
+                }
+                world.isolate(2)
+                for index in 0..<3 {
+                    world.scenario.node(index).core.node.diskGate = nil
+                    world.set(quota, on: index)
+                    world.drain(quota, on: index)
+                }
+            },
             Rule("clocks drift", .noDriftMargin, brief) { world, quota in
                 for index in 0..<3 { world.take(index, quota, 10) }
                 world.pass(8990)
@@ -172,6 +191,43 @@ import Testing
             if hasRule { #expect(world.cluster.failures == []) }
         }
     #endif
+
+    @Test("A start with a clock that is ahead refills nothing") func wrongClock() {
+        let world = QuotaWorld(nodes: 3)
+        let quota = world.make("sliding 30 600000 0")
+        world.drain(quota, on: 0, 1, 2)
+        world.crashAndStart(2)
+        world.cluster.slots[2].clock.skewMilliseconds += 3_600_000
+        #expect(world.call(2, "GET \(quota.name)") == ["30"])
+        world.cluster.slots[2].clock.skewMilliseconds -= 3_600_000
+        world.drain(quota, on: 2, for: 6000)
+        #expect(quota.admitted == 30 && world.call(2, "QUOTAGET \(quota.name) DETAILS")?.contains("ok") == true)
+    }
+
+    @Test("A bucket that has given half away fills half as fast") func slowerBucket() {
+        let world = QuotaWorld(nodes: 2)
+        let quota = world.make("bucket 40 4000 40")
+        world.drain(quota, on: 0, for: 500)
+        world.pass(1500)
+        world.drain(quota, on: 1, for: 2600)
+        world.drain(quota, on: 0)
+        #expect(world.violations == [])
+    }
+
+    @Test("A window that is made longer is booked at once") func longerWindow() {
+        let world = QuotaWorld(nodes: 1)
+        for line in ["QUOTAINCR {a}k 10 5 10", "QUOTASET {a}k 10 3600"] { world.call(0, line) }
+        world.crashAndStart(0)
+        #expect(world.call(0, "INCR {a}k") == ["-1"])
+    }
+
+    @Test("A sale that waits does not become a counter") func deletedMeanwhile() {
+        let world = QuotaWorld(nodes: 2)
+        let name = world.make("budget 10 0 0").name
+        #expect(world.call(0, "DECRBY \(name) 8", .first) == nil)
+        world.call(0, "DEL \(name)")
+        #expect(world.call(0, "DECRBY \(name) 8", .again) == ["ERR no such key"])
+    }
 
     @Test("A budget that was made under two deals stays with the older")
     func oldestDeal() {

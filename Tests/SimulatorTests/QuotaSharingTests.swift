@@ -59,6 +59,10 @@ import Testing
         world.scenario.node(2).replicator.request(.leave, world.cluster.moment(2))
         world.drain(stock, on: 0, for: 3000)
         #expect(stock.admitted == 100 && world.violations == [])
+        world.pass(6000)
+        let rate = world.make("sliding 1 3600000 0")
+        world.drain(rate, on: 0, for: 500)
+        #expect(rate.admitted == 1)
     }
 
     @Test("The members get a dead node's rate, and write its stock off", arguments: [true, false]) func inheritance(

@@ -66,6 +66,12 @@ public struct GroupOrLibraryConflict: Sendable, CustomStringConvertible {
             "X5", "XADD s 1 f a", "XGROUP CREATE s g 0", "XGROUP CREATE s h 0",
             ["XPENDING s g": "0", "XPENDING s h": "0"]),
         Self("X6", group, "DEL s", "XGROUP CREATE s h 0", ["EXISTS s": "0"]),
+        Self(
+            "both anew", group, "XGROUP DESTROY s g; XGROUP CREATE s g 0", "XGROUP DESTROY s g; XGROUP CREATE s g 0",
+            ["XPENDING s g": "0"]),
+        Self(
+            "anew and set", group, "XGROUP DESTROY s g; XGROUP CREATE s g 0", "XGROUP SETID s g 0",
+            ["XPENDING s g": "0"]),
         Self("replaced", group, "SET s v", read, ["GET s": "v"]),
         Self(
             "anew", group, "DEL s; \(group)", read,

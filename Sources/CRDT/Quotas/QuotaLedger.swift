@@ -5,6 +5,8 @@
 ///     database, "s", node, life      a counter: the same in tokens of a budget, less those it has sold
 ///     database, "b", node            `QuotaBooking`
 ///     database, "d", (node, life)…   nothing: a *deal*, the owners among whom a budget was divided
+///     database, "o", 0               a number: what a restored budget had sold before
+///     database, "c", 0               nothing: the budget was deleted, and its cells are about to go
 ///
 /// A gift is one frame that lowers one counter and raises another, so the counters of a rate add up to 0 on every node. Only
 /// its owner lowers a counter. So an owner never sees more than it has, whichever frames are still on their way.
@@ -23,6 +25,7 @@ public enum LedgerCell: Equatable, Sendable {
     case stock(QuotaOwner)
     case booking(UInt8)
     case deal([QuotaOwner])
+    case opening, closing
 
     public func name(database: Int) -> [UInt8] {
         let (letter, owners): (Unicode.Scalar, [QuotaOwner]) =
@@ -31,6 +34,8 @@ public enum LedgerCell: Equatable, Sendable {
             case .stock(let owner): ("s", [owner])
             case .booking(let node): ("b", [QuotaOwner(node)])
             case .deal(let owners): ("d", owners)
+            case .opening: ("o", [QuotaOwner(0)])
+            case .closing: ("c", [QuotaOwner(0)])
             }
         var name = ByteBuffer(capacity: 32)
         name.append(UInt8(database))
@@ -54,6 +59,8 @@ public enum LedgerCell: Equatable, Sendable {
         case "s": self = .stock(first)
         case "b": self = .booking(first.node)
         case "d": self = .deal(owners)
+        case "o": self = .opening
+        case "c": self = .closing
         default: return nil
         }
     }
@@ -119,6 +126,8 @@ public struct QuotaLedger: Sendable {
     public private(set) var stock: [(owner: QuotaOwner, change: Int64)] = []
     public private(set) var bookings: [(node: UInt8, booking: QuotaBooking)] = []
     public private(set) var deals: [[QuotaOwner]] = []
+    public private(set) var soldBefore: Int64?
+    public private(set) var isClosing = false
 
     public init() {}
 
@@ -133,18 +142,25 @@ public struct QuotaLedger: Sendable {
         case .stock(let owner): stock.append((owner, Self.bounded(value.canonicalInteger ?? 0)))
         case .booking(let node): if let booking = QuotaBooking(value) { bookings.append((node, booking)) }
         case .deal(let owners): deals.append(owners)
+        case .opening: soldBefore = Self.bounded(value.canonicalInteger ?? 0)
+        case .closing: isClosing = true
         case nil: break
         }
     }
 
     public func change(of node: UInt8) -> Int64? { parts.first { $0.node == node }?.change }
     public func booking(of node: UInt8) -> QuotaBooking? { bookings.first { $0.node == node }?.booking }
-    public var budgetCells: [LedgerCell] { stock.map { .stock($0.owner) } + deals.map { .deal($0) } }
+    public var budgetCells: [LedgerCell] {
+        let marks: [LedgerCell] = (soldBefore == nil ? [] : [.opening]) + (isClosing ? [.closing] : [])
+        return stock.map { .stock($0.owner) } + deals.map { .deal($0) } + marks
+    }
 
     public struct Holding: Sendable {
         public let owner: QuotaOwner
         /// Below 0 where the owner has given or sold more than a join, or a lower limit, has left it.
         public var parts: Int64
+
+        public init(owner: QuotaOwner, parts: Int64) { (self.owner, self.parts) = (owner, parts) }
     }
 
     /// Of a rate. The nodes have equal shares of the whole, and of what nodes that count no more had received.
@@ -155,7 +171,8 @@ public struct QuotaLedger: Sendable {
 
     /// Of a budget. Where regions have made it at once under different deals, the nodes that stand in all of them own it: a
     /// node that has not heard of a newcomer may have sold its larger share.
-    public func holdings(ofBudget amount: Int64) -> [Holding] {
+    public func holdings(ofBudget limit: Int64) -> [Holding] {
+        let amount = max(limit - (soldBefore ?? 0), 0)
         let deals = deals.sorted { $0.map(\.node).lexicographicallyPrecedes($1.map(\.node)) }
         var owners: [QuotaOwner] = (deals.first ?? []).compactMap { owner in
             let lives = deals.compactMap { $0.first { $0.node == owner.node }?.life }
@@ -175,7 +192,7 @@ public struct QuotaLedger: Sendable {
 
     /// What is left by the ledger alone, for tools that read a snapshot.
     public func left(of rule: QuotaRule, at unixMilliseconds: Int64) -> Int64 {
-        if rule.kind == .budget { return max(stock.reduce(rule.limit) { $0 + $1.change }, 0) }
+        if rule.kind == .budget { return max(holdings(ofBudget: rule.limit).reduce(0) { $0 + $1.parts }, 0) }
         return max(bookings.reduce(rule.size) { $0 - $1.booking.spent(at: unixMilliseconds) }, 0)
     }
 }

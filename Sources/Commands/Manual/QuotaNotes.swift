@@ -16,11 +16,13 @@ enum QuotaNotes {
                 "QUOTASET key 100 60 allows 100 tokens in every interval of 60 seconds, in all regions together. INCR takes one and "
                     + "returns what remains, or -1. With FIXED all tokens are back when the clock enters the next window, so twice the "
                     + "limit can pass around its edge. With BUCKET they come back evenly. QUOTAINCR and CL.THROTTLE make their quota on "
-                    + "first use. Prefer them or QUOTATAKE: INCR on a node that has no such quota, or not yet, makes a counter.",
+                    + "first use. Prefer them or QUOTATAKE: INCR and DECR on a node that has no such quota, or not yet, make a counter.",
                 "A window of 0 makes a budget. DECR sells, or fails with EXHAUSTED. INCR puts back or restocks. The same QUOTASET "
-                    + "again changes nothing.",
+                    + "again changes nothing. A higher limit is divided among the nodes that the budget began with, also those that "
+                    + "have gone: prefer INCRBY.",
                 "Each node holds an equal share and spends only what it holds. A node that runs dry asks a peer that has tokens to "
                     + "spare, and the request waits for up to quota-wait; inside MULTI and scripts it is denied meanwhile. "
+                    + "Keep quota-wait above the round trip: of a limit below the number of nodes no node holds a whole token. "
                     + "What remains includes other regions as last heard. QUOTAGET key DETAILS and :quota in the console show the shares.",
                 "With APPROX each node admits until it hears that the limit is used up. Regions then admit more by what is on its "
                     + "way, and a whole limit on each side of a cut. Nothing rests or waits for the disk.",
@@ -48,7 +50,9 @@ enum QuotaNotes {
                 "A new node denies until every member has answered it: INFO quotas says joining. So expel a dead node first. The members "
                     + "have its share of each rate quota-isolation and a window after A2.EXPEL, if they are a majority. A2.EXPEL id DEAD is "
                     + "your word that its process has ended, and needs neither the wait nor the majority. Its part of a budget is written "
-                    + "off. A2.LEAVE hands budgets on.",
+                    + "off. A2.LEAVE hands budgets on, and so does an orderly stop with --ephemeral.",
+                "A node cannot tell that its directory was set back in place, or its machine to an image: cut off, it would sell again. "
+                    + "Start such a node empty. FIXED windows follow the fastest clock, and stand still after a clock is set back.",
                 "Two clocks can defeat a limit: that of a paused machine which stood still for longer than quota-isolation, and a wall "
                     + "clock that was set ahead by more than a minute while its node was down and has no peer to tell it so.",
             ]
@@ -57,7 +61,8 @@ enum QuotaNotes {
             "Quotas as keys",
             [
                 "DEL, expiry and FLUSHALL remove the rule. Tokens that were spent come back no sooner for that. A budget is forgotten "
-                    + "some seconds after every member has seen it gone; one that is made again before goes on with what was left.",
+                    + "some seconds after every member has seen it gone; one that is made again before goes on with what was left. "
+                    + "In between QUOTASET waits.",
                 "Quotas are never evicted. RENAME, COPY and MOVE refuse them. DUMP gives the rule and what is left, for a2 alone. "
                     + "export-rdb writes what is left as a number.",
             ]

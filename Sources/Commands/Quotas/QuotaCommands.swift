@@ -53,7 +53,8 @@ extension Invocation {
         }
         guard key.setQuota(rule, left: left, node.quotas, steadyMilliseconds: node.process.steadyMilliseconds()) else {
             throw .fixed(
-                "TRYAGAIN this node cannot divide a budget while it is joining or isolated: see INFO quotas")
+                "TRYAGAIN this node cannot make the budget yet: it is joining or isolated, or the members are forgetting a deleted one"
+            )
         }
     }
 }
@@ -91,13 +92,14 @@ private func set(_ call: inout Invocation) throws(CommandError) {
     // An INCR that came before the rule has made a counter.
     guard key.type ?? .quota == .quota || key.bytes(of: key.peek())?.canonicalInteger != nil else { throw .wrongType }
     let news = call.quotaNews
-    if kind == .budget, key.quotaLedger.deals.isEmpty,
-        !call.node.quotas.mayDivide(steady: call.node.process.steadyMilliseconds(), wall: call.nowMilliseconds),
-        call.awaitTokens(since: news, milliseconds: 2000)
+    if kind == .budget,
+        !key.mayMakeBudget(call.node.quotas, steadyMilliseconds: call.node.process.steadyMilliseconds()),
+        call.awaitTokens(since: news, milliseconds: 8000)
     {
         return
     }
     try call.define(key, rule)
+    call.quota(key)?.renewBooking()
     key.notify(.generic, "quotaset")
     // After a crash that has lost the rule, INCR would count without a limit.
     call.context.pointee.quotas.needsDisk = true
@@ -126,16 +128,16 @@ extension ReplyWriter {
 
     fileprivate mutating func details(of quota: QuotaHandle, _ roster: QuotaRoster) {
         let (rule, ledger) = (quota.rule, quota.key.quotaLedger)
-        map(13)
+        map(14)
         field("kind", rule.kind.rawValue)
         field("mode", rule.mode)
         field("limit", rule.limit)
-        bulk("window" as StaticString)
-        window(of: rule)
+        field("window-ms", rule.windowMilliseconds)
         field("burst", rule.burst)
         field("remaining", quota.remaining)
         field("here", quota.available)
         field("resting", quota.spent)
+        field("holds", quota.held)
         field("written-off", quota.writtenOff)
         field("retry-ms", quota.retryMilliseconds(for: 1))
         field("reset-ms", quota.resetMilliseconds)

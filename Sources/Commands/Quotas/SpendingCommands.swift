@@ -46,7 +46,7 @@ public struct TokenWait: Sendable {
 extension Invocation {
     var quotaNews: UInt64 { node.quotas.news.load(ordering: .sequentiallyConsistent) }
 
-    private var isRepeated: Bool { context.pointee.quotas.attempt == .again || context.pointee.quotas.attempt == .last }
+    private var isRepeated: Bool { context.pointee.quotas.isRepeated }
 
     /// Returns whether the client can wait.
     mutating func awaitTokens(since news: UInt64, milliseconds: Int64?) -> Bool {
@@ -112,10 +112,12 @@ extension Invocation {
             return takeAndTellRest(amount, of: quota)
         }
         if amount > 0 {
-            guard quota.remaining + amount <= QuotaRule.tokensMax else { throw .quotaAmount }
+            guard quota.remaining + amount <= QuotaRule.tokensMax, quota.fits(amount, node.quotas.roster.own) else {
+                throw .quotaAmount
+            }
             // The node may not know yet under which life it owns.
             guard quota.hindrance == nil else {
-                throw .fixed("TRYAGAIN not every member has made room for this node: see INFO quotas")
+                throw .fixed("TRYAGAIN this node cannot restock yet: see QUOTAGET key DETAILS")
             }
             quota.key.announce()
             quota.changeStock(by: amount)

@@ -37,7 +37,8 @@ let groupCommands: [Command] = [
             },
             streamRow(
                 "DESTROY", 4, [.write], .one("RW DELETE", at: 2), "key group", "Destroys a consumer group.",
-                conflict: "beats reading, and a group of the name that is created or set elsewhere at the same time"
+                conflict:
+                    "beats reading and CREATE; a group that is set, or destroyed and created, elsewhere at the same time stays"
             ) { (call) throws(CommandError) in
                 guard let stream = try call.streamToChange(2) else { throw needsStream }
                 guard stream.group(call.arguments[3]) != nil else { return call.reply.integer(0) }

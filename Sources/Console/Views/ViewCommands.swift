@@ -74,6 +74,9 @@ struct ViewCommand: Sendable {
         ViewCommand(
             "groups", takesKey: true,
             run: { $0.run(GroupSurvey(key: $0.key), database: $0.context.database, rowsMax: .max) }),
+        ViewCommand(
+            "quota", takesKey: true,
+            run: { $0.run(QuotaSurvey(key: $0.key), database: $0.context.database, rowsMax: .max) }),
     ]
 
     static func named(_ name: String) -> ViewCommand? { all.first { $0.name == name } }

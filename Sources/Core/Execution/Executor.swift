@@ -109,6 +109,10 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         }
         if context.pointee.drafts {
             rehearse(session, reply) { $0.invokeObserved(&call) }
+        } else if context.pointee.quotas.isRepeated, command.pointee.group.isWord("string"), call.key(1).type != .quota
+        {
+            // The quota has gone while INCR or DECR waited: a counter would admit the request.
+            fail(&call, .fixed("ERR no such key"))
         } else {
             invokeObserved(&call)
         }

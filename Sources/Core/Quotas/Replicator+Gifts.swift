@@ -31,6 +31,8 @@ extension Replicator {
             (gifts.nextTickMilliseconds, gifts.syncedPosition) = (now.monotonicMilliseconds + Gifts.tickMilliseconds, 0)
             tickListed(now)
             if mayWrite(now) { keepQuotasUp(now) }
+            // A QUOTASET may wait for the upkeep, here or at a peer.
+            if gifts.nextPartition == 0 { node.quotas.news.add(1, ordering: .sequentiallyConsistent) }
         }
         guard let position = node.window.log?.withheldPosition, position > gifts.syncedPosition else { return }
         gifts.syncedPosition = position
@@ -74,6 +76,8 @@ extension Replicator {
 
     /// The process ends in order: the next need not rest.
     func bookMeters(_ now: Moment) {
+        // The next process of a node without a disk owns nothing.
+        if node.window.log == nil, mayWrite(now) { bequeathBudgets(now) }
         shares.isClosed = true
         reviewShares(now)
         guard let log = node.window.log else { return }

@@ -24,6 +24,8 @@ struct Shares {
     /// The process has booked its meters, and ends.
     var isClosed = false
     var wasIsolated = false
+    /// The wall clock less the steady one, when the rests were dated.
+    var clockOffsetMilliseconds = Int64.min / 2
 }
 
 extension Replicator {
@@ -43,11 +45,22 @@ extension Replicator {
 
     /// With each heartbeat, before the fences: what a loop spends by an older roster stands before that heartbeat.
     func reviewShares(_ now: Moment) {
+        if isClockSetBack(now) {
+            // A clock that was ahead has made them seem over.
+            shares.roster.shareRest = nil
+            for index in shares.roster.members.indices { shares.roster.members[index].retirement = nil }
+        }
+        shares.clockOffsetMilliseconds = now.unixMilliseconds - now.monotonicMilliseconds
         if ownHolder?.hasUnnotedLoss == true { noteLoss(now) }
         admitWhenAllMadeRoom(now)
         extendLease(now)
         retireWhatHasStopped(now)
         publishRoster(now)
+    }
+
+    func isClockSetBack(_ now: Moment) -> Bool {
+        now.unixMilliseconds - now.monotonicMilliseconds < shares.clockOffsetMilliseconds
+            - QuotaTime.stepMillisecondsMin
     }
 
     /// A node that spends nothing looks again with every sign of a peer.
@@ -88,7 +101,12 @@ extension Replicator {
         QuotaRest(since: unixMilliseconds, wall: now.unixMilliseconds, steady: now.monotonicMilliseconds)
     }
 
-    private func restUnbooked(_ now: Moment) { shares.roster.unbookedRest = rest(since: latestMilliseconds(now), now) }
+    private func restUnbooked(_ now: Moment) {
+        // The fences show the peers' clocks.
+        let latest = fences.stamps.reduce(latestMilliseconds(now)) { max($0, $1.unixMilliseconds) }
+        shares.roster.unbookedRest = rest(since: latest, now)
+        shares.roster.unbookedRest?.leadMilliseconds = 0
+    }
 
     /// The node begins another life: it rests, and owns nothing of the budgets that there are.
     private func noteLoss(_ now: Moment) {
@@ -166,7 +184,8 @@ extension Replicator {
         let isIsolated =
             !hasLease(now)
             && now.monotonicMilliseconds - shares.roster.startMilliseconds > settings.timing.ownPastMilliseconds * 2
-        guard node.quotas.isUsed.load(ordering: .relaxed), exchange(&shares.wasIsolated, with: isIsolated) != isIsolated
+        guard node.quotas.isUsed.load(ordering: .relaxed), !standing.isOut,
+            exchange(&shares.wasIsolated, with: isIsolated) != isIsolated
         else { return }
         if !isIsolated { return log(.notice, "this node admits strict quotas again") }
         let reason =
@@ -226,6 +245,7 @@ extension Replicator {
             var member = QuotaRoster.Member(holder.node == own.node ? roster.own : holder.owner)
             member.isReachable = holder.replica.map { telling($0) != nil && peer($0)?.upstream != nil } ?? false
             guard holder.presence == .retired, holder.node != own.node else { return member }
+            member.hasLeftInOrder = holder.hasLeftInOrder
             member.retirement = shares.roster.members.first { $0.owner == holder.owner }?.retirement
             // Only a member may have some of the gifts that the node made.
             if member.retirement == nil, departures.isEmpty,

@@ -124,6 +124,7 @@ public final class Replicator<Lending: PartitionLending> {
         dialWhatIsDue(now)
         dropSilent(now)
         runDetector(now)
+        if isClockSetBack(now) { reviewShares(now) }
         // Before any fence: what a wrong clock has promised cannot be taken back.
         checkClock(now)
         if now.monotonicMilliseconds >= pace.nextMilliseconds { beat(now) }

@@ -15,6 +15,8 @@ public struct QuotaTime: Sendable {
 
     /// The clock guard stops a node whose wall clock is further off.
     public static let wallErrorMillisecondsMax: Int64 = 65_000
+    /// A wall clock that moves further against the steady one has been set.
+    public static let stepMillisecondsMin: Int64 = 3000
 }
 
 struct Meter {
@@ -93,6 +95,13 @@ struct Meter {
             kind = .bucket(
                 missing: missing + Double(tokens), refilledUpTo: missing > 0 ? upTo : time.steady,
                 lastUse: missing > 0 ? max(lastUse, time.steady) : time.steady)
+        }
+    }
+
+    /// A bucket that has given parts away fills more slowly, so that it may need a whole period again.
+    mutating func noteGift(_ now: QuotaTime) {
+        if case .bucket(let missing, let upTo, let lastUse) = kind {
+            kind = .bucket(missing: missing, refilledUpTo: upTo, lastUse: max(lastUse, now.steady))
         }
     }
 

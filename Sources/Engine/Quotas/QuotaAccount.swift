@@ -13,6 +13,8 @@ public final class QuotaAccount {
     var spending = Spending()
     var share = Share()
     var demand = Demand()
+    /// The wall clock less the steady one, when the account was looked at last.
+    var clockOffsetMilliseconds: Int64 = 0
     var nextUpkeepMilliseconds: Int64 = 0
     /// When the upkeep found a budget's ledger without its key, on the partition's clock.
     var orphanedMilliseconds: Int64?
@@ -24,8 +26,10 @@ public final class QuotaAccount {
         var ahead: Int64 = 0
         var aheadUntilMilliseconds: Int64 = 0
         var disk = Disk.hasBooking
-        /// Of an approximate quota: peers have not heard of the last uses.
+        /// The booking lacks uses of an approximate quota, or is of another rule or another setting of the clock.
         var hasNews = false
+        /// This process has spent nothing: the meter is the booking of a former one, as the wall clock dates it.
+        var isRestored = true
         var rested: QuotaRest?
     }
 
@@ -64,6 +68,8 @@ public final class QuotaAccount {
 /// Why a node spends nothing of a strict quota.
 public enum QuotaHindrance: String, Sendable {
     case joining, resting, isolated
+    /// Of a budget that was made again while another node was about to forget it.
+    case closing
 }
 
 public struct QuotaCounts: Sendable {
@@ -148,6 +154,7 @@ public struct QuotaContext {
     }
 
     public var attempt = Attempt.only
+    public var isRepeated: Bool { attempt == .again || attempt == .last }
     /// The replies made since this was last cleared must wait until the log is durable, under every fsync policy.
     public var needsDisk = false
     var drafted: [(account: QuotaAccount, before: QuotaAccount.Spending)] = []

@@ -7,6 +7,8 @@ import Synchronization
 public struct QuotaRest: Equatable, Sendable {
     public let unixMilliseconds: Int64
     let steadyMilliseconds: Int64
+    /// How far the spender's clock may have been ahead of that time, in another fixed window.
+    public var leadMilliseconds = QuotaTime.wallErrorMillisecondsMax
 
     /// Of a time that has passed. Where it lies further back than clocks can differ, the wall clock says how far.
     public init(since unixMilliseconds: Int64, wall: Int64, steady: Int64) {
@@ -21,11 +23,8 @@ public struct QuotaRest: Equatable, Sendable {
 
     /// Until those tokens are back; 0 when they are.
     func millisecondsLeft(_ rule: QuotaRule, _ now: QuotaTime) -> Int64 {
-        let left = steadyMilliseconds + Int64(rule.periodMilliseconds * QuotaRule.driftFactor) + 2 - now.steady
-        guard rule.kind == .fixed else { return max(left, 0) }
-        // The spender's clock may have been in the next window already.
-        let surely = rule.windowEnd(at: unixMilliseconds + QuotaTime.wallErrorMillisecondsMax) - now.stamp
-        return max(min(left, surely), rule.windowEnd(at: unixMilliseconds) - now.stamp, 0)
+        if rule.kind == .fixed { return max(rule.windowEnd(at: unixMilliseconds + leadMilliseconds) - now.stamp, 0) }
+        return max(steadyMilliseconds + Int64(rule.periodMilliseconds * QuotaRule.driftFactor) + 2 - now.steady, 0)
     }
 }
 
@@ -36,6 +35,8 @@ public struct QuotaRoster: Equatable, Sendable {
         public var isReachable = false
         /// The node has stopped for good. A period later the others have its share.
         public var retirement: QuotaRest?
+        /// The members have all its bookings, so a key without one need not wait.
+        public var hasLeftInOrder = false
 
         public init(_ owner: QuotaOwner) { self.owner = owner }
     }
@@ -148,4 +149,5 @@ public struct QuotaFaults: OptionSet, Sendable {
     public static let ignoresDebts = QuotaFaults(rawValue: 1 << 9)
     public static let inheritsUnrested = QuotaFaults(rawValue: 1 << 10)
     public static let trustsEmptyDisk = QuotaFaults(rawValue: 1 << 11)
+    public static let forgetsBudgetsAtOnce = QuotaFaults(rawValue: 1 << 12)
 }

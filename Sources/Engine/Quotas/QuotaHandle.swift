@@ -33,6 +33,9 @@ public struct QuotaHandle {
             steady: steadyMilliseconds, wall: wall, stamp: max(wall, key.partition.pointee.clock.unixMilliseconds))
         (self.key, self.desk, self.now) = (key, desk, now)
         account = key.partition.pointee.quotas.find(key) ?? Self.open(key, desk, now)
+        if abs(now.wall - now.steady - account.clockOffsetMilliseconds) > QuotaTime.stepMillisecondsMin {
+            followClock()
+        }
         if now.steady >= account.share.untilMilliseconds || account.share.rosterVersion != desk.rosterVersion {
             workOutShare()
         }
@@ -41,7 +44,6 @@ public struct QuotaHandle {
         }
     }
 
-    /// Begins with what a former process has booked.
     @inline(never)
     private static func open(_ key: KeyHandle, _ desk: QuotaDesk, _ now: QuotaTime) -> QuotaAccount {
         let roster = desk.roster
@@ -52,6 +54,30 @@ public struct QuotaHandle {
                 ?? QuotaRule(.sliding, limit: 1 << 20, windowMilliseconds: QuotaRule.unbookedMillisecondsMax)
         else { preconditionFailure("a rule within the limits is refused") }
         let account = QuotaAccount(DatabaseKey(key.place), hash: key.hash, rule)
+        restore(account, booking, roster, now)
+        key.partition.pointee.quotas.insert(account)
+        desk.isUsed.store(true, ordering: .relaxed)
+        return account
+    }
+
+    /// A booking is dated by the wall clock: the old one is read anew, or this process' own is to be written anew.
+    @inline(never)
+    private func followClock() {
+        let roster = desk.roster
+        account.clockOffsetMilliseconds = now.wall - now.steady
+        account.forgetShare()
+        guard account.spending.isRestored else { return (account.spending.hasNews, account.spending.ahead) = (true, 0) }
+        let (former, spent) = (account.spending, account.spending.meter.spent(now))
+        Self.restore(account, key.quotaLedger.booking(of: roster.own.node), roster, now)
+        if account.spending.meter.spent(now) < spent { account.spending = former }
+    }
+
+    /// Begins with what a former process has booked.
+    private static func restore(
+        _ account: QuotaAccount, _ booking: QuotaBooking?, _ roster: QuotaRoster, _ now: QuotaTime
+    ) {
+        let rule = booking?.rule ?? account.rule
+        (account.spending, account.clockOffsetMilliseconds) = (QuotaAccount.Spending(), now.wall - now.steady)
         account.spending.meter.follow(rule, stretch: QuotaRule.driftFactor, now)
         for run in booking?.runs ?? [] {
             let use = QuotaRest(since: run.lastUnixMilliseconds, wall: now.wall, steady: now.steady)
@@ -59,17 +85,27 @@ public struct QuotaHandle {
             account.spending.meter.spend(
                 run.count, rule, QuotaTime(steady: steady, wall: use.unixMilliseconds, stamp: use.unixMilliseconds))
         }
-        key.partition.pointee.quotas.insert(account)
-        desk.isUsed.store(true, ordering: .relaxed)
-        return account
     }
 
     public var rule: QuotaRule { account.rule }
 
     public func holdings(_ ledger: QuotaLedger, _ roster: QuotaRoster) -> [QuotaLedger.Holding] {
-        if rule.kind == .budget { return ledger.holdings(ofBudget: rule.limit) }
+        if rule.kind == .budget {
+            let holdings = ledger.holdings(ofBudget: rule.limit)
+            // The owners of a budget that was restored from a snapshot are nodes of another cluster.
+            return roster.members.count > 1
+                ? holdings : [.init(owner: roster.own, parts: holdings.reduce(0) { $0 + $1.parts })]
+        }
         let counted = roster.members.filter { member in
-            member.retirement.map { $0.millisecondsLeft(rule, now) > 0 && !roster.faults.contains(.inheritsUnrested) }
+            if member.retirement != nil, member.hasLeftInOrder, rule.isBooked,
+                ledger.booking(of: member.owner.node) == nil
+            {
+                return false
+            }
+            return
+                member.retirement.map {
+                    $0.millisecondsLeft(rule, now) > 0 && !roster.faults.contains(.inheritsUnrested)
+                }
                 ?? true
         }
         return ledger.holdings(among: counted.map(\.owner.node))
@@ -114,7 +150,9 @@ public struct QuotaHandle {
             }
         }
         share.tokens = rule.isApproximate ? max(share.left, 0) : rule.tokens(inParts: share.parts - share.debtParts)
-        if !rule.isApproximate { share.hindrance = rest(share, roster) }
+        if !rule.isApproximate {
+            share.hindrance = rule.kind == .budget && ledger.isClosing ? .closing : rest(share, roster)
+        }
         setRefill(share)
         let ages =
             share.hindrance != nil || !account.demand.offers.isEmpty
@@ -128,6 +166,7 @@ public struct QuotaHandle {
         if present != rule {
             noteDraft()
             (account.rule, account.spending.ahead, account.spending.rested) = (present, 0, nil)
+            account.spending.hasNews = !present.isApproximate
         }
         account.spending.meter.follow(
             present, stretch: roster.faults.contains(.noDriftMargin) ? 1 : QuotaRule.driftFactor, now)
@@ -189,23 +228,27 @@ extension KeyHandle {
         cell.name(database: database).withView { body(cells.elementToChange($0)) }
     }
 
-    /// QUOTASET. `left` is of a restored budget. False, and nothing changed, where the node would have to divide one and may not.
+    /// Not while the cells of a deleted budget are going, and a new one only where the node knows its owners.
+    public func mayMakeBudget(_ desk: QuotaDesk, steadyMilliseconds: Int64) -> Bool {
+        let ledger = quotaLedger
+        if ledger.isClosing, !partition.pointee.isSole { return false }
+        return !ledger.deals.isEmpty
+            || desk.mayDivide(steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds)
+    }
+
+    /// QUOTASET. `left` is of a restored budget. False, and nothing changed, where the node cannot make the budget yet.
     public func setQuota(_ rule: QuotaRule, left: Int64? = nil, _ desk: QuotaDesk, steadyMilliseconds: Int64) -> Bool {
-        var rule = rule
         if rule.kind == .budget {
             let (ledger, roster) = (quotaLedger, desk.roster)
             // On a node that is alone a DEL is stable at once.
             let isNew = ledger.deals.isEmpty || partition.pointee.isSole && quotaRule?.kind != .budget
-            guard !isNew || desk.mayDivide(steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds) else {
-                return false
-            }
+            guard mayMakeBudget(desk, steadyMilliseconds: steadyMilliseconds) else { return false }
             if isNew, partition.pointee.isSole { for cell in ledger.budgetCells { change(cell) { $0.delete() } } }
             if isNew, let left {
-                rule = QuotaRule(.budget, limit: left, windowMilliseconds: 0, isApproximate: rule.isApproximate) ?? rule
+                "\(rule.limit - left)".withBytes { sold in change(.opening) { $0.set(.bytes(sold)) } }
             }
-            // The deals that are there are written anew: another node may be removing the ledger of a deleted budget.
-            for deal in isNew ? [roster.members.filter { $0.retirement == nil }.map(\.owner)] : ledger.deals {
-                change(.deal(deal)) { $0.set(.bytes(.empty)) }
+            if isNew {
+                change(.deal(roster.members.filter { $0.retirement == nil }.map(\.owner))) { $0.set(.bytes(.empty)) }
             }
         }
         context.pointee.drafts = true

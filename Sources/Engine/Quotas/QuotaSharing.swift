@@ -110,7 +110,7 @@ extension QuotaHandle {
         if let hindrance {
             // A node that has just started hears its peers in a moment.
             let roster = desk.roster
-            return hindrance != .resting
+            return hindrance != .resting && hindrance != .closing
                 && roster.members.allSatisfy { $0.isReachable || $0.retirement != nil || $0.owner == roster.own }
         }
         guard !account.share.isAlone, !rule.isApproximate, amount <= (rule.kind == .budget ? remaining : rule.size)

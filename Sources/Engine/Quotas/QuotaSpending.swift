@@ -27,6 +27,7 @@ extension QuotaHandle {
     @inline(__always)
     public var remaining: Int64 { max(max(account.share.left, account.share.tokens) - spent, 0) }
 
+    public var held: Int64 { account.share.tokens }
     public var writtenOff: Int64 { account.share.writtenOff }
 
     /// Until this node has so many tokens; -1 for never.
@@ -57,9 +58,14 @@ extension QuotaHandle {
         if rule.kind == .budget { return changeStock(by: -amount) }
         noteDraft()
         account.spending.meter.spend(amount, rule, now)
+        account.spending.isRestored = false
         if rule.kind == .fixed { holdClock() }
         if rule.isApproximate { return noteNews() }
-        guard rule.isBooked else { return desk.noteUnbookedUse(steady: now.steady) }
+        guard rule.isBooked else {
+            // A newcomer with a slower clock comes to this fixed window later.
+            return desk.noteUnbookedUse(
+                steady: now.steady + (rule.kind == .fixed ? QuotaTime.wallErrorMillisecondsMax : 0))
+        }
         account.spending.ahead -= amount
         if account.spending.ahead < 0
             || (rule.kind == .fixed ? now.stamp : now.steady) >= account.spending.aheadUntilMilliseconds
@@ -107,13 +113,18 @@ extension QuotaHandle {
         awaitDisk()
     }
 
+    /// After a new rule, or a step of the clock.
+    public func renewBooking() {
+        if account.spending.hasNews, rule.isBooked || rule.isApproximate { book() }
+    }
+
     /// Writes the meter into the ledger.
     @inline(never)
     public func book(ahead: Int64 = 0) {
         if rule.kind == .budget { return }
         let node = key.partition.pointee.replica.node
         let booking = account.spending.meter.booking(rule, ahead: ahead, now)
-        (account.spending.ahead, account.spending.hasNews) = (ahead, false)
+        (account.spending.ahead, account.spending.hasNews, account.spending.isRestored) = (ahead, false, false)
         account.spending.aheadUntilMilliseconds =
             rule.kind == .fixed ? rule.windowEnd(at: now.stamp) : now.steady + account.spending.meter.slotMilliseconds
         if rule.isBooked { account.spending.disk = .lacksBooking }
@@ -122,6 +133,12 @@ extension QuotaHandle {
         } else if key.quotaLedger.booking(of: node) != nil {
             key.change(.booking(node)) { $0.delete() }
         }
+    }
+
+    /// Whether the ledger can say so much: a counter beyond its bound would read as less.
+    public func fits(_ parts: Int64, _ owner: QuotaOwner) -> Bool {
+        let sum = parts + (rule.kind == .budget ? key.quotaLedger.stock.first { $0.owner == owner }?.change ?? 0 : 0)
+        return QuotaLedger.bounded(sum) == sum
     }
 
     private func add(_ parts: Int64, to owner: QuotaOwner) {
@@ -139,10 +156,11 @@ extension QuotaHandle {
     /// crash never takes back a gift that has arrived.
     func give(parts wanted: Int64, to receiver: QuotaOwner, paysDebt: Bool = false) {
         let parts = min(wanted, freeParts(paysDebt: paysDebt))
-        guard parts > 0 else { return }
+        guard parts > 0, fits(-parts, desk.roster.own), fits(parts, receiver) else { return }
         add(-parts, to: desk.roster.own)
         add(parts, to: receiver)
         key.context.pointee.quotas.needsDisk = true
+        account.spending.meter.noteGift(now)
         // What was booked ahead would count as a debt.
         book()
         key.partition.pointee.quotas.counts.gifts += 1

@@ -11,8 +11,10 @@ extension QuotaHandle {
         workOutShare()
         let (ledger, roster) = (key.quotaLedger, desk.roster)
         account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
+        // Peers have yet to say whether the clock is right, by which bookings have run out.
+        guard desk.mayDivide(steady: now.steady, wall: now.wall) || rule.isApproximate else { return true }
         if rule.kind == .fixed { holdClock() }
-        guard roster.isAdmitted else { return true }
+        renewBooking()
         if account.share.debtParts > 0 { payDebt(ledger, roster) }
         let isOrphaned = removeDeletedBudget(ledger)
         let spent = account.spending.meter.spent(now)
@@ -59,24 +61,29 @@ extension QuotaHandle {
         }
     }
 
-    /// A budget's ledger goes when every member has seen the key gone. Returns whether it waits for that.
+    /// A budget's cells go in two steps, each when every member has seen the one before. First a mark says that no node is to go on
+    /// with them: one that did would hold a gift which its giver has forgotten. Returns whether a step is due later.
     private func removeDeletedBudget(_ ledger: QuotaLedger) -> Bool {
-        guard !ledger.budgetCells.isEmpty, !account.share.hasRule || rule.kind != .budget, let cells = key.ledgerCells
-        else {
+        let isThere = account.share.hasRule && rule.kind == .budget
+        guard !ledger.budgetCells.isEmpty, !isThere || ledger.isClosing, let cells = key.ledgerCells else {
             account.orphanedMilliseconds = nil
             return false
         }
-        var since = account.orphanedMilliseconds ?? now.stamp
-        for cell in ledger.budgetCells {
-            let stamp = cell.name(database: key.database).withView { cells.element($0).describe()?.stamp }
-            if let stamp, stamp.unixMilliseconds > since { since = now.stamp }
-        }
+        let stamps =
+            ledger.budgetCells.map { $0.name(database: key.database).withView { cells.element($0).describe()?.stamp } }
+            + [isThere ? key.describe()?.stamp : nil]
+        let since = stamps.reduce(account.orphanedMilliseconds ?? now.stamp) { max($0, $1?.unixMilliseconds ?? 0) }
         (account.orphanedMilliseconds, account.nextUpkeepMilliseconds) = (since, now.steady)
         guard key.partition.pointee.isSole || key.partition.pointee.settleCut.unixMilliseconds > since else {
             return true
         }
-        for cell in ledger.budgetCells { key.change(cell) { $0.delete() } }
-        return false
+        if ledger.isClosing || account.share.faults.contains(.forgetsBudgetsAtOnce) {
+            // A node that had not seen the mark may have made the budget again: then that goes on.
+            for cell in isThere ? [.closing] : ledger.budgetCells { key.change(cell) { $0.delete() } }
+        } else {
+            key.change(.closing) { $0.set(.bytes(.empty)) }
+        }
+        return true
     }
 
     /// A node that leaves hands its part of a budget on: no other node could take it.

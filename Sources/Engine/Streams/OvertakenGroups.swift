@@ -41,6 +41,8 @@ extension Partition {
 
 extension StreamHandle {
     fileprivate func ownCells(of overtaken: OvertakenGroups) -> [[UInt8]] {
+        // Its author had destroyed the group itself, or has set it anew: two regions that both make a group again keep it.
+        if let group = overtaken.group?.withView({ group($0) }), group.start.epoch >= ledger.nextEpoch { return [] }
         var kinds: [StreamName] = [.group, .progress, .consumer, .pending, .reclaimed]
         if overtaken.group == nil, length == 0 { kinds.append(.ledger) }
         var names: [[UInt8]] = []

@@ -91,6 +91,8 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand(
             "groups", "KEY",
             "Shows the consumer groups of a stream: what is pending with which consumer, as each node knows it."),
+        ConsoleCommand(
+            "quota", "KEY", "Shows what each node holds of a quota, and how much of that is free or resting."),
     ]
 
     public static func named(_ name: String) -> ConsoleCommand {

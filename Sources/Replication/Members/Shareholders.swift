@@ -58,6 +58,8 @@ public struct Shareholder: Sendable {
     public private(set) var standing = ShareStanding()
     /// It had another directory before, and has not noticed yet.
     public let hasUnnotedLoss: Bool
+    /// By A2.LEAVE, and its share has never rested.
+    public let hasLeftInOrder: Bool
 
     /// `rows` are not empty. `incarnation` is of the process that asks about itself.
     init(_ rows: [MemberEntry], incarnation: UInt128?) {
@@ -69,11 +71,17 @@ public struct Shareholder: Sendable {
             present.map { .present($0.replica) }
             ?? (open.isEmpty ? .retired : .gone(isOff: open.allSatisfy(\.shares.isOff)))
         for row in own { standing.formJoin(row.shares) }
+        hasLeftInOrder = rows.allSatisfy {
+            $0.status == .left && $0.shares.isOff && $0.shares.restsFromMilliseconds == 0
+        }
         hasUnnotedLoss = own.count < rows.count && standing.forgotMilliseconds == 0
     }
 
     public var replica: Replica? { if case .present(let replica) = presence { replica } else { nil } }
-    public var owner: QuotaOwner { QuotaOwner(node, life: standing.forgotMilliseconds) }
+    /// A newcomer that is admitted after a loss has no part in budgets made before: the lost node may have sold without counting it.
+    public var owner: QuotaOwner {
+        QuotaOwner(node, life: max(standing.forgotMilliseconds, standing.restsFromMilliseconds))
+    }
 
     public var isAdmitted: Bool {
         replica != nil && !hasUnnotedLoss && standing.admittedMilliseconds > standing.forgotMilliseconds

@@ -2,6 +2,7 @@
 import Commands
 import Core
 import Engine
+import RESP
 import Replication
 import Synchronization
 
@@ -21,6 +22,11 @@ extension EventLoop {
     /// Runs the command again where something has come, and for the last time when the wait is over.
     func lookAfterTokens(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         guard case .tokens(let kept, let news, let until) = connection.pointee.hold else { return }
+        if connection.pointee.peerHasClosed {
+            connection.reply.pointee.error(
+                "ERR the client has ended its input while it waited for tokens" as StaticString)
+            return letGo(slot, connection)
+        }
         let isOver = until <= steadyMilliseconds || isStopping
         guard isOver || node.quotas.news.load(ordering: .sequentiallyConsistent) != news else {
             return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
