@@ -136,7 +136,9 @@ import Testing
                 world.scenario.node(1).core.node.diskGate = WriteGate("held")
                 let frames = world.scenario.node(2).core.sent.count
                 for step in 0..<5000 where world.scenario.node(2).core.sent.count == frames {
-                    if step % 100 == 0 { world.cluster.syncNow(1, world.scenario.node(1)) }
+                    for index in 0..<3 where step % 100 == 0 {
+                        world.cluster.syncNow(index, world.scenario.node(index))
+                    }
                     world.pass(3)
                 }
                 world.isolate(2)

@@ -189,6 +189,9 @@ extension QuotaHandle {
     }
 
     public func hear(_ offer: QuotaOffer, from node: UInt8, isAnswer: Bool) {
+        var offer = offer
+        // Two busy nodes would hand single tokens back and forth with every round trip.
+        if isAnswer, !isLong, offer.tokens < Double(rule.size) / 64 { offer.tokens = 0 }
         note(offer, of: node)
         if offer.isShort { account.demand.peerShortMilliseconds = now.steady }
         account.demand.nextLookMilliseconds = now.steady
@@ -253,12 +256,13 @@ extension QuotaHandle {
         account.demand.isListed =
             isAsking
             || account.share.hasRule && (offer.isShort || now.steady - account.demand.peerShortMilliseconds < 1500)
-        if mayWrite, account.demand.isListed, !isLong { evenOut() } else { account.demand.pledge = nil }
+        if !mayWrite || !account.demand.isListed || isLong { account.demand.pledge = nil }
         if !account.demand.isListed { account.demand.offers = [] }
         guard account.demand.isListed, now.steady >= account.demand.nextOfferMilliseconds else {
             return (account.demand.isListed, false)
         }
         account.demand.nextOfferMilliseconds = now.steady + 240
+        if mayWrite, !isLong { evenOut() }
         return (true, true)
     }
 
