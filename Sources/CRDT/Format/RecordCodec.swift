@@ -3,7 +3,7 @@
 ///     record   = flags(1) place fields, or 128 database(1)     place: see `CellPlace`
 ///     flags    = 1 clear · 2 base · 4 base has a deadline · 8 increment · 16 deadline · 32 patches
 ///                · 64 an extra byte follows the key · 128 the whole database (alone, and nothing follows it)
-///     extra    = 1 resets · 2 seen ahead
+///     extra    = 1 resets · 2 seen ahead · 4 the base yields
 ///     fields, in this order and only when flagged:
 ///       seen ahead count, stamps(8 each), one of a replica, in the order of replicas
 ///       resets     count, then dot(8) amount
@@ -41,7 +41,8 @@ public enum RecordCodec {
         let rawValue: UInt8
         static let resets = Extra(rawValue: 1)
         static let seenAhead = Extra(rawValue: 2)
-        static let known: UInt8 = 3
+        static let yields = Extra(rawValue: 4)
+        static let known: UInt8 = 7
     }
 
     // MARK: shapes without a delta
@@ -103,6 +104,7 @@ public enum RecordCodec {
         if delta.clears { flags.insert(.clear) }
         if !delta.resets.isEmpty { extra.insert(.resets) }
         if !delta.seenAhead.stamps.isEmpty { extra.insert(.seenAhead) }
+        if delta.base?.yields == true { extra.insert(.yields) }
         if !extra.isEmpty { flags.insert(.extra) }
         if delta.base != nil { flags.insert(.base) }
         if delta.base?.deadline != nil { flags.insert(.baseDeadline) }

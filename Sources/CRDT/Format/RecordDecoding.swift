@@ -31,7 +31,7 @@ extension RecordCodec {
             guard byte != 0, byte & ~Extra.known == 0 else { return nil }
             extra = Extra(rawValue: byte)
         }
-        if flags.contains(.baseDeadline), !flags.contains(.base) { return nil }
+        if flags.contains(.baseDeadline) || extra.contains(.yields), !flags.contains(.base) { return nil }
         delta.clears = flags.contains(.clear)
         if extra.contains(.seenAhead) {
             let stamps = decodeStamps(reader.count(), &reader)
@@ -48,6 +48,7 @@ extension RecordCodec {
             let deadline = flags.contains(.baseDeadline) ? decodeDeadline(&reader) : nil
             if deadline == DeadlineRegister.persist { return nil }
             delta.base = Delta.NewBase(value: value, deadline: deadline)
+            delta.base?.yields = extra.contains(.yields)
         }
         if flags.contains(.increment) {
             guard let increment = decodeIncrement(&reader) else { return nil }

@@ -2,7 +2,7 @@
 ///
 ///     state    = modified(8) parts(1) [cell] [deadline]     parts: 1 cell · 2 deadline
 ///     cell     = bases patches runs resets sum(1) [amount]
-///     bases    = count, then dot(8) rank(8) flags(1: 1 settled, 2 deadline) bytes [deadline(8)]
+///     bases    = count, then dot(8) rank(8) flags(1: 1 settled, 2 deadline, 4 yields) bytes [deadline(8)]
 ///     patches  = count, then stamp(8) target(8) operations
 ///     runs     = count, then start(8) last(8) amount      resets = count, then dot(8) amount
 ///     deadline = count, then dot(8) deadline(8)
@@ -48,7 +48,7 @@ extension Cell {
         for base in bases {
             out.append(littleEndian: base.dot.rawValue)
             out.append(littleEndian: base.rank.rawValue)
-            out.append(UInt8((base.isSettled ? 1 : 0) | (base.deadline == nil ? 0 : 2)))
+            out.append(UInt8((base.isSettled ? 1 : 0) | (base.deadline == nil ? 0 : 2)) | (base.yields ? 4 : 0))
             RecordCodec.append(bytes: base.value, to: &out)
             if let deadline = base.deadline { out.append(littleEndian: deadline) }
         }
@@ -81,9 +81,10 @@ extension Cell {
             base.rank = reader.stamp()
             let flags = reader.byte()
             base.isSettled = flags & 1 != 0
+            base.yields = flags & 4 != 0
             base.value = reader.boundedString().array
             if flags & 2 != 0 { base.deadline = reader.littleEndian(Int64.self) }
-            guard reader.isValid, flags < 4, base.rank >= dot, cell.bases.last.map({ $0.dot < dot }) ?? true,
+            guard reader.isValid, flags < 8, base.rank >= dot, cell.bases.last.map({ $0.dot < dot }) ?? true,
                 !base.isSettled || !cell.bases.contains(where: \.isSettled)
             else { return nil }
             cell.bases.append(base)

@@ -8,6 +8,8 @@ public struct Delta: Equatable, Sendable {
         public var value: [UInt8]
         /// Unix milliseconds.
         public var deadline: Int64?
+        /// See `CellBase.yields`.
+        public var yields = false
 
         public init(value: [UInt8], deadline: Int64?) {
             self.value = value
@@ -151,7 +153,9 @@ extension KeyState {
         guard delta.base != nil || delta.patches != nil || delta.increment != nil else { return }
         let admitted = receiver.admits(frame.stamp, of: key)
         if admitted, let base = delta.base {
-            cell.insert(CellBase(dot: frame.stamp, value: base.value, deadline: base.deadline))
+            var new = CellBase(dot: frame.stamp, value: base.value, deadline: base.deadline)
+            new.yields = base.yields
+            cell.insert(new)
         }
         if admitted, let patches = delta.patches {
             cell.insert(

@@ -17,6 +17,8 @@ public struct CellBase: Equatable, Sendable {
     public var deadline: Int64?
     /// Observed by every remover still in flight: whatever clear arrives removes it.
     public var isSettled: Bool
+    /// An undo has put the value back. It shows only where no client has written the cell at the same time.
+    public var yields = false
 
     public init(dot: Stamp, value: [UInt8], deadline: Int64? = nil, isSettled: Bool = false) {
         self.dot = dot
@@ -93,8 +95,11 @@ public struct Cell: Equatable, Sendable {
         return bases.firstIndex { $0.isSettled && target <= $0.dot }
     }
 
-    /// The base that is visible: highest rank wins, one made of patches alone only without any other.
+    /// The base that is visible: highest rank wins, one made of patches alone only without any other. One that yields
+    /// stands behind all of these, and behind patches that have no base.
     func winnerIndex() -> Int? {
+        let allYield = bases.allSatisfy { $0.yields }
+        if allYield, patches.contains(where: { $0.target.isZero }) { return nil }
         guard bases.count > 1 else { return bases.indices.first }
         var ranks = bases.map { $0.dot.isZero ? Stamp.zero : $0.rank }
         for patch in patches {
@@ -102,7 +107,7 @@ public struct Cell: Equatable, Sendable {
                 ranks[index] = max(ranks[index], patch.stamp)
             }
         }
-        return ranks.indices.max { ranks[$0] < ranks[$1] }
+        return ranks.indices.lazy.filter { allYield || !bases[$0].yields }.max { ranks[$0] < ranks[$1] }
     }
 
     // MARK: merging

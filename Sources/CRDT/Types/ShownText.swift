@@ -112,6 +112,8 @@ extension Cell {
 
     /// Folds what can be folded.
     mutating func settlePartly(_ cut: Stamp) {
+        // Every write that it could yield to has come. Without the mark a busy counter gets its compact form back.
+        if bases.count == 1, bases[0].yields, bases[0].dot <= cut, patches.isEmpty { bases[0].yields = false }
         if patches.isEmpty { return settleRuns(cut) }
         if hasIncrements { return settleInOrder(cut) }
         guard let first = patches.first, first.stamp <= cut else { return }
@@ -139,6 +141,8 @@ extension Cell {
     private mutating func settleInOrder(_ cut: Stamp) {
         // Of several bases it is not settled yet which one they change.
         guard bases.count < 2, bases.first?.dot ?? .zero <= cut else { return }
+        // A base that has yielded to patches is not theirs.
+        guard bases.isEmpty || winnerIndex() != nil else { return }
         var firstOpen = Stamp.distantFuture
         for run in runs.sorted(by: { $0.start > $1.start }) where run.last > min(cut, firstOpen) {
             firstOpen = run.start

@@ -21,6 +21,15 @@ let payloadCommands: [Command] = [
         complexity:
             "O(1) to create the new key and additional O(N*M) to reconstruct the serialized value, where N is the number of Redis objects composing the value and M their average size. For small string values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1). However for sorted set values the complexity is O(N*M*log(N)) because inserting values into sorted sets is O(log(N)).",
         conflict: "a new write like SET: of two the later wins", categories: "@dangerous", handler: restore),
+    Command(
+        name: "A2.RESTORE", arity: -4, flags: [.write, .denyOutOfMemory, .noMulti, .noScript],
+        keys: [.one("OW UPDATE")],
+        arguments: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+        summary: "Puts a key back as RESTORE does, without overwriting what other nodes write meanwhile.",
+        since: "0.1.0", group: "a2", complexity: "As RESTORE.",
+        conflict:
+            "a value or field that another node writes at the same time wins, earlier or later; increments add up",
+        categories: "@keyspace @dangerous", handler: restoreYielding),
 ]
 
 public enum DumpPayload {
@@ -32,7 +41,7 @@ public enum DumpPayload {
     static let versionMax: UInt16 = 12
     static let footerBytes = 10
 
-    static func make(_ value: ByteView) -> ByteBuffer {
+    public static func make(_ value: ByteView) -> ByteBuffer {
         var payload = ByteBuffer(capacity: min(value.count, 1 << 20) + 32)
         payload.append(typeString)
         RDBString.append(value, to: &payload)
@@ -188,6 +197,14 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
         if let frequency = options.frequency { key.setFrequency(frequency) }
     }
     call.reply.ok()
+}
+
+/// The mark holds for a whole draft, so the command shares none with others: not in MULTI, not in scripts.
+@Sendable
+private func restoreYielding(_ call: inout Invocation) throws(CommandError) {
+    call.context.pointee.drafts = true
+    call.context.pointee.draftYields = !call.key(1).partition.pointee.isSole
+    try restore(&call)
 }
 
 extension KeyHandle {

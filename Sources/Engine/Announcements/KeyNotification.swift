@@ -90,7 +90,8 @@ extension Partition {
 }
 
 extension Delta {
-    fileprivate func events(at cell: DatabaseKey) -> [(kind: KeyEvents, name: StaticString)] {
+    /// The keyspace events of the command that has written this, as far as a record tells.
+    public func events(at cell: DatabaseKey) -> [(kind: KeyEvents, name: StaticString)] {
         if cell.part == .whole { return [] }
         if cell.part == .deadline { return base.map { [(.generic, $0.value == [48] ? "persist" : "expire")] } ?? [] }
         var events = eventOfValue(at: cell).map { [(kind: cell.type.events, name: $0)] } ?? []

@@ -75,7 +75,7 @@ extension UnsafeMutablePointer<Partition> {
         let key = context.pointee.draft.keys[number]
         if key.pointee.isDropped { return }
         if key.pointee.entry.isGone { return commitDelete(key, context) }
-        if isFinal(key.pointee) {
+        if !context.pointee.draftYields, isFinal(key.pointee) {
             append(key, context)
             keep(key)
             return
@@ -231,6 +231,7 @@ extension KeyHandle {
     /// the general rules are needed.
     fileprivate func writePlainly(_ key: DraftedKey, _ position: SlotPosition?) -> Bool {
         guard key.effect.isSubset(of: [.clears, .sets, .adds]), !key.hasExactSum, !key.effect.isEmpty,
+            !context.pointee.draftYields,
             !partition.pointee.receiver.faults.contains(.composesAll)
         else { return false }
         var record = PlainRecord(place)

@@ -13,6 +13,8 @@ public struct ExecutionContext: ~Copyable {
     public var keepsLargeRecords = false
     /// Several commands or keys share a frame: what they write goes into the draft.
     public var drafts = false
+    /// The values of this draft yield to what other nodes write at the same time: see `CellBase.yields`.
+    public var draftYields = false
     var draft = Draft()
     public var quotas = QuotaContext()
     public var announcements: [Announcement] = []
@@ -45,6 +47,7 @@ public struct ExecutionContext: ~Copyable {
     /// Every partition has committed its part of the draft, or taken it back.
     public mutating func endDraft() {
         drafts = false
+        draftYields = false
         if !draft.isEmpty { draft.removeAll() }
         if !quotas.drafted.isEmpty { quotas.drafted.removeAll() }
     }

@@ -32,7 +32,7 @@ extension Partition {
 
     /// The highest stamp of `origin` applied here.
     @inline(__always)
-    func latestStamp(of origin: Replica) -> Stamp {
+    public func latestStamp(of origin: Replica) -> Stamp {
         let latest = receiver.versions[origin]
         return origin == replica ? max(latest, latestOwnStamp) : latest
     }

@@ -207,7 +207,7 @@ extension CompactCounter {
         else { return nil }
         modified = state.modified
         if let only = state.cell.bases.first {
-            guard !only.dot.isZero, only.rank == only.dot,
+            guard !only.dot.isZero, only.rank == only.dot, !only.yields,
                 let value = only.value.withView({ $0.canonicalInteger })
             else { return nil }
             setBase(value, dot: only.dot, deadline: only.deadline)

@@ -195,6 +195,7 @@ extension JSONObject {
                 deadline: try base.optionalInteger("expires-ms").map { Int64($0) },
                 isSettled: try base.flag("settled"))
             made.rank = try base.stamp("rank")
+            made.yields = try base.flag("yields")
             bases.append(made)
         }
         var patches: [Patch] = []

@@ -169,6 +169,7 @@ extension JSONOutput {
                     json.field("stamp", base.dot)
                     json.field("rank", base.rank)
                     if base.isSettled { json.field("settled", true) }
+                    if base.yields { json.field("yields", true) }
                     json.field("value", base.value)
                     if let deadline = base.deadline { json.field("expires-ms", deadline) }
                 }
