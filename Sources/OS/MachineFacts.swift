@@ -1,4 +1,4 @@
-/// What the machine grants a process: room on a disk, open files; asked for by `a2 inspect doctor`.
+/// What the machine grants a process: room on a disk, open files.
 import Glibc
 
 public enum MachineFacts {
@@ -7,6 +7,14 @@ public enum MachineFacts {
         var facts = statvfs()
         guard statvfs(path, &facts) == 0 else { return nil }
         return (Int(facts.f_bavail) * Int(facts.f_frsize), Int(facts.f_blocks) * Int(facts.f_frsize))
+    }
+
+    /// As df prints it: blocks that are reserved for other users count as neither used nor free.
+    public static func diskUsedPercent(_ path: String) -> Int? {
+        var facts = statvfs()
+        guard statvfs(path, &facts) == 0 else { return nil }
+        let used = Int(facts.f_blocks) - Int(facts.f_bfree)
+        return used * 100 / max(used + Int(facts.f_bavail), 1)
     }
 
     public static var descriptorLimit: Int { limit(RLIMIT_NOFILE) }

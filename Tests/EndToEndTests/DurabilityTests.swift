@@ -86,7 +86,7 @@ final class DurableServer {
     @Test("A snapshot shortens the log, and both together make the node again")
     func snapshots() throws {
         let directory = try TemporaryDirectory()
-        let server = try DurableServer(in: directory, ["--log-segment-bytes", "1mb"])
+        let server = try DurableServer(in: directory, ["--log-segment-bytes", "1mb", "--snapshot-keep-hours", "0"])
         let client = try server.connect()
         try fill(client)
         #expect(try client.call("SAVE") == .ok)
@@ -96,7 +96,7 @@ final class DurableServer {
         _ = try client.call("SET", "later", "1")
         let before = try digest(server)
         server.end(SIGTERM)
-        let again = try DurableServer(in: directory)
+        let again = try DurableServer(in: directory, ["--snapshot-keep-hours", "0"])
         #expect(try digest(again) == before)
         #expect(try again.info("rdb_last_load_keys_loaded") != "0")
         // Snapshots until the first are gone, and with them the log before them.

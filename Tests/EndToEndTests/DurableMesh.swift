@@ -54,7 +54,8 @@ final class DurableMesh {
             [
                 "serve", "--data-dir", directory.file(data), "--port", "\(port)", "--peer-port", "\(peerPort)",
                 "--peer", "127.0.0.1:\(peerPorts[seed])", "--node-id", "\(number + 1)",
-                "--window-bytes", "1mb", "--log-segment-bytes", "1mb", "--snapshot-keep", "1", "--enable-debug-command",
+                "--window-bytes", "1mb", "--log-segment-bytes", "1mb", "--snapshot-keep", "1", "--snapshot-keep-hours",
+                "0", "--enable-debug-command",
                 "local", "--threads", "1",
             ] + extra, outputPath: directory.file("log-\(number)-\(lives)"),
             environment: ["XDG_CONFIG_HOME": directory.path])
@@ -69,6 +70,8 @@ final class DurableMesh {
     func signal(_ number: Int, _ signal: Int32) { processes[number]?.signal(signal) }
 
     func connect(_ number: Int) throws -> RESPClient { try RESPClient(port: ports[number], timeoutSeconds: 20) }
+
+    func address(_ number: Int) -> String { "127.0.0.1:\(ports[number])" }
 
     func log(_ number: Int) -> String { processes[number]?.output ?? "" }
 

@@ -252,7 +252,8 @@ class Run:
                 environment["LOSSY_DISK_LIES"] = "1"
         arguments = [
             "--data-dir", os.path.join(self.folder, "data"), "--peer-port", str(self.own_peer_port), "--fsync",
-            self.policy, "--threads", "2", "--log-segment-bytes", "1mb", "--snapshot-after-bytes", "1mb"]
+            self.policy, "--threads", "2", "--log-segment-bytes", "1mb", "--snapshot-after-bytes", "1mb",
+            "--snapshot-keep-hours", "0"]
         if self.has_peer:
             arguments += ["--peer", "127.0.0.1:%d" % self.peer_port]
         return Node(self.folder, 1, arguments, environment)

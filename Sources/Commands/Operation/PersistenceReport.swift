@@ -31,6 +31,8 @@ public struct PersistenceReport: Sendable {
     public var snapshotBytes = 0
     public var snapshotKeys = 0
     public var snapshotCount = 0
+    /// An undo can restore every moment after this one.
+    public var undoReachUnixMilliseconds: Int64?
     /// Where the log stood when the last snapshot began.
     public var snapshotStart: UInt64 = 0
     public var framesAtSave: UInt64 = 0
@@ -74,6 +76,7 @@ extension InfoReport {
             ("aof_rewrites_consecutive_failures", report.lastSaveFailed ? "1" : "0"),
             ("aof_last_write_status", report.diskIsFull ? "err" : "ok"), ("aof_last_cow_size", "0"),
             ("module_fork_in_progress", "0"), ("module_fork_last_cow_size", "0"),
+            ("a2_undo_reach_seconds", "\(report.undoReachUnixMilliseconds.map { max(now - $0, 0) / 1000 } ?? -1)"),
         ]
         guard report.isDurable else { return fields }
         let backlog = node.window.log?.backlogBytes(end: node.window.end) ?? 0

@@ -14,7 +14,8 @@ public enum Option: Int, CaseIterable, Sendable {
     case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
     case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
     case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, windowBytes
-    case dataDir, fsync, snapshotAfterBytes, snapshotKeep, logSegmentBytes, repairFromPeers
+    case dataDir, fsync, snapshotAfterBytes, snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
+    case logSegmentBytes, repairFromPeers
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
     case quotaWait, quotaIsolation
@@ -39,7 +40,8 @@ public enum Option: Int, CaseIterable, Sendable {
         "tls-port", "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
         "tls-auth-clients", "tls-auth-clients-user", "tls-protocols", "tls-ciphers", "tls-ciphersuites",
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
-        "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "log-segment-bytes", "repair-from-peers",
+        "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "snapshot-keep-hours",
+        "snapshot-keep-disk-percent", "log-segment-bytes", "repair-from-peers",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
         "quota-wait", "quota-isolation",
@@ -239,7 +241,13 @@ public enum OptionTable {
             "A snapshot begins when the log has grown by this and by the size of the last snapshot."),
         OptionRow(
             .snapshotKeep, section: "persistence", .integer(1...1000), "2", changeable: true,
-            "Snapshots kept; the log reaches back to the oldest of them."),
+            "Snapshots kept at least; the log reaches back to the oldest of them."),
+        OptionRow(
+            .snapshotKeepHours, section: "persistence", .integer(0...87_600), "24", changeable: true,
+            "Older snapshots and their log are kept so that an undo reaches this far back."),
+        OptionRow(
+            .snapshotKeepDiskPercent, section: "persistence", .integer(0...100), "70", changeable: true,
+            "From this use of the disk on, what only snapshot-keep-hours keeps is deleted, oldest first."),
         OptionRow(
             .logSegmentBytes, section: "persistence", .bytes(1 << 20...1 << 30), "64mb",
             "Size of a file of the log. The next one is always allocated ahead."),

@@ -18,6 +18,8 @@ final class LogPost: Sendable {
     enum Request: Sendable {
         /// No snapshot that is kept needs what lies before this position of the log.
         case dropBefore(UInt64)
+        /// A peer that lacks what lies before this position gets states: they are shorter than a day of frames.
+        case servePeersFrom(UInt64)
         /// Sync now: a client waits for it.
         case sync
         /// The last: write everything, sync, and say that the end is clean.

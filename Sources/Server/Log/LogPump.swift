@@ -104,6 +104,7 @@ final class LogPump: @unchecked Sendable {
                 if try writer.removeSegments(endingBefore: position) > 0 {
                     post.buffer.forgetPlaces(before: writer.firstPosition)
                 }
+            case .servePeersFrom(let position): post.buffer.forgetPlaces(before: writer.segmentStart(of: position))
             case .sync: wantsSync = true
             case .end: break
             }

@@ -36,8 +36,35 @@ final class SnapshotThread {
                 for asker in request.askers { shared.mailboxes[asker.loop].post(.saved(asker, failure: failure)) }
                 continue
             }
+            dropOldest()
             _ = poller.wait(timeoutMilliseconds: 1000)
         }
+    }
+
+    /// Deletes the oldest snapshot and its log, where the settings no longer keep them. One at a time: the log stands
+    /// still while it deletes segments, and the disk shows the room only afterwards.
+    private func dropOldest() {
+        let settings = shared.node.settings
+        let hours = Int64(settings.integer(.snapshotKeepHours))
+        let isCrowded =
+            store.diskUsedPercent >= settings.integer(.snapshotKeepDiskPercent)
+            || shared.node.persistence.withLock { $0.diskIsFull }
+        let reach = hours == 0 || isCrowded ? .max : SystemClock.wallMilliseconds - hours * 3_600_000
+        guard let shorter = store.kept.withoutOldest(keeping: settings.integer(.snapshotKeep), reaching: reach) else {
+            return
+        }
+        do throws(StorageError) {
+            try store.shorten(to: shorter)
+            if isCrowded, hours > 0 {
+                shared.logger.notice("the disk is beyond snapshot-keep-disk-percent: an undo reaches less far back")
+            }
+        } catch {
+            shared.logger.error("the oldest snapshot cannot be given up", ["reason": .text(error.description)])
+            // The log makes room for the next try.
+            guard error.isFull else { return }
+        }
+        log.post(.dropBefore(shorter.logNeededFrom))
+        store.reportKept(to: shared.node)
     }
 
     /// Nil, or Redis' reply to a snapshot that failed.
@@ -52,16 +79,16 @@ final class SnapshotThread {
         var reason = ""
         do throws(StorageError) { outcome = try write(started) } catch { reason = error.description }
         let milliseconds = SystemClock.monotonicMilliseconds - steadyStart
-        let count = store.snapshotCount
+        dropOldest()
+        store.reportKept(to: shared.node)
         let frames = shared.node.statistics.reduce(UInt64(0)) { $0 &+ $1.counts.frames }
         shared.node.persistence.withLock {
             $0.isSaving = false
             $0.lastSaveSeconds = milliseconds / 1000
             $0.lastSaveFailed = outcome == nil
-            $0.snapshotCount = count
             guard let outcome else { return }
             $0.saves &+= 1
-            $0.lastSaveUnixSeconds = started / 1000
+            $0.lastSaveUnixSeconds = outcome.createdUnixMilliseconds / 1000
             $0.snapshotBytes = Int(outcome.bytes)
             $0.snapshotKeys = Int(outcome.keys)
             $0.snapshotStart = outcome.start
@@ -113,12 +140,11 @@ final class SnapshotThread {
                 partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keys), digest: digest.sum,
                 end: end, versions: origin.encoded))
         let facts = SnapshotFacts(
-            number: number, start: start, end: end, createdUnixMilliseconds: now, bytes: UInt64(byteCount),
+            number: number, start: start, end: end, createdUnixMilliseconds: SystemClock.wallMilliseconds,
+            bytes: UInt64(byteCount),
             keys: UInt64(digest.keys))
-        let needed = try store.keep(
-            facts, keeping: settings.integer(.snapshotKeep),
-            durablePosition: log.durableEnd.load(ordering: .acquiring))
-        log.post(.dropBefore(needed))
+        try store.keep(facts, durablePosition: log.durableEnd.load(ordering: .acquiring))
+        log.post(.servePeersFrom(store.kept.logStart(ofNewest: settings.integer(.snapshotKeep))))
         return facts
     }
 

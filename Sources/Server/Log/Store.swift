@@ -69,6 +69,9 @@ final class Store: Sendable {
                     owner: LogOwner(
                         node: UInt32(settings.integer(.nodeID)), generation: 0, incarnation: incarnation),
                     clusterName: settings.text(.cluster))
+                var manifest = try Manifest.read(from: directory)
+                manifest.beganEmptyUnixMilliseconds = SystemClock.wallMilliseconds
+                try manifest.write(to: directory)
                 let identity = try IdentityFile(creating: fresh, in: directory)
                 return try Store(directory, identity, settings, logger)
             }
@@ -108,7 +111,7 @@ final class Store: Sendable {
         let settings = shared.node.settings
         let found: (start: StartingPoint, log: RecoveredLog)
         do throws(StorageError) {
-            found = try recover(threads: Thread.coreCount)
+            found = try recover(threads: Thread.coreCount, snapshotsChecked: settings.integer(.snapshotKeep))
         } catch {
             throw .storage(error)
         }
@@ -130,7 +133,7 @@ final class Store: Sendable {
     }
 
     private func recover(
-        threads: Int
+        threads: Int, snapshotsChecked: Int
     ) throws(StorageError) -> (start: StartingPoint, log: RecoveredLog) {
         let manifest = manifest.withLock { $0 }
         try directory.value.sweepSnapshots(manifest)
@@ -138,8 +141,8 @@ final class Store: Sendable {
         for error in start.passedOver {
             logger.error("a snapshot cannot be used, an older start is", ["reason": .text("\(error)")])
         }
-        // As far back as a snapshot that is kept needs it, where it is there.
-        var files = try LogFiles(directory.value, from: min(manifest.logNeededFrom, start.from))
+        // As far back as the newest snapshots need it, where it is there. What is kept for an undo must not slow a start.
+        var files = try LogFiles(directory.value, from: min(manifest.logStart(ofNewest: snapshotsChecked), start.from))
         if !files.reachesBack { files = try LogFiles(directory.value, from: start.from) }
         let scans = Self.scan(files.segments, threads: threads)
         let log = try files.assemble(
@@ -241,7 +244,7 @@ final class Store: Sendable {
                     "ended": .text(identity.ending == .clean ? "in order" : "by a crash"),
                 ])
         }
-        let count = snapshotCount
+        reportKept(to: shared.node)
         shared.node.persistence.withLock {
             $0.isDurable = true
             $0.fsync = shared.node.settings.text(.fsync)
@@ -249,7 +252,6 @@ final class Store: Sendable {
             $0.framesReplayed = load.framesReplayed
             $0.loadMilliseconds = load.milliseconds
             $0.bytesTruncated = log.tornBytes
-            $0.snapshotCount = count
             guard let facts = start.facts else { return }
             $0.snapshotStart = facts.start
             $0.snapshotBytes = Int(facts.bytes)
@@ -274,7 +276,17 @@ final class Store: Sendable {
         try LogFrameReader(directory.value, from: position, entryBytesMax: entryBytesMax)
     }
 
-    var snapshotCount: Int { manifest.withLock { $0.snapshots.count } }
+    var kept: Manifest { manifest.withLock { $0 } }
+
+    var diskUsedPercent: Int { MachineFacts.diskUsedPercent(directory.value.logPath) ?? 0 }
+
+    func reportKept(to node: Node) {
+        let kept = kept
+        node.persistence.withLock {
+            $0.snapshotCount = kept.snapshots.count
+            $0.undoReachUnixMilliseconds = kept.undoReachUnixMilliseconds
+        }
+    }
 
     /// For the next snapshot's file.
     var nextSnapshotNumber: UInt64 { manifest.withLock { $0.nextNumber } }
@@ -290,13 +302,15 @@ final class Store: Sendable {
         return try SnapshotWriter(number: number, in: directory.value, header)
     }
 
-    /// The snapshot counts from here on, and the oldest goes. Returns from where on the log is still needed.
-    func keep(
-        _ facts: SnapshotFacts, keeping count: Int, durablePosition: UInt64
-    ) throws(StorageError) -> UInt64 {
+    /// The snapshot counts from here on.
+    func keep(_ facts: SnapshotFacts, durablePosition: UInt64) throws(StorageError) {
         try manifest.withLock { (manifest) throws(StorageError) in
-            try directory.value.keep(facts, in: &manifest, keeping: count, durablePosition: durablePosition)
-            return manifest.logNeededFrom
+            _ = try directory.value.keep(facts, in: &manifest, keeping: .max, durablePosition: durablePosition)
         }
+    }
+
+    /// By the snapshot thread, which alone changes the manifest.
+    func shorten(to shorter: Manifest) throws(StorageError) {
+        try manifest.withLock { (manifest) throws(StorageError) in try directory.value.shorten(&manifest, to: shorter) }
     }
 }

@@ -83,7 +83,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
             let others = foreign.count > 1 ? " and \(foreign.count - 1) more" : ""
             throw StorageError(
                 .foreign, path, "not a data directory of a2: it holds \(first)\(others)",
-                advice: ["name an empty directory, or one that does not exist"])
+                advice: mayBeNew ? ["name an empty directory, or one that does not exist"] : [])
         }
         for (name, suffix) in [
             (FileNames.log, FileNames.segmentSuffix), (FileNames.snapshot, FileNames.snapshotSuffix),

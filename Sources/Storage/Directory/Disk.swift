@@ -112,6 +112,14 @@ extension Disk {
         try syncDirectory(directory)
     }
 
+    func copy(of path: String) throws(StorageError) -> FileContents {
+        let file = try open(path, for: .reading, permissions: 0)
+        defer { close(file) }
+        var bytes = ByteBuffer()
+        try readAll(file, at: 0, count: try length(file, path: path), into: &bytes, path: path)
+        return FileContents(copying: bytes.view)
+    }
+
     func exists(_ name: String, in directory: String) throws(StorageError) -> Bool {
         try list(directory).contains(name)
     }

@@ -1,6 +1,6 @@
 /// Which snapshots count, and how far the log was known to be on disk. Replaced as a whole, atomically.
 ///
-///     preamble(16) durablePosition(8) nextNumber(8) count(4) snapshots crc(4)
+///     preamble(16) durablePosition(8) nextNumber(8) beganEmptyUnixMilliseconds(8, or 0) count(4) snapshots crc(4)
 ///     snapshot     number(8) start(8) end(8) createdUnixMilliseconds(8) bytes(8) keys(8)
 import Base
 
@@ -9,6 +9,7 @@ public struct SnapshotFacts: Equatable, Sendable {
     /// Where the log stood when the walk began, from where it is replayed, and where it stood when it ended.
     public var start: UInt64
     public var end: UInt64
+    /// When the walk had ended: the snapshot holds no later write.
     public var createdUnixMilliseconds: Int64
     public var bytes: UInt64
     public var keys: UInt64
@@ -28,7 +29,7 @@ public struct SnapshotFacts: Equatable, Sendable {
 }
 
 public struct Manifest: Equatable, Sendable {
-    public static let version: UInt32 = 1
+    public static let version: UInt32 = 2
     private static let magic: StaticString = "a2 mani\n"
     private static let factBytes = 48
 
@@ -37,11 +38,33 @@ public struct Manifest: Equatable, Sendable {
     public private(set) var durablePosition: UInt64 = 0
     /// For the file of the next snapshot; never used twice.
     public private(set) var nextNumber: UInt64 = 1
+    /// When the node began with nothing, while the log is kept from there on. A restored directory never has that.
+    public var beganEmptyUnixMilliseconds: Int64?
 
     init() {}
 
     /// The log is needed from here on. From its beginning where there is no snapshot.
-    public var logNeededFrom: UInt64 { snapshots.first?.start ?? 0 }
+    public var logNeededFrom: UInt64 { beganEmptyUnixMilliseconds == nil ? snapshots.first?.start ?? 0 : 0 }
+
+    /// Where the log of the newest `count` snapshots begins. Only an undo reads what is older.
+    public func logStart(ofNewest count: Int) -> UInt64 { snapshots.suffix(count).first?.start ?? 0 }
+
+    /// An undo can restore every moment after this one.
+    public var undoReachUnixMilliseconds: Int64? {
+        beganEmptyUnixMilliseconds ?? snapshots.first?.createdUnixMilliseconds
+    }
+
+    /// Without the oldest point that a replay can begin at. Nil where that is one of the newest `count` snapshots, or
+    /// where an undo needs it to reach back to the time.
+    public func withoutOldest(keeping count: Int, reaching unixMilliseconds: Int64) -> Manifest? {
+        var shorter = self
+        if shorter.beganEmptyUnixMilliseconds.take() == nil {
+            guard snapshots.count > count else { return nil }
+            shorter.snapshots.removeFirst()
+        }
+        guard let reach = shorter.undoReachUnixMilliseconds, reach <= unixMilliseconds else { return nil }
+        return shorter
+    }
 
     /// Takes in a finished snapshot and lets go of all but the newest `count`, which are returned. A snapshot counts
     /// only when the log is durable to the end of its walk: before that it holds what the log may still lose.
@@ -67,6 +90,7 @@ public struct Manifest: Equatable, Sendable {
         Preamble.append(Self.magic, version: Self.version, to: &out)
         out.append(littleEndian: durablePosition)
         out.append(littleEndian: nextNumber)
+        out.append(littleEndian: beganEmptyUnixMilliseconds ?? 0)
         out.append(littleEndian: UInt32(snapshots.count))
         for snapshot in snapshots {
             out.append(littleEndian: snapshot.number)
@@ -94,6 +118,8 @@ public struct Manifest: Equatable, Sendable {
         var manifest = Manifest()
         manifest.durablePosition = reader.littleEndian(UInt64.self)
         manifest.nextNumber = reader.littleEndian(UInt64.self)
+        let began = reader.littleEndian(Int64.self)
+        manifest.beganEmptyUnixMilliseconds = began == 0 ? nil : began
         let count = Int(reader.littleEndian(UInt32.self))
         if reader.isValid, count * factBytes == reader.remaining {
             for _ in 0..<count {

@@ -10,9 +10,12 @@ public struct LogSegment: Sendable {
     public var number: UInt64 { header.number }
 
     /// Opens the segment called `number` in `directory` and checks its header.
-    static func open<D: Disk>(_ number: UInt64, in directory: String, on disk: D) throws(StorageError) -> LogSegment {
+    /// One that `mayChange` is copied: its writer shortens the file at the end, and a mapping would fault there.
+    static func open<D: Disk>(_ number: UInt64, in directory: String, on disk: D, mayChange: Bool = false)
+        throws(StorageError) -> LogSegment
+    {
         let path = FileNames.join(directory, FileNames.segment(number))
-        let contents = try disk.contents(of: path)
+        let contents = try mayChange ? disk.copy(of: path) : disk.contents(of: path)
         let (header, crc) = try LogSegmentHeader.decode(contents.view, path: path)
         guard header.number == number else {
             throw StorageError(
@@ -51,13 +54,13 @@ public struct LogSegment: Sendable {
         }
     }
 
-    private enum Reading {
+    enum Reading {
         case batch(LogBatchHeader)
         case zeros
         case problem(String)
     }
 
-    private func readBatch(at offset: Int, position: UInt64, _ faults: StorageFaults) -> Reading {
+    func readBatch(at offset: Int, position: UInt64, _ faults: StorageFaults) -> Reading {
         let bytes = contents.view
         let rest = bytes.dropFirst(offset)
         guard let header = LogBatchHeader.decode(rest, segmentCRC: crc) else {

@@ -92,6 +92,10 @@ public struct LogWriter<D: Disk>: ~Copyable {
     public var segmentCount: Int { segments.count }
     /// The log can be read from here on.
     public var firstPosition: UInt64 { segments.first?.position ?? endPosition }
+    /// Where the segment begins that holds `position`.
+    public func segmentStart(of position: UInt64) -> UInt64 {
+        segments.last { $0.position <= position }?.position ?? firstPosition
+    }
     public var segmentNumber: UInt64 { segments.last?.number ?? 0 }
 
     // MARK: Writing

@@ -68,6 +68,14 @@ extension DataDirectory {
         return removed
     }
 
+    /// Puts a manifest with fewer snapshots in the place of `manifest`. The files go first, because a full disk has no
+    /// room for the new manifest before. A start passes over an old snapshot that is listed and missing.
+    public borrowing func shorten(_ manifest: inout Manifest, to shorter: Manifest) throws(StorageError) {
+        for old in manifest.snapshots.dropLast(shorter.snapshots.count) { try removeSnapshot(old.fileName) }
+        try shorter.write(to: self)
+        manifest = shorter
+    }
+
     /// Removes what a crash has left in `snapshot/`: halves, and whole ones that never came to count.
     public borrowing func sweepSnapshots(_ manifest: Manifest) throws(StorageError) {
         let listed = Set(manifest.snapshots.map(\.fileName))

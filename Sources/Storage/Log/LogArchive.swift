@@ -1,0 +1,98 @@
+/// All that a data directory holds of a node's past: the log, and the points from which it can be replayed.
+///
+/// The node may be running. The archive maps every file when it opens, so the node may delete them afterwards. It ends
+/// with the last batch that was whole at that time.
+
+import Base
+
+public struct LogArchive {
+    /// A point from which the log can be replayed.
+    public struct Start {
+        /// The state there holds no later write.
+        public let unixMilliseconds: Int64
+        /// A snapshot is the state of one moment only with the log of its walk. Both are 0 at the empty beginning.
+        public let walk: Range<UInt64>
+        fileprivate let file: (path: String, contents: FileContents)?
+
+        /// Nil at the empty beginning.
+        public func snapshot() throws(StorageError) -> SnapshotReader? {
+            guard let file else { return nil }
+            return try SnapshotReader(file.contents, path: file.path)
+        }
+
+        public var snapshotBytes: Int { file?.contents.view.count ?? 0 }
+    }
+
+    public let path: String
+    public let identity: Identity
+    /// Oldest first, as the segments.
+    public private(set) var starts: [Start] = []
+    public private(set) var segments: [LogSegment] = []
+    /// Known before the segments were opened: what cannot be read below is damage.
+    private let durablePosition: UInt64
+
+    public init<D: Disk>(_ path: String, on disk: D) throws(StorageError) {
+        let directory = try DataDirectory(path, on: disk, for: .watching)
+        let manifest = try Manifest.read(from: directory)
+        self.path = path
+        identity = try IdentityFile.read(from: directory)
+        durablePosition = max(identity.logPosition, manifest.durablePosition)
+        try openSegments(directory)
+        if let began = manifest.beganEmptyUnixMilliseconds {
+            starts.append(Start(unixMilliseconds: began, walk: 0..<0, file: nil))
+        }
+        for facts in manifest.snapshots {
+            let path = FileNames.join(directory.snapshotPath, facts.fileName)
+            do throws(StorageError) {
+                let file = (path, try disk.contents(of: path))
+                starts.append(
+                    Start(unixMilliseconds: facts.createdUnixMilliseconds, walk: facts.start..<facts.end, file: file))
+            } catch {
+                guard error.errno == StorageError.noEntry else { throw error }
+            }
+        }
+        let first = segments.first?.header.position ?? durablePosition
+        starts.removeAll { $0.walk.lowerBound < first }
+    }
+
+    /// From the newest back to the first that is gone: older ones lead nowhere.
+    private mutating func openSegments<D: Disk>(_ directory: borrowing DataDirectory<D>) throws(StorageError) {
+        guard let newest = try LogFiles.numbers(in: directory).last else { return }
+        for number in (1...newest).reversed() {
+            do throws(StorageError) {
+                segments.append(
+                    try LogSegment.open(number, in: directory.logPath, on: directory.disk, mayChange: number == newest))
+            } catch {
+                guard number < newest, error.errno == StorageError.noEntry || error.isCorruption else { throw error }
+                break
+            }
+        }
+        segments.reverse()
+    }
+
+    /// The batches that reach beyond `position`, checked, in order.
+    public func forEachBatch(from position: UInt64, _ body: (LogBatch) throws -> Void) throws {
+        let first = segments.lastIndex { $0.header.position <= position } ?? 0
+        for index in first..<segments.count {
+            try forEachBatch(inSegmentAt: index) { if $0.end > position { try body($0) } }
+        }
+    }
+
+    public func forEachBatch(inSegmentAt index: Int, _ body: (LogBatch) throws -> Void) throws {
+        let segment = segments[index]
+        var (offset, position) = (LogSegmentHeader.byteCount, segment.header.position)
+        while case .batch(let header) = segment.readBatch(at: offset, position: position, []) {
+            let content = segment.contents.view.slice(offset + LogBatchHeader.byteCount, header.length)
+            try body(LogBatch(header: header, segment: segment.number, fileOffset: offset, content: content))
+            offset += LogBatchHeader.byteCount + header.length
+            position = header.end
+        }
+        let end = index + 1 < segments.count ? segments[index + 1].header.previousEnd : durablePosition
+        guard position >= end else {
+            throw StorageError(
+                .damaged, segment.path, at: offset,
+                "no batch can be read at position \(position), and the log goes on to \(end)",
+                advice: ["the directory of another node holds the same writes"])
+        }
+    }
+}

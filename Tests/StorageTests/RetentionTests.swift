@@ -1,0 +1,27 @@
+/// Which snapshots are kept for an undo.
+
+import Testing
+
+@testable import Storage
+
+@Suite struct RetentionTests {
+    @Test(
+        "The newest start before the wanted time stays, and so do the newest snapshots",
+        arguments: [
+            (150, 100, 0), (200, 200, 2000), (399, 300, 3000), (.max, 400, 4000),
+        ] as [(Int64, Int64, UInt64)])
+    func byAge(wanted: Int64, reach: Int64, logFrom: UInt64) {
+        var manifest = Manifest()
+        manifest.beganEmptyUnixMilliseconds = 100
+        for number: UInt64 in 2...5 {
+            let facts = SnapshotFacts(
+                number: number, start: number * 1000, end: number * 1000, createdUnixMilliseconds: Int64(number) * 100,
+                bytes: 1, keys: 1)
+            _ = manifest.add(facts, keeping: .max, durablePosition: facts.end)
+        }
+        while let shorter = manifest.withoutOldest(keeping: 2, reaching: wanted) { manifest = shorter }
+        #expect(manifest.undoReachUnixMilliseconds == reach)
+        #expect(manifest.logNeededFrom == logFrom)
+        #expect(manifest.logStart(ofNewest: 2) == 4000)
+    }
+}
