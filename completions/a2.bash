@@ -19,7 +19,7 @@ _a2() {
     case "${COMP_WORDS[1]} $verb" in
     "serve "*)
         case $previous in
-        --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --http | --ready-lag-seconds | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --snapshot-after-bytes | --snapshot-keep | --log-segment-bytes | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --quota-wait | --quota-isolation | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles) return ;;
+        --node-id | --name | --region | --cluster | --bind | --port | --tcp-backlog | --tcp-keepalive | --timeout | --maxclients | --threads | --http | --ready-lag-seconds | --cluster-announce-ip | --cluster-announce-hostname | --cluster-announce-port | --cluster-announce-tls-port | --peer | --peer-port | --advertise | --peer-buffer-bytes | --stability-timeout | --repair-interval | --requirepass | --acllog-max-len | --tls-port | --tls-key-file-pass | --tls-protocols | --tls-ciphers | --tls-ciphersuites | --maxmemory | --maxmemory-samples | --lfu-log-factor | --lfu-decay-time | --window-bytes | --snapshot-after-bytes | --snapshot-keep | --snapshot-keep-hours | --snapshot-keep-disk-percent | --log-segment-bytes | --databases | --hz | --proto-max-bulk-len | --client-query-buffer-limit | --client-output-buffer-limit | --script-memory-max | --script-time-limit | --busy-reply-threshold | --pop-turn-ms | --notify-keyspace-events | --tracking-table-max-keys | --stream-node-max-entries | --stream-ordered-wait | --slowlog-log-slower-than | --slowlog-max-len | --latency-monitor-threshold | --latency-tracking-info-percentiles) return ;;
         --config) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --ephemeral) [[ $current == -* ]] || words="yes no" ;;
         --http-tls) [[ $current == -* ]] || words="yes no" ;;
@@ -49,7 +49,7 @@ _a2() {
         --log-format) words="auto pretty json plain" ;;
         --log-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--check-config --json --generate-config --generate-unit -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --http --http-tls --ready-lag-seconds --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --data-dir --fsync --snapshot-after-bytes --snapshot-keep --log-segment-bytes --repair-from-peers --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --quota-wait --quota-isolation --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --log-level --log-format --log-file"
+        [[ -n $words ]] || words="--check-config --json --generate-config --generate-unit -h --help --config --node-id --name --region --cluster --ephemeral --bind --port --tcp-backlog --tcp-keepalive --timeout --maxclients --threads --http --http-tls --ready-lag-seconds --cluster-enabled --cluster-announce-ip --cluster-announce-hostname --cluster-announce-port --cluster-announce-tls-port --peer --peer-port --advertise --peer-secret-file --peer-plaintext --peer-buffer-bytes --stability-timeout --repair-interval --protected-mode --requirepass --password-file --enable-debug-command --aclfile --acllog-max-len --acl-pubsub-default --tls-port --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-ca-cert-dir --tls-auth-clients --tls-auth-clients-user --tls-protocols --tls-ciphers --tls-ciphersuites --maxmemory --maxmemory-policy --maxmemory-samples --lfu-log-factor --lfu-decay-time --window-bytes --data-dir --fsync --snapshot-after-bytes --snapshot-keep --snapshot-keep-hours --snapshot-keep-disk-percent --log-segment-bytes --repair-from-peers --databases --hz --proto-max-bulk-len --client-query-buffer-limit --client-output-buffer-limit --scripts --script-memory-max --script-time-limit --busy-reply-threshold --pop-turn-ms --notify-keyspace-events --notify-keyspace-events-from-peers --tracking-table-max-keys --stream-node-max-entries --stream-read --stream-ordered-wait --slowlog-log-slower-than --slowlog-max-len --latency-monitor-threshold --latency-tracking --latency-tracking-info-percentiles --log-level --log-format --log-file"
         ;;
     "console "*)
         index=2
@@ -198,7 +198,7 @@ _a2() {
         ;;
     "snapshot restore")
         case $previous in
-        --node-id | --into | --key | --user | -a | --password | --sni) return ;;
+        --until | --db | --limit | --node-id | --into | --key | --user | -a | --password | --sni) return ;;
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
@@ -207,7 +207,7 @@ _a2() {
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
-        [[ -n $words ]] || words="--data-dir --node-id --force --keep-identity --dry-run --into --keep-existing --key --as-new-writes --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--until --overwrite --db --limit --data-dir --node-id --force --keep-identity --dry-run --into --keep-existing --key --as-new-writes --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
         ;;
     "snapshot diff")
         case $previous in
@@ -288,6 +288,13 @@ _a2() {
         esac
         [[ -n $words ]] || words="--data-dir --db --node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
         ;;
+    "inspect history")
+        case $previous in
+        --db | --from) return ;;
+        --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--data-dir --db --from --json -q --quiet -h --help"
+        ;;
     "inspect digest")
         case $previous in
         --node | --user | -a | --password | --sni) return ;;
@@ -346,7 +353,7 @@ _a2() {
         [[ -n $words ]] || words="--data-dir --node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet -h --help"
         ;;
     "inspect ")
-        words="log segments snapshot key digest versions peers node doctor help --json -q --quiet -h --help"
+        words="log segments snapshot key history digest versions peers node doctor help --json -q --quiet -h --help"
         ;;
     "certificates authority")
         case $previous in
@@ -391,7 +398,7 @@ _a2() {
         words="save status verify restore diff convert import-rdb export-rdb"
         ;;
     "help inspect")
-        words="log segments snapshot key digest versions peers node doctor"
+        words="log segments snapshot key history digest versions peers node doctor"
         ;;
     "help certificates")
         words="authority server client"

@@ -12,7 +12,7 @@ function __a2_is
             set path $words[2] $words[3]
         case 'snapshot -*'
             set path snapshot -
-        case 'inspect log' 'inspect segments' 'inspect snapshot' 'inspect key' 'inspect digest' 'inspect versions' 'inspect peers' 'inspect node' 'inspect doctor' 'help inspect'
+        case 'inspect log' 'inspect segments' 'inspect snapshot' 'inspect key' 'inspect history' 'inspect digest' 'inspect versions' 'inspect peers' 'inspect node' 'inspect doctor' 'help inspect'
             set path $words[2] $words[3]
         case 'inspect -*'
             set path inspect -
@@ -99,7 +99,9 @@ complete -c a2 -n '__a2_is serve' -l window-bytes -x -d 'Recent writes kept in m
 complete -c a2 -n '__a2_is serve' -l data-dir -r -F -d 'Directory of the log, the snapshots and the node\'s identity; made when missing.'
 complete -c a2 -n '__a2_is serve' -l fsync -x -a 'always everysec no' -d 'When writes must be on disk: before their reply, every second, or when the system likes.'
 complete -c a2 -n '__a2_is serve' -l snapshot-after-bytes -x -d 'A snapshot begins when the log has grown by this and by the size of the last snapshot.'
-complete -c a2 -n '__a2_is serve' -l snapshot-keep -x -d 'Snapshots kept; the log reaches back to the oldest of them.'
+complete -c a2 -n '__a2_is serve' -l snapshot-keep -x -d 'Snapshots kept at least; the log reaches back to the oldest of them.'
+complete -c a2 -n '__a2_is serve' -l snapshot-keep-hours -x -d 'Older snapshots and their log are kept so that an undo reaches this far back.'
+complete -c a2 -n '__a2_is serve' -l snapshot-keep-disk-percent -x -d 'From this use of the disk on, what only snapshot-keep-hours keeps is deleted, oldest first.'
 complete -c a2 -n '__a2_is serve' -l log-segment-bytes -x -d 'Size of a file of the log. The next one is always allocated ahead.'
 complete -c a2 -n '__a2_is serve' -l repair-from-peers -x -a 'yes no' -d 'Start although the log is damaged: what follows the damage is dropped and taken from peers.'
 complete -c a2 -n '__a2_is serve' -l databases -x -d 'Logical databases that clients may SELECT.'
@@ -399,9 +401,9 @@ complete -c a2 -n '__a2_is bench replay' -l interval -x -d 'Length of an interva
 complete -c a2 -n '__a2_is bench replay' -l help -d 'Show help and exit.'
 
 complete -c a2 -n '__a2_is snapshot' -a save -d 'Take a snapshot of a running node, or of a data directory that no node serves.'
-complete -c a2 -n '__a2_is snapshot' -a status -d 'Print what a snapshot says of itself.'
+complete -c a2 -n '__a2_is snapshot' -a status -d 'Print what a snapshot says of itself, or how far back an undo reaches in a data directory.'
 complete -c a2 -n '__a2_is snapshot' -a verify -d 'Check that a snapshot is whole.'
-complete -c a2 -n '__a2_is snapshot' -a restore -d 'Make a data directory of a snapshot, or write its keys into a running node.'
+complete -c a2 -n '__a2_is snapshot' -a restore -d 'Bring a snapshot, or a moment of a node\'s past, into a running node or a new data directory.'
 complete -c a2 -n '__a2_is snapshot' -a diff -d 'Compare two snapshots, data directories or running nodes.'
 complete -c a2 -n '__a2_is snapshot' -a convert -d 'Convert a snapshot to another format and back.'
 complete -c a2 -n '__a2_is snapshot' -a import-rdb -d 'Take over the data of Redis or Valkey.'
@@ -442,9 +444,13 @@ complete -c a2 -n '__a2_is snapshot verify' -s q -l quiet -d 'Print results only
 complete -c a2 -n '__a2_is snapshot verify' -s h -l help -d 'Show help and exit.'
 
 complete -c a2 -n '__a2_is snapshot restore' -F
+complete -c a2 -n '__a2_is snapshot restore' -l until -x -d 'The keys as they were just before this: flush, 10m (ago), 02:14Z, 2026-03-01T03:14:07+01:00, Unix milliseconds, or a stamp from inspect history.'
+complete -c a2 -n '__a2_is snapshot restore' -l overwrite -d 'With --until and --key: also set back keys that were written since.'
+complete -c a2 -n '__a2_is snapshot restore' -l db -x -d 'With --until: only this database.'
+complete -c a2 -n '__a2_is snapshot restore' -l limit -x -d 'With --until: print so many keys of each kind. Default: 5.'
 complete -c a2 -n '__a2_is snapshot restore' -l data-dir -x -a '(__fish_complete_directories)' -d 'The directory to make.'
 complete -c a2 -n '__a2_is snapshot restore' -l node-id -x -d 'Number of the node that will serve it. Default: that of the snapshot.'
-complete -c a2 -n '__a2_is snapshot restore' -l force -d 'Replace the data directory that is there.'
+complete -c a2 -n '__a2_is snapshot restore' -l force -d 'Replace the data directory that is there. With --until: go on in spite of a warning.'
 complete -c a2 -n '__a2_is snapshot restore' -l keep-identity -d 'Go on under the old incarnation and generation. Only where nothing was written after the snapshot; needs --force.'
 complete -c a2 -n '__a2_is snapshot restore' -l dry-run -d 'Say what would be done, and do nothing.'
 complete -c a2 -n '__a2_is snapshot restore' -l into -x -d 'A running node, or Redis, to write every key into.'
@@ -538,6 +544,7 @@ complete -c a2 -n '__a2_is inspect' -a log -d 'Print what the log has, entry by 
 complete -c a2 -n '__a2_is inspect' -a segments -d 'List the segments of the log, and the snapshots.'
 complete -c a2 -n '__a2_is inspect' -a snapshot -d 'Print what a snapshot has.'
 complete -c a2 -n '__a2_is inspect' -a key -d 'Print all that is known of a key.'
+complete -c a2 -n '__a2_is inspect' -a history -d 'Print every version of a key that the log still holds.'
 complete -c a2 -n '__a2_is inspect' -a digest -d 'Compare the digests of nodes, down to keys.'
 complete -c a2 -n '__a2_is inspect' -a versions -d 'Print what nodes have seen of each other.'
 complete -c a2 -n '__a2_is inspect' -a peers -d 'Print the links between nodes.'
@@ -590,6 +597,13 @@ complete -c a2 -n '__a2_is inspect key' -l insecure -d 'Do not verify the server
 complete -c a2 -n '__a2_is inspect key' -l json -d 'Print JSON.'
 complete -c a2 -n '__a2_is inspect key' -s q -l quiet -d 'Print results only.'
 complete -c a2 -n '__a2_is inspect key' -s h -l help -d 'Show help and exit.'
+
+complete -c a2 -n '__a2_is inspect history' -l data-dir -x -a '(__fish_complete_directories)' -d 'Data directory. Default: ./a2-data.'
+complete -c a2 -n '__a2_is inspect history' -l db -x -d 'Its database. Default: 0.'
+complete -c a2 -n '__a2_is inspect history' -l from -x -d 'Only versions from then on: 10m (ago), 02:14Z, or as a line prints it.'
+complete -c a2 -n '__a2_is inspect history' -l json -d 'Print JSON.'
+complete -c a2 -n '__a2_is inspect history' -s q -l quiet -d 'Print results only.'
+complete -c a2 -n '__a2_is inspect history' -s h -l help -d 'Show help and exit.'
 
 complete -c a2 -n '__a2_is inspect digest' -l depth -x -a 'root partition bucket key' -d 'How far to go down where they differ. Default: key.'
 complete -c a2 -n '__a2_is inspect digest' -l node -x -d 'A node to talk to, as host:port or redis:// URI; may be repeated.'
@@ -713,5 +727,5 @@ complete -c a2 -n '__a2_is help' -a 'serve console bench snapshot inspect certif
 complete -c a2 -n '__a2_is help' -s h -l help -d 'Show help and exit.'
 complete -c a2 -n '__a2_is help bench' -a 'run load converge versus compare replay'
 complete -c a2 -n '__a2_is help snapshot' -a 'save status verify restore diff convert import-rdb export-rdb'
-complete -c a2 -n '__a2_is help inspect' -a 'log segments snapshot key digest versions peers node doctor'
+complete -c a2 -n '__a2_is help inspect' -a 'log segments snapshot key history digest versions peers node doctor'
 complete -c a2 -n '__a2_is help certificates' -a 'authority server client'

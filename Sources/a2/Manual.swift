@@ -8,6 +8,7 @@ func manualPage(_ name: String) -> String? {
     return switch name {
     case CommandPages.manualName: CommandPages.manual
     case DurabilityPage.manualName: DurabilityPage.manual
+    case UndoPage.manualName: UndoPage.manual
     case ReplicationPage.manualName: ReplicationPage.manual
     default: ManualPages.page(name)
     }

@@ -28,6 +28,7 @@ import Testing
         arguments: [
             (CommandPages.manualName, CommandPages.manual), (ReplicationPage.manualName, ReplicationPage.manual),
             (DurabilityPage.manualName, DurabilityPage.manual),
+            (UndoPage.manualName, UndoPage.manual),
         ])
     func manual(_ name: String, _ text: String) throws {
         try rewrite("man/" + name, text)
@@ -46,7 +47,9 @@ import Testing
 
     @Test(
         "mandoc finds nothing to warn of in the pages",
-        arguments: [CommandPages.manualName, DurabilityPage.manualName, ReplicationPage.manualName])
+        arguments: [
+            CommandPages.manualName, DurabilityPage.manualName, ReplicationPage.manualName, UndoPage.manualName,
+        ])
     func lint(_ name: String) {
         let check = "command -v mandoc >/dev/null || exit 0; mandoc -T lint -W warning man/\(name)"
         #expect(system("cd '\(Self.root)' && { \(check); }") == 0)

@@ -183,6 +183,12 @@ extension EndToEnd {
             2 snapshot restore FILES/none --data-dir FILES/d
             5 snapshot restore FILES/torn.a2s --data-dir FILES/d
             3 snapshot restore FILES/good.a2s --into NOBODY --as-new-writes
+            0 snapshot restore FILES/data --until 0s --into NODE --dry-run
+            1 snapshot restore FILES/data --until flush --into NODE
+            1 snapshot restore FILES/data --until 0s --data-dir FILES/data --force
+            1 snapshot restore --until 0s --into NODE
+            2 snapshot restore FILES/data --until 0s --into NODE --overwrite
+            2 snapshot restore FILES/good.a2s --until 0s --into NODE
             0 snapshot diff FILES/good.a2s FILES/data
             1 snapshot diff FILES/good.a2s FILES/differs.a2s
             2 snapshot diff FILES/good.a2s
@@ -219,6 +225,10 @@ extension EndToEnd {
             2 inspect key word --data-dir FILES/none
             3 inspect key word --node NOBODY
             4 inspect key word --node GUARDED
+            0 inspect history word --data-dir FILES/data
+            1 inspect history none --data-dir FILES/data
+            2 inspect history word --data-dir FILES/none
+            5 inspect history word --data-dir FILES/empty
             0 inspect doctor --node NODE
             1 inspect doctor --node NOBODY
             2 inspect doctor x

@@ -11,6 +11,13 @@ extension Simulation {
         setClock(node)
         workload.now = now + skew[node]
         counts.commands += 1
+        if plan.putsBack, watches[node] == nil, chance(25) {
+            let key = workload.putBack(on: nodes[node])
+            trace?(
+                "\(node) at \(nodes[node].now): A2.RESTORE \(text(key)) → \(text(nodes[node].view(key, at: nodes[node].now)))"
+            )
+            return
+        }
         let die = random.below(100)
         if die < 2 { return flush(node) }
         if die < 10 { return watch(node) }

@@ -85,7 +85,9 @@ extension Cluster {
         if disk.isCut, let last = disk.batches.popLast() {
             // Only now it shows how much of the batch that the crash cut is there.
             disk.batches.append(
-                ClusterDisk.Batch(entries: last.entries, versions: Self.watchedPartitions.map { node.versions($0) }))
+                ClusterDisk.Batch(
+                    entries: last.entries, versions: Self.watchedPartitions.map { node.versions($0) },
+                    unixMilliseconds: last.unixMilliseconds))
         }
         disk.isCut = false
         disk.shown = nil
@@ -133,8 +135,10 @@ extension Cluster {
         if entries.isEmpty { return }
         noteName(index, node)
         readOwnFrames(index, node)
-        slots[index].disk?.batches.append(
-            ClusterDisk.Batch(entries: entries, versions: Self.watchedPartitions.map { node.versions($0) }))
+        var batch = ClusterDisk.Batch(entries: entries, versions: Self.watchedPartitions.map { node.versions($0) })
+        batch.unixMilliseconds = moment(index).unixMilliseconds
+        if plan.undoes { batch.shown = sighting(index, node) }
+        slots[index].disk?.batches.append(batch)
         notePlace(index, node)
     }
 
@@ -252,6 +256,11 @@ extension Cluster {
         note("node \(slots[index].number) has a snapshot")
         slots[index].disk?.snapshot = ClusterDisk.Snapshot(
             states: walk.states, countsOthers: walk.countsOthers, replica: walk.replica)
+        if plan.undoes, let snapshot = slots[index].disk?.snapshot {
+            let time = moment(index).unixMilliseconds
+            slots[index].disk?.archivedSnapshots.append((snapshot, walk.start, time))
+            slots[index].disk?.archivedBatches += disk.batches.prefix(walk.start - disk.batchesDropped)
+        }
         slots[index].disk?.drop(before: walk.start)
     }
 

@@ -36,6 +36,9 @@ struct ClusterDisk {
     struct Batch {
         var entries: [SimEntry]
         let versions: [Versions]
+        var unixMilliseconds: Int64 = 0
+        /// Where the plan undoes: what the node showed after this batch.
+        var shown: (at: Int64, views: [KeyView])?
     }
 
     struct Snapshot {
@@ -68,6 +71,9 @@ struct ClusterDisk {
     /// Dropped ones before the first.
     var batchesDropped = 0
     var batchesSynced = 0
+    /// Where the plan undoes: the dropped batches, and every snapshot with its first batch and the time of its end.
+    var archivedBatches: [Batch] = []
+    var archivedSnapshots: [(snapshot: Snapshot, start: Int, unixMilliseconds: Int64)] = []
     /// The last batch kept was cut by a crash.
     var isCut = false
     /// The versions of the batch before all that are kept, and all that was synced when the process ended.
@@ -116,7 +122,8 @@ struct ClusterDisk {
             var entries = Array(next.entries.prefix(1 + random.below(next.entries.count - 1)))
             while entries.last?.continues == true { entries.removeLast() }
             if !entries.isEmpty {
-                batches.append(Batch(entries: entries, versions: next.versions))
+                batches.append(
+                    Batch(entries: entries, versions: next.versions, unixMilliseconds: next.unixMilliseconds))
                 isCut = true
             }
         }

@@ -79,6 +79,8 @@ public struct ClusterPlan: Sendable {
     /// Values are replaced and deleted that no other write makes, and none of them may come back. Not where a crash can
     /// take a remove with it.
     public var replaces = false
+    /// Disks keep all of their past and what the node showed; A2.RESTORE and a stream are among the commands.
+    public var undoes = false
     /// How many nodes of a hundred keep a log.
     public var durablePercent = 0
     /// About how long between two snapshots; 0: none.

@@ -21,6 +21,8 @@ public struct SimulationPlan: Sendable {
     public var types = CollectionTypes.setsAndHashes
     /// Frames overtake each other between partitions, get lost and repeated, and links are cut.
     public var networkFails = true
+    /// A2.RESTORE is among the commands.
+    public var putsBack = false
 
     public init(members: Int = 3, steps: Int = 160) {
         self.members = members

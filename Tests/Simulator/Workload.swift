@@ -1,5 +1,6 @@
 /// Commands at random, on few keys, so that they meet.
 import Base
+import RESP
 
 /// What the keys for collections hold, beside what two regions make of them at the same time.
 public enum CollectionTypes: Sendable, CaseIterable {
@@ -18,6 +19,20 @@ struct Workload {
     var random: SeededRandom
     var types = CollectionTypes.setsAndHashes
     var now: Int64 = 0
+    /// What keys have held at some time, as DUMP replies it.
+    private(set) var dumps: [[UInt8]: [UInt8]] = [:]
+
+    /// What an undo does to one key: a former value comes back. Returns the key.
+    mutating func putBack(on node: SimNode) -> [UInt8] {
+        let key = Self.keys[random.below(Self.keys.count)]
+        if dumps[key] == nil || chance(30), case .bulk(let dump) = node.run([Array("DUMP".utf8), key]) {
+            dumps[key] = dump
+        }
+        guard let dump = dumps[key] else { return key }
+        let command = [Array("A2.RESTORE".utf8), key, Array(pick(["0", "0", "20", "50000"]).utf8), dump]
+        _ = node.run(command + (chance(60) ? [Array("REPLACE".utf8)] : []), plainly: chance(50))
+        return key
+    }
 
     mutating func chance(_ percent: Int) -> Bool { random.below(100) < percent }
 

@@ -12,7 +12,8 @@ public enum DurabilityPage {
         text += ".Sh AFTER A FAILURE\n" + Mdoc.list(failures)
         for (title, texts) in sections { text += ".Sh \(title)\n" + Mdoc.paragraphs(texts) }
         text += ".Sh EXAMPLES\n" + Mdoc.examples(examples)
-        return text + ".Sh SEE ALSO\n.Xr a2-inspect 1 ,\n.Xr a2-snapshot 1 ,\n.Xr a2-replication 7 ,\n.Xr a2-serve 8\n"
+        return text
+            + ".Sh SEE ALSO\n.Xr a2-inspect 1 ,\n.Xr a2-snapshot 1 ,\n.Xr a2-replication 7 ,\n.Xr a2-undo 7 ,\n.Xr a2-serve 8\n"
     }
 
     private static let description = [
@@ -20,6 +21,8 @@ public enum DurabilityPage {
             + "consists of checksummed batches in segments. A snapshot holds all data of one moment; the log before the "
             + "oldest kept snapshot is deleted. A node takes a snapshot when the log has grown by snapshot-after-bytes "
             + "and by the size of the last snapshot, and on BGSAVE. Snapshots need no second process.",
+        "A node keeps the newest snapshot-keep snapshots. It keeps older ones for snapshot-keep-hours, while its disk is "
+            + "less than snapshot-keep-disk-percent full. Only an undo reads those.",
         "Without --data-dir a node uses ./a2-data. With --ephemeral it keeps nothing on disk.",
     ]
 
@@ -70,7 +73,7 @@ public enum DurabilityPage {
                     + "nodes. import-rdb and export-rdb read from and write for Redis, as far as a2 has the types.",
                 "restore FILE --data-dir DIR makes a directory to start a node from, under the next generation, so that "
                     + "no stamp is used twice. restore FILE --into URI --as-new-writes writes the keys as a client "
-                    + "would: that takes back a FLUSHALL in a live cluster.",
+                    + "would. A mistake needs no saved file: a2-undo(7) takes it back from the log.",
             ]
         ),
         (

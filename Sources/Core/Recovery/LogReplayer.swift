@@ -34,9 +34,10 @@ public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
     private let node: Node
     private let partitions: PartitionArray
     private let clusterKey: (UInt64, UInt64)
-    /// Partitions whose number leaves `share` when divided by `shareCount` are this one's.
+    /// Every `shareCount`th partition from `share` on and below `shareEnd` is this one's.
     private let share: Int
     private let shareCount: Int
+    private let shareEnd: Int
     /// The replica that the node writes as where the log has come to.
     public private(set) var replica: Replica
     public private(set) var framesReplayed = 0
@@ -46,12 +47,14 @@ public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
 
     /// `countsOthers`: the node had met others before the snapshot, or there is none.
     public init(
-        node: Node, cluster: String, share: Int, of shareCount: Int, countsOthers: Bool, nowMilliseconds: Int64
+        node: Node, cluster: String, share: Int, of shareCount: Int, below shareEnd: Int = Slots.partitionCount,
+        countsOthers: Bool, nowMilliseconds: Int64
     ) {
         self.node = node
         partitions = node.partitions
         self.share = share
         self.shareCount = shareCount
+        self.shareEnd = shareEnd
         replica = node.replica
         clusterKey = Array(cluster.utf8).withView { Fingerprint.key(named: $0) }
         context = .allocate(capacity: 1)
@@ -67,11 +70,13 @@ public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
     }
 
     private func forEachOwn(_ body: (Int) -> Void) {
-        for partition in stride(from: share, to: Slots.partitionCount, by: shareCount) { body(partition) }
+        for partition in stride(from: share, to: shareEnd, by: shareCount) { body(partition) }
     }
 
     @inline(__always)
-    private func isOwn(_ partition: Int) -> Bool { partition % shareCount == share }
+    private func isOwn(_ partition: Int) -> Bool {
+        partition >= share && partition < shareEnd && (partition - share) % shareCount == 0
+    }
 
     /// A partition's part of a snapshot.
     public mutating func reload(_ partition: Int, _ state: ByteView) throws(ReplayFailure) {
@@ -91,8 +96,10 @@ public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
     /// The next entry of the log.
     public mutating func replay(kind: Int, _ content: ByteView) throws(ReplayFailure) {
         guard kind != LogRecordKind.frames.rawValue else { return try replayFrames(content) }
-        guard LogRecordKind(rawValue: kind) != nil else { throw .unknownKind(kind) }
-        guard let record = LogRecord(kind: kind, content) else { throw .malformed("an entry of kind \(kind)") }
+        try replay(LogRecord(checking: kind, content))
+    }
+
+    public mutating func replay(_ record: LogRecord) throws(ReplayFailure) {
         switch record {
         case .frames(let frames): try replayFrames(frames)
         case .largeFrame(let header, let records): try replay(header, records)
@@ -106,30 +113,12 @@ public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
 
     @inline(__always)
     private mutating func replayFrames(_ frames: ByteView) throws(ReplayFailure) {
-        var rest = frames
-        while !rest.isEmpty {
-            let frame: (header: FrameHeader, records: ByteView, byteCount: Int)
-            do throws(FrameCodec.Failure) {
-                // Others' are not even looked at: their share does.
-                let (partition, byteCount) = try FrameCodec.place(of: rest)
-                guard isOwn(partition) else {
-                    rest = rest.dropFirst(byteCount)
-                    continue
-                }
-                frame = try FrameCodec.decode(rest)
-            } catch {
-                if case .version(let found) = error {
-                    throw .version("a frame", found: Int(found), spoken: Int(FrameCodec.version))
-                }
-                throw .malformed("a frame")
-            }
-            try replay(frame.header, frame.records)
-            rest = rest.dropFirst(frame.byteCount)
-        }
+        var reader = LoggedFrames(.frames(frames))
+        while let frame = try reader.next(where: { isOwn($0) }) { try replay(frame.header, frame.records) }
     }
 
     @inline(__always)
-    private mutating func replay(_ header: borrowing FrameHeader, _ records: ByteView) throws(ReplayFailure) {
+    public mutating func replay(_ header: borrowing FrameHeader, _ records: ByteView) throws(ReplayFailure) {
         guard isOwn(header.partition) else { return }
         let partition = partitions[header.partition]
         let outcome = partition.pointee.replay(
@@ -193,7 +182,7 @@ public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
     /// The highest cuts of this share, for going on where the node stood.
     public var cuts: (cut: Stamp, settleCut: Stamp) {
         var highest = (cut: Stamp.zero, settleCut: Stamp.zero)
-        for partition in stride(from: share, to: Slots.partitionCount, by: shareCount) {
+        for partition in stride(from: share, to: shareEnd, by: shareCount) {
             let cuts = partitions[partition].pointee.recoveredCuts
             highest = (max(highest.cut, cuts.cut), max(highest.settleCut, cuts.settleCut))
         }

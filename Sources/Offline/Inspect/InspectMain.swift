@@ -9,6 +9,7 @@ public enum InspectMain {
             case "segments": try SegmentsVerb.run(tool)
             case "snapshot": try InspectSnapshotVerb.run(tool)
             case "key": try KeyVerb.run(tool)
+            case "history": try HistoryVerb.run(tool)
             case "digest": try DigestVerb.run(tool)
             case "versions": try VersionsVerb.run(tool)
             case "peers": try PeersVerb.run(tool)

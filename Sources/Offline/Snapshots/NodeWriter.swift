@@ -35,12 +35,26 @@ final class NodeWriter {
 
     /// A counter: what is there already is added to, as two imports of one counter are.
     func add(_ name: ByteView, _ amount: Int64, database: Int, deadline: Int64?) throws(ToolFailure) {
-        var commands: [[[UInt8]]] = []
-        if database != self.database { commands.append([Array("SELECT".utf8), Array("\(database)".utf8)]) }
-        self.database = database
+        var commands = selecting(database)
         commands.append([Array("INCRBY".utf8), name.array, Array("\(amount)".utf8)])
         if let deadline { commands.append([Array("PEXPIREAT".utf8), name.array, Array("\(deadline)".utf8)]) }
         try enqueue(commands)
+    }
+
+    /// For an undo: what other nodes write at the same time wins.
+    func putBack(_ key: VisibleKey, replaces: Bool) throws(ToolFailure) {
+        let command = [
+            Self.putBackName, key.name.array, Array("\(key.deadline ?? 0)".utf8), WriteCommands.payload(of: key),
+        ]
+        try enqueue(selecting(key.database) + [command + Self.putBackOptions.prefix(replaces ? 2 : 1)])
+    }
+
+    private static let putBackName = Array("A2.RESTORE".utf8)
+    private static let putBackOptions = [Array("ABSTTL".utf8), Array("REPLACE".utf8)]
+
+    private func selecting(_ database: Int) -> [[[UInt8]]] {
+        defer { self.database = database }
+        return database == self.database ? [] : [[Array("SELECT".utf8), Array("\(database)".utf8)]]
     }
 
     private func enqueue(_ commands: [[[UInt8]]]) throws(ToolFailure) {
@@ -66,7 +80,7 @@ final class NodeWriter {
                 if firstError == nil { firstError = "\(name): \(error)" }
             } else if name == "SET", reply.isNull {
                 kept += 1
-            } else if ["SET", "DEL", "RESTORE", "INCRBY"].contains(name) {
+            } else if ["SET", "DEL", "RESTORE", "A2.RESTORE", "INCRBY"].contains(name) {
                 // DEL comes before the parts of a collection, of which there may be several.
                 written += 1
             }

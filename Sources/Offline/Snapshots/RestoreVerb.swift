@@ -13,7 +13,15 @@ import Storage
 
 enum RestoreVerb {
     static func run(_ tool: Tool) throws -> Int32 {
-        let source = try SnapshotOpening.file(try tool.operand(0, "FILE"))
+        if let until = tool.value("until") { return try UndoVerb.run(until: until, tool) }
+        if let flag = ["overwrite", "db", "limit"].first(where: tool.has) {
+            throw UsageError("--\(flag) needs --until TIME")
+        }
+        let file = try tool.operand(0, "FILE, or --until TIME")
+        if SnapshotOpening.isDirectory(file) {
+            throw UsageError("\(file) is a directory: name the moment to restore with --until")
+        }
+        let source = try SnapshotOpening.file(file)
         if let node = tool.value("into") { return try restore(source, into: node, tool) }
         guard let path = tool.value("data-dir") else {
             throw UsageError("restore needs --data-dir DIR, or --into URI --as-new-writes")
@@ -31,12 +39,18 @@ enum RestoreVerb {
         return try restore(renewed, try SnapshotSurvey(renewed, tool), path, tool)
     }
 
-    private static func restore(
+    static func restore(
         _ source: any SnapshotSource, _ survey: SnapshotSurvey, _ path: String, _ tool: Tool
     ) throws -> Int32 {
         let plan = try RestorePlan(survey, tool)
         try prepare(path, tool)
-        if !tool.has("dry-run") { try plan.carryOut(source, path) }
+        do {
+            if !tool.has("dry-run") { try plan.carryOut(source, path) }
+        } catch {
+            if case .busy = (error as? StorageError)?.kind { throw error }
+            removeUnfinished(path)
+            throw error
+        }
         plan.report(path, tool)
         return ExitStatus.success
     }
@@ -55,7 +69,14 @@ enum RestoreVerb {
         guard left.contains("identity") || left.contains("LOCK") else {
             throw ToolFailure.refused("\(path) is not empty and no data directory of a2")
         }
-        guard tool.has("force") else {
+        // A restore that failed leaves a lock and empty folders.
+        let isUnused =
+            !left.contains("identity") && left.allSatisfy { (try? SystemDisk().list(path + "/" + $0))?.isEmpty ?? true }
+        if tool.has("until"), !isUnused {
+            throw ToolFailure.refused(
+                "\(path) holds a node's data already, and its past: --until makes only new directories")
+        }
+        guard tool.has("force") || isUnused else {
             throw ToolFailure.refused("\(path) holds a node's data already; --force replaces it")
         }
         if tool.has("dry-run") { return }
@@ -67,6 +88,12 @@ enum RestoreVerb {
             if case .busy = error.kind { throw error }
         }
         try clear(path, left)
+    }
+
+    /// After a failure, as of a full disk: the next try is to find the directory empty.
+    private static func removeUnfinished(_ path: String) {
+        guard let names = try? SystemDisk().list(path), !names.contains("identity") else { return }
+        try? clear(path, names)
     }
 
     /// Only what a data directory is made of.
@@ -217,7 +244,7 @@ struct RestorePlan {
         }
         try target.finish(footer)
         let facts = SnapshotFacts(
-            number: number, start: 0, end: 0, createdUnixMilliseconds: header.createdUnixMilliseconds,
+            number: number, start: 0, end: 0, createdUnixMilliseconds: SystemClock.wallMilliseconds,
             bytes: UInt64(target.byteCount), keys: footer.keyCount)
         try directory.keep(facts, in: &manifest, keeping: 1, durablePosition: 0)
         _ = try IdentityFile(creating: identity, in: directory)

@@ -1,6 +1,7 @@
 /// What a snapshot says of itself, whatever form it has.
 import Base
 import Core
+import Engine
 import Storage
 
 struct SnapshotDescription: Equatable {
@@ -40,6 +41,22 @@ protocol SnapshotTarget {
 }
 
 extension SnapshotSource {
+    /// `forEachSection` of a source that makes each state when it is asked for.
+    func forEachState(origin: SnapshotOrigin, _ body: SectionBody) throws(ToolFailure) -> SnapshotFooter {
+        var digest = StateDigest(beforeMilliseconds: .min, key: try description.clusterKey)
+        for partition in 0..<Slots.partitionCount {
+            try state(partition).withView { (view) throws(ToolFailure) in
+                do throws(StateFailure) { try digest.add(state: view) } catch {
+                    throw .state(error, partition: partition)
+                }
+                try body(partition, [view.count], view)
+            }
+        }
+        return SnapshotFooter(
+            partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keys), digest: digest.sum, end: 0,
+            versions: origin.encoded)
+    }
+
     func copy(to target: any SnapshotTarget) throws(ToolFailure) -> SnapshotFooter {
         let footer = try forEachSection { (partition, pieces, state) throws(ToolFailure) in
             try target.section(partition, pieces: pieces, state)

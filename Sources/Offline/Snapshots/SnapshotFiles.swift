@@ -86,11 +86,12 @@ enum SnapshotOpening {
         return first == UInt8(ascii: "{") || first == UInt8(ascii: "[")
     }
 
+    static func isDirectory(_ path: String) -> Bool { (try? SystemDisk().list(path)) != nil }
+
     /// A node, a data directory, or a file.
     static func anything(_ text: String, _ tool: Tool) throws -> any SnapshotSource {
         if NodeAccess.isNode(text) { return try NodeSnapshot(try NodeAccess.connect(text, tool.arguments), tool) }
-        var error: Int32 = 0
-        if RawFile.list(text, error: &error) != nil { return try DirectorySnapshot(text, tool) }
+        if isDirectory(text) { return try DirectorySnapshot(text, tool) }
         return try file(text)
     }
 

@@ -8,10 +8,35 @@ import Storage
 
 enum StatusVerb {
     static func run(_ tool: Tool) throws -> Int32 {
-        let source = try SnapshotOpening.file(try tool.operand(0, "FILE"))
-        let survey = try SnapshotSurvey(source, tool)
+        let path = try tool.operand(0, "FILE")
+        if SnapshotOpening.isDirectory(path) {
+            printReach(try LogArchive(path, on: SystemDisk()), tool)
+            return ExitStatus.success
+        }
+        let survey = try SnapshotSurvey(try SnapshotOpening.file(path), tool)
         if tool.isJSON { tool.printJSON { survey.write(to: &$0) } } else { tool.print(survey.rows) }
         return ExitStatus.success
+    }
+
+    private static func printReach(_ archive: LogArchive, _ tool: Tool) {
+        let now = SystemClock.wallMilliseconds
+        let snapshots = archive.starts.map(\.snapshotBytes).filter { $0 > 0 }
+        let logBytes = archive.segments.reduce(0) { $0 + $1.contents.view.count }
+        guard tool.isJSON else {
+            return tool.print([
+                ("directory", archive.title),
+                ("snapshots", "\(snapshots.count), \(String(humanBytes: snapshots.reduce(0, +)))"),
+                ("log", "\(archive.segments.count) segments, \(String(humanBytes: logBytes))"),
+                ("undo reaches back to", archive.reachUnixMilliseconds.map { TimeText.utc($0, now: now) } ?? "-"),
+            ])
+        }
+        tool.printJSON { json in
+            json.field("data-dir", archive.path)
+            json.field("snapshots", snapshots.count)
+            json.field("snapshot-bytes", snapshots.reduce(0, +))
+            json.field("log-bytes", logBytes)
+            if let reach = archive.reachUnixMilliseconds { json.field("undo-from-ms", reach) }
+        }
     }
 }
 
@@ -159,31 +184,5 @@ struct SnapshotSurvey {
         json.field("digest-now", now.text)
         json.field("cut", cut)
         json.field("versions", versions)
-    }
-}
-
-/// Times as ISO 8601 in UTC.
-enum TimeText {
-    static func utc(_ milliseconds: Int64) -> String {
-        let seconds = milliseconds >= 0 ? milliseconds / 1000 : (milliseconds - 999) / 1000
-        let rest = milliseconds - seconds * 1000
-        let days = seconds >= 0 ? seconds / 86400 : (seconds - 86399) / 86400
-        let second = seconds - days * 86400
-        // Days since 0000-03-01, so that the leap day is a year's last.
-        let shifted = days + 719_468
-        let era = (shifted >= 0 ? shifted : shifted - 146_096) / 146_097
-        let dayOfEra = shifted - era * 146_097
-        let yearOfEra = (dayOfEra - dayOfEra / 1460 + dayOfEra / 36524 - dayOfEra / 146_096) / 365
-        let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-        let month = (5 * dayOfYear + 2) / 153
-        let day = dayOfYear - (153 * month + 2) / 5 + 1
-        let civilMonth = month < 10 ? month + 3 : month - 9
-        let year = yearOfEra + era * 400 + (civilMonth <= 2 ? 1 : 0)
-        func digits(_ number: Int64, _ count: Int) -> String {
-            let text = String(number)
-            return String(repeating: "0", count: max(count - text.count, 0)) + text
-        }
-        return "\(digits(year, 4))-\(digits(civilMonth, 2))-\(digits(day, 2))T\(digits(second / 3600, 2)):"
-            + "\(digits(second / 60 % 60, 2)):\(digits(second % 60, 2)).\(digits(rest, 3))Z"
     }
 }

@@ -240,6 +240,14 @@ enum WriteCommands {
         return commands
     }
 
+    /// As DUMP would reply.
+    static func payload(of key: VisibleKey) -> [UInt8] {
+        switch key.value {
+        case .string(let value): value.withView { DumpPayload.make($0).array }
+        case .collection(let type, let parts): payload(type, parts, key.fieldDeadlines)
+        }
+    }
+
     private static func payload(
         _ type: ValueType, _ parts: [[UInt8]], _ fieldDeadlines: [[UInt8]: Int64]
     ) -> [UInt8] {

@@ -2,7 +2,7 @@
 
 public enum ManualPages {
     /// Pages whose content comes from tables that stand above this layer are made there.
-    public static let names = rendered + ["a2-commands.7", "a2-durability.7", "a2-replication.7"]
+    public static let names = rendered + ["a2-commands.7", "a2-durability.7", "a2-replication.7", "a2-undo.7"]
 
     /// The pages made here. Of the tools those that are not hidden.
     public static let rendered =

@@ -5,12 +5,13 @@ extension Subcommand {
         "inspect", "Look into logs, snapshots and running nodes.",
         flags: [SharedFlags.json, SharedFlags.quiet],
         verbs: [
-            inspectLog, inspectSegments, inspectSnapshot, inspectKey, inspectDigest, inspectVersions, inspectPeers,
+            inspectLog, inspectSegments, inspectSnapshot, inspectKey, inspectHistory, inspectDigest, inspectVersions,
+            inspectPeers,
             inspectNode, inspectDoctor,
         ],
         description:
             "What reads a data directory changes nothing there, unless it is asked to by --fix, and shares its "
-            + "lock. While a node serves from it only log reads there.",
+            + "lock. While a node serves from it only log and history read there.",
         manual: ManualNotes(
             exitStatuses: [
                 (
@@ -64,6 +65,23 @@ extension Subcommand {
         examples: [
             ("a2 inspect key user:1 --node localhost:6379", "stamps, parts by replica, time to live"),
             ("a2 inspect key user:1 --data-dir /var/lib/a2", "the same of a node that is down"),
+        ])
+
+    private static let inspectHistory = Subcommand(
+        "history", "Print every version of a key that the log still holds.", operands: "KEY", operandsMin: 1,
+        operandsMax: 1,
+        flags: [
+            directory, CommandFlag("db", value: "N", "Its database. Default: 0."),
+            CommandFlag(
+                "from", value: "TIME", "Only versions from then on: 10m (ago), 02:14Z, or as a line prints it."),
+        ],
+        description:
+            "A line has the time, the node that wrote, the stamp, the command's keyspace event and what the key "
+            + "was afterwards. Lines stand in the order in which this node applied the writes. The node may be running. "
+            + "The event is told from the change, so commands with the same effect share one: LPOP shows as lrem. "
+            + "a2 snapshot restore --until takes the time or the stamp.",
+        examples: [
+            ("a2 inspect history cart:17 --data-dir /var/lib/a2", "when it was deleted, where, and what it held")
         ])
 
     private static let inspectDigest = Subcommand(

@@ -11,8 +11,10 @@ extension Subcommand {
         description: "A snapshot is a file with all data of one node, and what it had seen of the others. Where a verb "
             + "reads a FILE, it may be a snapshot or its JSON; - is standard input.",
         manual: ManualNotes(
-            exitStatuses: [(ExitStatus.negative, "The snapshots differ, or one is not what it says.")],
-            environment: [SharedFlags.passwordVariable], seeAlso: ["redis-check-rdb(1)"]))
+            exitStatuses: [
+                (ExitStatus.negative, "The snapshots differ, one is not what it says, or an undo was refused.")
+            ],
+            environment: [SharedFlags.passwordVariable], seeAlso: ["a2-undo(7)", "redis-check-rdb(1)"]))
 
     private static let output = CommandFlag(
         "output", letter: "o", value: "FILE", "Where to write, in place only when complete; - is standard output.")
@@ -41,8 +43,12 @@ extension Subcommand {
         ])
 
     private static let snapshotStatus = Subcommand(
-        "status", "Print what a snapshot says of itself.", operands: "FILE", operandsMin: 1, operandsMax: 1,
-        examples: [("a2 snapshot status today.a2s", "keys, sizes, versions, digest")])
+        "status", "Print what a snapshot says of itself, or how far back an undo reaches in a data directory.",
+        operands: "FILE|DIR", operandsMin: 1, operandsMax: 1,
+        examples: [
+            ("a2 snapshot status today.a2s", "keys, sizes, versions, digest"),
+            ("a2 snapshot status /var/lib/a2", "the earliest moment that can be restored"),
+        ])
 
     private static let snapshotVerify = Subcommand(
         "verify", "Check that a snapshot is whole.", operands: "FILE", operandsMin: 1, operandsMax: 1,
@@ -54,12 +60,20 @@ extension Subcommand {
         examples: [("a2 snapshot verify today.a2s", "check every block and the digest")])
 
     private static let snapshotRestore = Subcommand(
-        "restore", "Make a data directory of a snapshot, or write its keys into a running node.", operands: "FILE",
-        operandsMin: 1, operandsMax: 1,
+        "restore", "Bring a snapshot, or a moment of a node's past, into a running node or a new data directory.",
+        operands: "[FILE|DIR]", operandsMax: 1,
         flags: [
+            CommandFlag(
+                "until", value: "TIME",
+                "The keys as they were just before this: flush, 10m (ago), 02:14Z, 2026-03-01T03:14:07+01:00, Unix "
+                    + "milliseconds, or a stamp from inspect history."),
+            CommandFlag("overwrite", "With --until and --key: also set back keys that were written since."),
+            CommandFlag("db", value: "N", "With --until: only this database."),
+            CommandFlag("limit", value: "N", "With --until: print so many keys of each kind. Default: 5."),
             CommandFlag("data-dir", value: "DIR", "The directory to make."),
             CommandFlag("node-id", value: "N", "Number of the node that will serve it. Default: that of the snapshot."),
-            CommandFlag("force", "Replace the data directory that is there."),
+            CommandFlag(
+                "force", "Replace the data directory that is there. With --until: go on in spite of a warning."),
             CommandFlag(
                 "keep-identity",
                 "Go on under the old incarnation and generation. Only where nothing was written after the snapshot; needs "
@@ -73,8 +87,10 @@ extension Subcommand {
         ] + SharedFlags.credentials,
         description: "The node starts as a new incarnation in a new generation, so that nothing it writes is taken for "
             + "something it wrote before; it asks its peers for what it has missed. With --into and --as-new-writes the "
-            + "keys are written by a running node as any client's: that undoes a FLUSHALL in a live cluster.",
+            + "keys are written by a running node as any client's. With --until the source is the data directory DIR of a "
+            + "running or stopped node, by default that of the node named by --into: see a2-undo(7).",
         examples: [
+            ("a2 snapshot restore --until flush --into localhost --dry-run", "what taking back a FLUSHALL would do"),
             ("a2 snapshot restore today.a2s --data-dir /var/lib/a2", "restore a node"),
             (
                 "a2 snapshot restore today.a2s --into localhost --as-new-writes --keep-existing",

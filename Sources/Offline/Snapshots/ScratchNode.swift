@@ -1,0 +1,85 @@
+/// Partitions in a tool's own memory, for a snapshot and a log to be replayed into.
+
+import Base
+import Commands
+import Core
+import Engine
+import OS
+import Replication
+import Storage
+
+/// No other thread is there: nothing to lock.
+struct Undisturbed: PartitionLending {
+    func acquire(_ partition: Int) {}
+    func release(_ partition: Int) {}
+    func ticks() -> UInt64 { 0 }
+}
+
+final class ScratchNode {
+    let partitions: PartitionArray
+    /// What the node was when the snapshot began.
+    let origin: SnapshotOrigin
+    private let snapshot: SnapshotReader?
+    private let cluster: String
+    private let memory: UnsafeMutableRawPointer
+    private let windowMemory: UnsafeMutableRawPointer
+
+    private static let strideBytes = (MemoryLayout<Partition>.size + 63) & ~63
+    private static let windowBytes = 1 << 16
+
+    /// Without a snapshot it is the node at the beginning of its log.
+    init(_ identity: Identity, _ snapshot: SnapshotReader?) throws(ToolFailure) {
+        guard let node = UInt8(exactly: identity.owner.node), node > 0 else {
+            throw .corrupt("the identity names no node")
+        }
+        self.snapshot = snapshot
+        cluster = identity.clusterName
+        origin =
+            snapshot.flatMap { SnapshotDescription.origin($0.footer) }
+            ?? SnapshotOrigin(replica: Replica(node: node, generation: 0), countsOthers: false)
+        memory = .allocate(byteCount: Self.strideBytes * Slots.partitionCount, alignment: 64)
+        windowMemory = .allocate(byteCount: Self.windowBytes, alignment: 64)
+        windowMemory.initializeMemory(as: UInt8.self, repeating: 0, count: Self.windowBytes)
+        for index in 0..<Slots.partitionCount {
+            (memory + index * Self.strideBytes).bindMemory(to: Partition.self, capacity: 1).initialize(
+                to: Partition(index: index, replica: origin.replica, hashSeed: Entropy.seed))
+        }
+        partitions = PartitionArray(first: memory, strideBytes: Self.strideBytes)
+    }
+
+    deinit {
+        for index in 0..<Slots.partitionCount { partitions[index].deinitialize(count: 1) }
+        memory.deallocate()
+        windowMemory.deallocate()
+    }
+
+    /// Loads these partitions of the snapshot. The result takes their log.
+    func load(_ range: Range<Int>, nowMilliseconds: Int64, _ progress: Progress) throws(ToolFailure) -> LogReplayer<
+        Undisturbed
+    > {
+        let node = Node(
+            replica: origin.replica, databaseCount: Limits.storedDatabases, partitions: partitions,
+            window: Window(capacity: Self.windowBytes, memory: windowMemory), statistics: [])
+        var replayer = LogReplayer<Undisturbed>(
+            node: node, cluster: cluster, share: range.lowerBound, of: 1, below: range.upperBound,
+            countsOthers: origin.countsOthers, nowMilliseconds: nowMilliseconds)
+        guard let snapshot else { return replayer }
+        for partition in range {
+            let state = try BinarySnapshot(snapshot).state(partition)
+            if state.isEmpty { continue }
+            do throws(ReplayFailure) {
+                try state.withView { (view) throws(ReplayFailure) in try replayer.reload(partition, view) }
+            } catch { throw .corrupt("\(snapshot.path): partition \(partition) holds \(error)") }
+            progress.show("partition \(partition + 1) of the snapshot")
+        }
+        return replayer
+    }
+
+    func state(_ partition: Int) -> [UInt8] {
+        var state = ByteBuffer()
+        var export = StateExport(.everything)
+        export.writeHead(partitions[partition], into: &state)
+        while !export.writeSlice(partitions[partition], bucketsMax: .max, into: &state) {}
+        return state.array
+    }
+}

@@ -1,0 +1,104 @@
+/// Times as the tools print them, ISO 8601 in UTC, and as operators type them.
+
+import Base
+import Options
+
+enum TimeText {
+    static func utc(_ milliseconds: Int64) -> String {
+        let seconds = milliseconds >= 0 ? milliseconds / 1000 : (milliseconds - 999) / 1000
+        let rest = milliseconds - seconds * 1000
+        let days = seconds >= 0 ? seconds / 86400 : (seconds - 86399) / 86400
+        let second = seconds - days * 86400
+        // Days since 0000-03-01, so that the leap day is a year's last.
+        let shifted = days + 719_468
+        let era = (shifted >= 0 ? shifted : shifted - 146_096) / 146_097
+        let dayOfEra = shifted - era * 146_097
+        let yearOfEra = (dayOfEra - dayOfEra / 1460 + dayOfEra / 36524 - dayOfEra / 146_096) / 365
+        let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
+        let month = (5 * dayOfYear + 2) / 153
+        let day = dayOfYear - (153 * month + 2) / 5 + 1
+        let civilMonth = month < 10 ? month + 3 : month - 9
+        let year = yearOfEra + era * 400 + (civilMonth <= 2 ? 1 : 0)
+        func digits(_ number: Int64, _ count: Int) -> String {
+            let text = String(number)
+            return String(repeating: "0", count: max(count - text.count, 0)) + text
+        }
+        return "\(digits(year, 4))-\(digits(civilMonth, 2))-\(digits(day, 2))T\(digits(second / 3600, 2)):"
+            + "\(digits(second / 60 % 60, 2)):\(digits(second % 60, 2)).\(digits(rest, 3))Z"
+    }
+
+    /// The time, and roughly how long ago it was.
+    static func utc(_ milliseconds: Int64, now: Int64) -> String {
+        let seconds = max(now - milliseconds, 0) / 1000
+        let age = seconds < 120 ? "\(seconds) s" : seconds < 7200 ? "\(seconds / 60) min" : "\(seconds / 3600) h"
+        return "\(utc(milliseconds)), \(age) ago"
+    }
+
+    // MARK: reading
+
+    private static let dayMilliseconds: Int64 = 86_400_000
+
+    /// The value of a flag as Unix milliseconds, not later than `now`.
+    static func past(_ text: String, flag: String, now: Int64) throws(UsageError) -> Int64 {
+        guard let time = Int64(text) ?? age(text).map({ now - $0 }) ?? clock(text, now: now) else {
+            // A guess at the zone would be hours off, and look right.
+            if clock(text + "Z", now: now) != nil {
+                throw UsageError(
+                    "--\(flag) \(text) needs its zone, as \(text)Z for UTC or \(text)+01:00; now is \(utc(now))")
+            }
+            throw UsageError(
+                "--\(flag) takes a time as 10m (ago), 02:14Z, \(utc(now)) or Unix milliseconds, not '\(text)'")
+        }
+        if Int64(text) != nil, time < Stamp.epochMilliseconds {
+            throw UsageError(
+                "--\(flag) \(text): a number is Unix milliseconds, as \(now); an age needs its unit, as 10m")
+        }
+        guard time <= now else { throw UsageError("--\(flag) \(text) lies in the future; now is \(utc(now))") }
+        return time
+    }
+
+    private static func age(_ text: String) -> Int64? {
+        let units: [Character: Int64] = ["s": 1000, "m": 60_000, "h": 3_600_000, "d": dayMilliseconds]
+        guard let unit = text.last.flatMap({ units[$0] }), let count = UInt32(text.dropLast()) else { return nil }
+        return Int64(count) * unit
+    }
+
+    /// [DATE T] TIME ZONE. Without a date, the last time that the clock showed this.
+    private static func clock(_ text: String, now: Int64) -> Int64? {
+        let parts = text.split(maxSplits: 1) { $0 == "T" || $0 == " " }
+        guard let last = parts.last, let mark = last.firstIndex(where: "Z+-".contains),
+            let local = timeOfDay(last[..<mark]),
+            let offset = last[mark] == "Z" ? (last[mark...] == "Z" ? 0 : nil) : timeOfDay(last[mark...].dropFirst())
+        else { return nil }
+        let time = last[mark] == "-" ? local + offset : local - offset
+        return parts.count == 2 ? midnight(parts[0]).map { $0 + time } : now - (now - time) % dayMilliseconds
+    }
+
+    /// HH:MM[:SS[.fraction]] in milliseconds.
+    private static func timeOfDay(_ text: Substring) -> Int64? {
+        let parts = text.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
+        let fraction = parts.count == 2 ? parts[1] : "0"
+        guard let fields = numbers(parts[0], between: ":"), (parts.count + 1...3).contains(fields.count),
+            fields[0] < 24,
+            fields.allSatisfy({ $0 < 60 }), fraction.allSatisfy(\.isNumber),
+            let rest = Int64((fraction + "000").prefix(3))
+        else { return nil }
+        return (fields + [0]).prefix(3).reduce(0) { $0 * 60 + $1 } * 1000 + rest
+    }
+
+    private static func midnight(_ date: Substring) -> Int64? {
+        guard let fields = numbers(date, between: "-"), fields.count == 3 else { return nil }
+        let (year, month) = (fields[0] - (fields[1] <= 2 ? 1 : 0), (fields[1] + 9) % 12)
+        let leapDays = year / 4 - year / 100 + year / 400
+        let dayOfYear = (153 * month + 2) / 5 + fields[2] - 1
+        let time = (year * 365 + leapDays + dayOfYear - 719_468) * dayMilliseconds
+        // The 31st of February comes back as another day.
+        return utc(time).hasPrefix(date + "T") ? time : nil
+    }
+
+    private static func numbers(_ text: Substring, between separator: Character) -> [Int64]? {
+        let parts = text.split(separator: separator, omittingEmptySubsequences: false)
+        let numbers = parts.compactMap { UInt16($0) }.map { Int64($0) }
+        return numbers.count == parts.count ? numbers : nil
+    }
+}

@@ -1,0 +1,228 @@
+/// `a2 inspect history`: every version of a key. The key's partition is replayed from the oldest snapshot on, and the key is
+/// looked at after each entry that may have changed it.
+///
+/// Frames do not name their commands, which would cost every write its bytes. The events are those that a peer's
+/// subscribers hear of the same records.
+
+import Base
+import CRDT
+import Core
+import Engine
+import OS
+import Options
+import Replication
+import Storage
+
+enum HistoryVerb {
+    static func run(_ tool: Tool) throws -> Int32 {
+        let key = DatabaseKey(
+            database: try tool.arguments.integer("db", in: 0...Limits.databasesMax - 1) ?? 0,
+            key: Array(try tool.operand(0, "KEY").utf8))
+        let from =
+            try tool.value("from").map { try TimeText.past($0, flag: "from", now: SystemClock.wallMilliseconds) }
+            ?? .min
+        let archive = try LogArchive(tool.dataDirectory, on: SystemDisk())
+        let partition = key.key.withView { Slots.partition(of: $0) }
+        let earlier = archive.starts.prefix { $0.unixMilliseconds < from }
+        let starts = Array(earlier.reversed()) + Array(archive.starts.dropFirst(earlier.count))
+        guard let (start, snapshot) = try LogArchive.firstWhole(of: starts, in: partition..<partition + 1, tool) else {
+            throw ToolFailure.corrupt(archive.reachText)
+        }
+        var count = 0
+        let history = try KeyHistory(key, partition, try ScratchNode(archive.identity, snapshot), tool) { version in
+            if version.unixMilliseconds < from { return }
+            count += 1
+            if tool.isJSON { tool.printLine { version.write(to: &$0) } } else { tool.print(version.line) }
+        }
+        try history.replay(archive, from: start)
+        guard count > 0 else {
+            let since = from == .min ? "" : " since \(TimeText.utc(from))"
+            throw ToolFailure.refused(
+                "no version of \(DiffVerb.quoted(key.key)) in database \(key.database)\(since); \(archive.reachText)")
+        }
+        return ExitStatus.success
+    }
+}
+
+/// What a reader saw of the key.
+private struct KeyLook: Equatable {
+    let type: ValueType
+    /// Nil for a large collection: to spell out each of its versions would take the square of its size.
+    let value: VisibleValue?
+    let cellCount: Int
+    let deadline: Int64?
+
+    static let cellsMax = 64
+
+    var brief: String {
+        (value?.brief ?? "\(type.name) of \(type == .stream ? "about " : "")\(cellCount)") + LogText.until(deadline)
+    }
+}
+
+private struct KeyVersion {
+    let unixMilliseconds: Int64
+    /// Nil for what came in a snapshot or by repair.
+    var stamp: Stamp?
+    let events: [String]
+    /// The records of a collection's elements.
+    var changes: [(cell: DatabaseKey, delta: Delta)] = []
+    let look: KeyLook?
+
+    private static let changesShownMax = 3
+
+    var line: String {
+        let author = stamp.map { ["node \($0.replica.node)", "\($0)"] } ?? []
+        let shown = changes.prefix(Self.changesShownMax).compactMap { cell, delta -> String? in
+            // Lists and streams make the names of their cells up.
+            if cell.type == .list { return delta.base.map { LogText.shown($0.value) } }
+            if cell.type == .stream {
+                return cell.element.withView { StreamName.isOfEntry($0) ? "\(StreamID(endOf: $0))" : nil }
+            }
+            let value = delta.base.flatMap { cell.type.hasPairs ? " " + LogText.shown($0.value) : nil }
+            return LogText.shown(cell.element)
+                + (value ?? delta.increment.map { " " + StampText.amount($0.amount) } ?? "")
+        }
+        let event = ([events.joined(separator: ",")] + shown + (changes.count > Self.changesShownMax ? ["…"] : []))
+            .joined(separator: " ")
+        return ([TimeText.utc(unixMilliseconds)] + author + [event, look?.brief ?? "(gone)"]).joined(separator: "  ")
+    }
+
+    func write(to json: inout JSONOutput) {
+        json.field("time-ms", unixMilliseconds)
+        if let stamp {
+            json.field("node", Int(stamp.replica.node))
+            json.field("stamp", stamp)
+        }
+        json.array("events") { json in for event in events { json.value(event) } }
+        json.field("type", look.map { "\($0.type.name)" } ?? "none")
+        if let deadline = look?.deadline { json.field("expires-ms", deadline) }
+        switch look?.value {
+        case .string(let value): json.field("value", value)
+        case .collection(_, let parts):
+            json.array("value") { json in for part in parts { part.withView { json.value($0) } } }
+        case nil: if let look { json.field("cells", look.cellCount) }
+        }
+        if changes.isEmpty { return }
+        json.array("records") { json in
+            for (cell, delta) in changes { json.object { Record.key(cell, delta).write(to: &$0) } }
+        }
+    }
+}
+
+private final class KeyHistory {
+    private let key: DatabaseKey
+    private let partition: Int
+    private let node: ScratchNode
+    private let show: (KeyVersion) -> Void
+    private var replayer: LogReplayer<Undisturbed>
+    /// Its clock stands before every deadline: a look at the key must not reclaim what later frames build on.
+    private var context = ExecutionContext(random: SeededRandom(seed: 1))
+
+    init(_ key: DatabaseKey, _ partition: Int, _ node: ScratchNode, _ tool: Tool, show: @escaping (KeyVersion) -> Void)
+        throws
+    {
+        (self.key, self.partition, self.node, self.show) = (key, partition, node, show)
+        let progress = Progress(tool, "reading")
+        defer { progress.end() }
+        replayer = try node.load(partition..<partition + 1, nowMilliseconds: 0, progress)
+    }
+
+    func replay(_ archive: LogArchive, from start: LogArchive.Start) throws {
+        var isInWalk = true
+        func endWalk() {
+            guard exchange(&isInWalk, with: false), let look = look(at: start.unixMilliseconds) else { return }
+            show(KeyVersion(unixMilliseconds: start.unixMilliseconds, events: ["snapshot"], look: look))
+        }
+        try archive.forEachBatch(from: start.walk.lowerBound) { batch in
+            if batch.end <= start.walk.upperBound { return try batch.forEachRecord { try replayer.replay($0) } }
+            endWalk()
+            try batch.forEachRecord { try replay($0, loggedAt: batch.unixMilliseconds) }
+        }
+        endWalk()
+    }
+
+    private func replay(_ record: LogRecord, loggedAt time: Int64) throws(ReplayFailure) {
+        switch record {
+        case .frames, .largeFrame:
+            var frames = LoggedFrames(record)
+            while let (header, records) = try frames.next(where: { $0 == partition }) {
+                try replay(header, records, at: PastEnd.unixMilliseconds(of: header.stamp, loggedAt: time))
+            }
+        case .state(partition, _, _), .keyStates(partition, _):
+            let before = fingerprint
+            try replayer.replay(record)
+            if fingerprint != before {
+                show(KeyVersion(unixMilliseconds: time, events: ["repair"], look: look(at: time)))
+            }
+        case .state, .keyStates, .event: try replayer.replay(record)
+        }
+    }
+
+    private func replay(_ header: FrameHeader, _ records: ByteView, at time: Int64) throws(ReplayFailure) {
+        var (isNamed, isFlushed) = (false, false)
+        KeyTouch.forEach(in: records) { touch in
+            switch touch {
+            case .flush(let database): if database == key.database { isFlushed = true }
+            case .removal(let place), .loss(let place), .change(let place):
+                if place.database == key.database, key.key.withView({ $0 == place.key }) { isNamed = true }
+            }
+        }
+        guard isNamed || isFlushed else { return try replayer.replay(header, records) }
+        let before = self.look(at: time)
+        try replayer.replay(header, records)
+        let look = look(at: time)
+        if before == nil, look == nil { return }
+        var events = isFlushed ? ["flush"] : look == nil ? ["del"] : []
+        var changes: [(cell: DatabaseKey, delta: Delta)] = []
+        var reader = ByteReader(records)
+        while look != nil, !reader.isAtEnd, let record = RecordCodec.decode(&reader) {
+            guard case .key(let cell, let delta) = record, cell.database == key.database, cell.key == key.key else {
+                continue
+            }
+            for name in Self.events(of: delta, at: cell) where !events.contains(name) { events.append(name) }
+            if cell.type != .string, cell.part == .element { changes.append((cell, delta)) }
+        }
+        if events == ["lpush"] || events == ["rpush"], before?.cellCount == look?.cellCount { events = ["lset"] }
+        // Groups have no events of their own. Otherwise a write that the remover had not seen keeps the key alive.
+        if events.isEmpty { events = [changes.isEmpty ? "del" : "change"] }
+        show(KeyVersion(unixMilliseconds: time, stamp: header.stamp, events: events, changes: changes, look: look))
+    }
+
+    private static func events(of delta: Delta, at cell: DatabaseKey) -> [String] {
+        if delta.base?.yields == true { return ["restore"] }
+        return switch delta.patches?.operations.first {
+        case .append: ["append"]
+        case .setBit: ["setbit"]
+        case .raise: ["pfadd"]
+        case .overwrite, nil: delta.events(at: cell).map { "\($0.name)" }
+        }
+    }
+
+    private var fingerprint: UInt128? { withHandle { $0.fingerprint(key: (0, 0)) } }
+
+    private func look(at time: Int64) -> KeyLook? {
+        withHandle { handle in
+            if let collection = handle.peekCollection() {
+                return KeyLook(
+                    type: collection.type, value: collection.count <= KeyLook.cellsMax ? handle.visible : nil,
+                    cellCount: collection.count, deadline: handle.visibleDeadline)
+            }
+            let state = handle.state
+            return state.visible(at: time).map {
+                KeyLook(type: .string, value: .string($0), cellCount: 1, deadline: state.deadline(at: time))
+            }
+        }
+    }
+
+    private func withHandle<Result>(_ body: (KeyHandle) -> Result) -> Result {
+        let partition = node.partitions[partition]
+        return withUnsafeMutablePointer(to: &context) { context in
+            key.key.withView {
+                body(
+                    KeyHandle(
+                        partition: partition, context: context, database: key.database,
+                        hash: partition.pointee.hash(of: $0), name: $0))
+            }
+        }
+    }
+}

@@ -1,0 +1,84 @@
+/// What undo and history ask of a node's past: where to begin, and which keys a frame has written.
+
+import Base
+import CRDT
+import Core
+import OS
+import Replication
+import Storage
+
+extension LogArchive {
+    var title: String { "\(path), node \(identity.owner.node) of cluster '\(identity.clusterName)'" }
+
+    /// The earliest time that --until takes.
+    var reachUnixMilliseconds: Int64? { starts.first.map { $0.unixMilliseconds + 1 } }
+
+    var reachText: String {
+        guard let reach = reachUnixMilliseconds else { return "\(path) has no snapshot that its log reaches back to" }
+        return "\(path) reaches back to \(TimeText.utc(reach, now: SystemClock.wallMilliseconds))"
+    }
+
+    /// The first of some starts whose snapshot is whole in these partitions; nil where there are none to try.
+    static func firstWhole(
+        of starts: [Start], in range: Range<Int>, _ tool: Tool
+    ) throws(StorageError) -> (start: Start, snapshot: SnapshotReader?)? {
+        for (index, start) in starts.enumerated() {
+            do throws(StorageError) {
+                let snapshot = try start.snapshot()
+                for partition in range { try snapshot?.forEachPiece(ofPartition: partition) { _ in } }
+                return (start, snapshot)
+            } catch {
+                if index == starts.count - 1 { throw error }
+                tool.warn("passing over a snapshot: \(error)")
+            }
+        }
+        return nil
+    }
+}
+
+extension LogBatch {
+    func forEachRecord(_ body: (LogRecord) throws -> Void) throws {
+        do {
+            for entry in entries { try body(LogRecord(checking: entry.kind, entry.content)) }
+        } catch let failure as ReplayFailure {
+            throw ToolFailure.corrupt("segment \(segment), byte \(fileOffset): the batch there holds \(failure)")
+        }
+    }
+}
+
+/// What a record does to a key, without its values.
+enum KeyTouch {
+    case flush(database: Int)
+    /// All of the key goes. A frame that makes a collection begins with this too.
+    case removal(CellPlace)
+    /// An element goes.
+    case loss(CellPlace)
+    case change(CellPlace)
+
+    static func forEach(in records: ByteView, _ body: (KeyTouch) -> Void) {
+        var reader = ByteReader(records)
+        while !reader.isAtEnd {
+            var ahead = reader
+            if let plain = PlainRecord(&ahead) {
+                reader = ahead
+                body(KeyTouch(plain.place, onlyClears: plain.clears && !plain.setsBase && !plain.increments))
+                continue
+            }
+            switch RecordCodec.decode(&reader) {
+            case .clearDatabase(let database): body(.flush(database: database))
+            case .key(let key, var delta):
+                delta.resets = []
+                key.withPlace { body(KeyTouch($0, onlyClears: delta.isClear)) }
+            case nil: return
+            }
+        }
+    }
+
+    private init(_ place: CellPlace, onlyClears: Bool) {
+        guard onlyClears else {
+            self = .change(place)
+            return
+        }
+        self = !place.isInCollection || place.part == .whole ? .removal(place) : .loss(place)
+    }
+}

@@ -1,0 +1,163 @@
+/// What `--until` names: a time, a flush that the log holds, or one write of one key.
+
+import Base
+import Core
+import OS
+import Options
+import Replication
+import Storage
+
+struct UndoMoment {
+    let end: PastEnd
+    /// What happened then, where the log was asked for it.
+    private(set) var event: String?
+    /// Of a flush. Keys of other databases are gone for other reasons.
+    private(set) var databases: Set<Int>?
+
+    enum Request {
+        case time(unixMilliseconds: Int64)
+        /// 1 is the last.
+        case flush(number: Int)
+        case write(Stamp, partition: Int)
+
+        init(_ text: String, _ keys: KeySelection) throws(UsageError) {
+            let words = text.lowercased().split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
+            if words[0].hasPrefix("flush") {
+                guard words[0] == "flush", let number = words.count == 1 ? 1 : Int(words[1]), number > 0 else {
+                    throw UsageError(
+                        "--until takes flush for the last FLUSHALL or FLUSHDB, and flush:2 for the one before")
+                }
+                self = .flush(number: number)
+            } else if let stamp = StampText.stamp(text), !stamp.isZero {
+                guard keys.partitions.count == 1 else {
+                    throw UsageError("a stamp names a write of one key: give that key to --key, or a time to --until")
+                }
+                self = .write(stamp, partition: keys.partitions.lowerBound)
+            } else {
+                self = .time(
+                    unixMilliseconds: try TimeText.past(text, flag: "until", now: SystemClock.wallMilliseconds))
+            }
+        }
+    }
+
+    static func find(_ request: Request, in archive: LogArchive, _ tool: Tool) throws -> UndoMoment {
+        switch request {
+        case .time(let time): UndoMoment(end: PastEnd(unixMilliseconds: time))
+        case .flush(let number): try findFlush(number, in: archive, tool)
+        case .write(let stamp, let partition): try findWrite(stamp, partition, in: archive)
+        }
+    }
+
+    private static func findWrite(_ stamp: Stamp, _ partition: Int, in archive: LogArchive) throws -> UndoMoment {
+        for index in archive.segments.indices.reversed() {
+            var found: Int64?
+            try archive.forEachFrame(inSegmentAt: index, where: { $0 == partition }) { header, _, time in
+                if header.stamp == stamp { found = time }
+            }
+            guard let found else { continue }
+            return UndoMoment(
+                end: PastEnd(unixMilliseconds: found, frames: [partition: stamp]), event: "the write \(stamp)")
+        }
+        throw ToolFailure.refused("the log holds no write \(stamp) of this key; \(archive.reachText)")
+    }
+
+    /// A flush this shortly before another is probably part of the same mistake.
+    private static let nearMilliseconds: Int64 = 60_000
+
+    private static func findFlush(_ number: Int, in archive: LogArchive, _ tool: Tool) throws -> UndoMoment {
+        var (parts, flushes) = ([Flush.Part](), [Flush]())
+        let progress = Progress(tool, "looking for the flush")
+        for index in archive.segments.indices.reversed() {
+            var found: [Flush.Part] = []
+            try archive.forEachFrame(inSegmentAt: index, where: { _ in true }) { header, records, time in
+                var databases: Set<Int> = []
+                KeyTouch.forEach(in: records) {
+                    if case .flush(let database) = $0, database < Limits.databasesMax { databases.insert(database) }
+                }
+                if !databases.isEmpty {
+                    found.append(Flush.Part(header: header, unixMilliseconds: time, databases: databases))
+                }
+            }
+            parts = found + parts
+            flushes = Flush.lastFirst(of: parts)
+            var batches = archive.segments[index].batches(upTo: .max)
+            guard let reached = batches.next()?.unixMilliseconds else { continue }
+            if flushes.count >= number, reached < flushes[number - 1].unixMilliseconds - nearMilliseconds { break }
+            progress.show(TimeText.utc(reached))
+        }
+        progress.end()
+        guard flushes.count >= number else {
+            throw ToolFailure.refused(
+                "the log holds \(flushes.isEmpty ? "no" : "only \(flushes.count)") FLUSHALL or FLUSHDB; \(archive.reachText). "
+                    + "Try the node that took the command, or name a time")
+        }
+        let flush = flushes[number - 1]
+        if let earlier = flushes.dropFirst(number).first?.unixMilliseconds,
+            earlier >= flush.unixMilliseconds - nearMilliseconds
+        {
+            tool.warn(
+                "another flush came shortly before, at \(TimeText.utc(earlier)): --until flush:\(number + 1) takes that back"
+            )
+        }
+        return UndoMoment(
+            end: PastEnd(unixMilliseconds: flush.unixMilliseconds, frames: flush.frames),
+            event: "a flush on node \(flush.last.header.origin.node)", databases: flush.databases)
+    }
+}
+
+/// One FLUSHALL or FLUSHDB. It goes through the partitions in their order, and writes a frame in each that has keys.
+private struct Flush {
+    struct Part {
+        let header: FrameHeader
+        let unixMilliseconds: Int64
+        let databases: Set<Int>
+    }
+
+    var last: Part
+    var unixMilliseconds = Int64.max
+    var frames: [Int: Stamp] = [:]
+    var databases: Set<Int> = []
+
+    /// `parts` stand in the order of the log.
+    static func lastFirst(of parts: [Part]) -> [Flush] {
+        var flushes: [Flush] = []
+        for part in parts {
+            let latest = flushes.lastIndex { $0.last.header.origin == part.header.origin }
+            let index = latest.flatMap { flushes[$0].goesOn(with: part) ? $0 : nil } ?? flushes.count
+            if index == flushes.count { flushes.append(Flush(last: part)) }
+            flushes[index].add(part)
+        }
+        return flushes.reversed()
+    }
+
+    private func goesOn(with part: Part) -> Bool {
+        guard frames[part.header.partition] == nil,
+            part.unixMilliseconds - last.unixMilliseconds < PastEnd.flushPauseMillisecondsMax
+        else { return false }
+        // A peer's frame may have been held back behind those of later partitions.
+        return part.header.partition > last.header.partition || part.unixMilliseconds <= last.unixMilliseconds
+    }
+
+    private mutating func add(_ part: Part) {
+        if part.header.partition > last.header.partition { last = part }
+        unixMilliseconds = min(unixMilliseconds, part.unixMilliseconds)
+        frames[part.header.partition] = part.header.stamp
+        databases.formUnion(part.databases)
+    }
+}
+
+extension LogArchive {
+    fileprivate func forEachFrame(
+        inSegmentAt index: Int, where isWanted: (_ partition: Int) -> Bool,
+        _ body: (FrameHeader, _ records: ByteView, _ unixMilliseconds: Int64) -> Void
+    ) throws {
+        try forEachBatch(inSegmentAt: index) { batch in
+            try batch.forEachRecord { record in
+                var frames = LoggedFrames(record)
+                while let (header, records) = try frames.next(where: isWanted) {
+                    body(header, records, PastEnd.unixMilliseconds(of: header.stamp, loggedAt: batch.unixMilliseconds))
+                }
+            }
+        }
+    }
+}

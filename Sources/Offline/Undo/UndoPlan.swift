@@ -1,0 +1,189 @@
+/// What an undo will do: each key of the past held against the running node. Making the plan changes nothing, and
+/// carrying it out writes no other keys than those it has counted.
+
+import Base
+import CRDT
+import Core
+import Engine
+import OS
+import Options
+import Storage
+
+struct UndoPlan {
+    /// As JSON names them.
+    enum Verdict: String, CaseIterable {
+        case gone
+        case writtenSince = "written-since"
+        case expired
+        case same
+        case tooLarge = "too-large"
+    }
+
+    struct Example {
+        let key: DatabaseKey
+        let then: String
+        let now: String?
+    }
+
+    struct Tally {
+        var count = 0
+        var examples: [Example] = []
+    }
+
+    private struct PresentKey {
+        let value: VisibleValue
+        let deadline: Int64?
+        let fieldDeadlines: [[UInt8]: Int64]
+    }
+
+    let past: PastSnapshot
+    let overwrites: Bool
+    private(set) var tallies: [Verdict: Tally] = [:]
+    private(set) var highestDatabase = 0
+    /// An estimate of the memory that the keys which are gone will take.
+    private(set) var addedBytes = 0
+    /// By partition and hash of the name, the keys to write, and whether each replaces what is there.
+    private var writes: [[UInt64: Bool]] = Array(repeating: [:], count: Slots.partitionCount)
+    private let seed = Entropy.seed
+    private let examplesMax: Int
+    private let payloadBytesMax: Int
+
+    private static let bytesPerPart = 48
+    /// The node runs so many in less than a millisecond; other clients come in between.
+    private static let partsPerRound = 100
+
+    var writeCount: Int { writes.reduce(0) { $0 + $1.count } }
+
+    init(_ past: PastSnapshot, _ target: UndoTarget, _ tool: Tool) throws {
+        self.past = past
+        overwrites = tool.has("overwrite")
+        examplesMax = try tool.arguments.integer("limit", in: 0...Int.max) ?? 5
+        payloadBytesMax = try target.connection.setting("proto-max-bulk-len").flatMap { Int($0) } ?? Limits.bulkBytesMax
+        let progress = Progress(tool, "comparing")
+        defer { progress.end() }
+        for partition in past.keys.partitions {
+            try compare(partition, target)
+            progress.show("partition \(partition + 1) of \(Slots.partitionCount)")
+        }
+    }
+
+    private func hash(_ key: VisibleKey) -> UInt64 {
+        keyHash(key.name, seed: seed &+ UInt64(key.database) &* 0x9E37_79B9_7F4A_7C15)
+    }
+
+    private mutating func compare(_ partition: Int, _ target: UndoTarget) throws(ToolFailure) {
+        let later = try past.laterWrites(partition)
+        let now = SystemClock.wallMilliseconds
+        var fetched: (keys: [UInt64: PresentKey], versions: Versions)?
+        try past.forEachKey(in: partition) { (then) throws(ToolFailure) in
+            guard let key = then.living(at: now) else { return note(.expired, then) }
+            if fetched == nil { fetched = try fetch(partition, target, at: now) }
+            if let found = fetched?.keys[hash(key)] {
+                let present = VisibleKey(
+                    database: key.database, name: key.name, value: found.value, deadline: found.deadline,
+                    fieldDeadlines: found.fieldDeadlines)
+                if key.showsSame(as: present) { return note(.same, key) }
+                return decide(.writtenSince, key, partition, present: present)
+            }
+            // Another cluster has not had the later writes.
+            let isRemovedAnew = later.renewal(of: key).map {
+                target.cluster == past.archive.identity.clusterName && fetched?.versions.covers($0) == true
+            }
+            decide(isRemovedAnew == true ? .writtenSince : .gone, key, partition, present: nil)
+        }
+    }
+
+    private func fetch(_ partition: Int, _ target: UndoTarget, at now: Int64) throws(ToolFailure) -> (
+        [UInt64: PresentKey], Versions
+    ) {
+        let state = try target.present.state(partition)
+        var keys: [UInt64: PresentKey] = [:]
+        try past.keys.forEach(in: state, partition: partition, at: now) {
+            keys[hash($0)] = PresentKey(value: $0.value, deadline: $0.deadline, fieldDeadlines: $0.fieldDeadlines)
+        }
+        return (keys, state.withView { try? StateReader($0).head.context.versions } ?? Versions())
+    }
+
+    private mutating func decide(_ verdict: Verdict, _ key: VisibleKey, _ partition: Int, present: VisibleKey?) {
+        if verdict == .gone || overwrites {
+            let bytes = key.value.parts.reduce(key.name.count) { $0 + $1.count + Self.bytesPerPart }
+            if bytes > payloadBytesMax, WriteCommands.payload(of: key).count > payloadBytesMax {
+                return note(.tooLarge, key)
+            }
+            writes[partition][hash(key)] = present != nil
+            highestDatabase = max(highestDatabase, key.database)
+            if present == nil { addedBytes += bytes }
+        }
+        note(verdict, key, now: verdict == .gone ? nil : present?.brief ?? "removed again")
+    }
+
+    private mutating func note(_ verdict: Verdict, _ key: VisibleKey, now: @autoclosure () -> String? = nil) {
+        tallies[verdict, default: Tally()].count += 1
+        guard verdict != .same, tallies[verdict]?.count ?? 0 <= examplesMax else { return }
+        let example = Example(
+            key: DatabaseKey(database: key.database, key: key.name.array), then: key.brief, now: now())
+        tallies[verdict]?.examples.append(example)
+    }
+
+    /// Stops at the first key that the node refuses.
+    func carryOut(_ writer: NodeWriter, _ progress: Progress) throws(ToolFailure) {
+        var parts = 0
+        func flush() throws(ToolFailure) {
+            parts = 0
+            try writer.flush()
+            if let error = writer.firstError { throw .refused(error) }
+        }
+        for partition in past.keys.partitions where !writes[partition].isEmpty {
+            let now = SystemClock.wallMilliseconds
+            try past.forEachKey(in: partition) { (then) throws(ToolFailure) in
+                guard let replaces = writes[partition][hash(then)], let key = then.living(at: now) else { return }
+                try writer.putBack(key, replaces: replaces)
+                parts += key.value.parts.count
+                if parts >= Self.partsPerRound { try flush() }
+            }
+            progress.show("\(writer.written) of \(writeCount) keys")
+        }
+        try flush()
+    }
+}
+
+extension PastSnapshot {
+    fileprivate func forEachKey(in partition: Int, _ body: (VisibleKey) throws(ToolFailure) -> Void) throws(ToolFailure)
+    {
+        try keys.forEach(in: try state(partition), partition: partition, at: moment.end.unixMilliseconds, body)
+    }
+}
+
+extension KeySelection {
+    fileprivate func forEach(
+        in state: [UInt8], partition: Int, at time: Int64, _ body: (VisibleKey) throws(ToolFailure) -> Void
+    ) throws(ToolFailure) {
+        var losses = Losses()
+        try state.withView { (state) throws(ToolFailure) in
+            try VisibleKeys.forEach(in: state, partition: partition, at: time, &losses) { (key) throws(ToolFailure) in
+                if contains(key.name, database: key.database) { try body(key) }
+            }
+        }
+    }
+}
+
+extension VisibleKey {
+    fileprivate var brief: String { value.brief + LogText.until(deadline) }
+
+    /// Without the fields that have expired; nil where nothing is left.
+    fileprivate func living(at now: Int64) -> VisibleKey? {
+        if let deadline, deadline <= now { return nil }
+        guard !fieldDeadlines.isEmpty, case .collection(let type, let parts) = value else { return self }
+        let left = stride(from: 0, to: parts.count, by: 2).filter { fieldDeadlines[parts[$0]] ?? .max > now }
+        var key = self
+        key.value = .collection(type, left.flatMap { parts[$0...$0 + 1] })
+        key.fieldDeadlines = fieldDeadlines.filter { $0.value > now }
+        return left.isEmpty ? nil : key
+    }
+
+    /// A restored stream has other cells than it had, and the same payload.
+    fileprivate func showsSame(as other: VisibleKey) -> Bool {
+        deadline == other.deadline && fieldDeadlines == other.fieldDeadlines
+            && (value == other.value || WriteCommands.payload(of: self) == WriteCommands.payload(of: other))
+    }
+}

@@ -1,0 +1,75 @@
+/// What an undo prints: for people the plan before the first write, for programs one document at the end.
+
+import Base
+import CRDT
+import Core
+import OS
+import Storage
+
+struct UndoReport {
+    let plan: UndoPlan
+    let into: String
+    let tool: Tool
+    var writing: (writer: NodeWriter, sinceUnixMilliseconds: Int64)?
+    var peersConfirmed = 0
+
+    func say(_ line: String) { if !tool.isJSON { tool.print(line) } }
+
+    func printPlan() {
+        if tool.isJSON { return }
+        let moment = plan.past.moment
+        let time = TimeText.utc(moment.end.unixMilliseconds, now: SystemClock.wallMilliseconds)
+        tool.print([
+            ("from", plan.past.archive.title), ("before", time + (moment.event.map { ": " + $0 } ?? "")),
+            ("into", into),
+        ])
+        for verdict in UndoPlan.Verdict.allCases {
+            guard let tally = plan.tallies[verdict] else { continue }
+            say("\(heading(verdict)): \(tally.count)")
+            for example in tally.examples {
+                say("    \(example.key.shown)  \(example.then)" + (example.now.map { "; now " + $0 } ?? ""))
+            }
+        }
+    }
+
+    private func heading(_ verdict: UndoPlan.Verdict) -> String {
+        switch verdict {
+        case .gone: "gone, to be put back"
+        case .writtenSince:
+            plan.overwrites ? "written since, to be overwritten" : "written since, left alone without --overwrite"
+        case .expired: "past their deadline, stay gone"
+        case .same: "the same"
+        case .tooLarge: "beyond proto-max-bulk-len, left out (--data-dir restores them)"
+        }
+    }
+
+    func printJSON() {
+        guard tool.isJSON else { return }
+        tool.printJSON { json in
+            json.field("from", plan.past.archive.path)
+            json.field("until-ms", plan.past.moment.end.unixMilliseconds)
+            for verdict in UndoPlan.Verdict.allCases {
+                json.key(verdict.rawValue)
+                json.value(Int64(plan.tallies[verdict]?.count ?? 0))
+            }
+            json.field("planned", plan.writeCount)
+            json.field("dry-run", tool.has("dry-run"))
+            if let writing { json.field("began-ms", writing.sinceUnixMilliseconds) }
+            json.field("written", writing?.writer.written ?? 0)
+            json.field("kept", writing?.writer.kept ?? 0)
+            json.field("peers-confirmed", peersConfirmed)
+            json.array("examples") { json in
+                for verdict in UndoPlan.Verdict.allCases {
+                    for example in plan.tallies[verdict]?.examples ?? [] {
+                        json.object { json in
+                            json.field("kind", verdict.rawValue)
+                            json.place(example.key)
+                            json.field("then", example.then)
+                            if let now = example.now { json.field("now", now) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+/// The running node that an undo writes into: where its directory is, whether it can take the keys, and whether its peers
+/// have them.
+
+import Base
+import Client
+import OS
+import Options
+import RESP
+import Storage
+
+struct UndoTarget {
+    let connection: Connection
+    let present: NodeSnapshot
+    private let info: InfoText
+
+    private static let patienceMilliseconds = 10_000
+
+    init(_ address: String, _ tool: Tool) throws {
+        connection = try NodeAccess.connect(address, tool.arguments)
+        guard connection.endpoint.database == 0 else {
+            throw UsageError(
+                "keys go back into their own databases: leave the number out of --into, and choose with --db")
+        }
+        info = try connection.info("default")
+        guard info["a2_undo_reach_seconds"] != nil else {
+            throw ToolFailure.refused(
+                "\(connection.endpoint) is no a2 node that knows undo; for Redis restore with --data-dir, then export-rdb"
+            )
+        }
+        present = try NodeSnapshot(connection, tool)
+    }
+
+    var cluster: String { present.description.header.clusterName }
+    var title: String {
+        "\(connection.endpoint), node \(present.description.header.owner.node) of cluster '\(cluster)'"
+    }
+    private var keepsLog: Bool { info["aof_enabled"] == "1" }
+
+    /// The node's own data directory, where this is its machine.
+    func directory() throws -> String {
+        guard keepsLog, let setting = try connection.setting("data-dir"), let process = info["process_id"] else {
+            throw ToolFailure.refused(
+                "\(connection.endpoint) keeps no past (--ephemeral): name the data directory of a node that does")
+        }
+        let path = setting.hasPrefix("/") ? setting : "/proc/\(process)/cwd/\(setting)"
+        // Another node may have a directory of the same name on this machine.
+        guard (try? Files.read(path + "/LOCK")) == Array("\(process)\n".utf8) else {
+            throw ToolFailure.refused(
+                "cannot read \(setting), the data directory of \(connection.endpoint): run this on its machine as its user, or name a directory: a2 snapshot restore DIR --until …"
+            )
+        }
+        return path
+    }
+
+    /// The mistake may be milliseconds old, and not in the files yet.
+    func waitForLog() throws {
+        guard keepsLog, info["a2_disk_full"] != "1" else { return }
+        _ = try connection.ask("WAITAOF", "1", "0", "\(Self.patienceMilliseconds)")
+    }
+
+    /// Why the node would stop an undo half way; nil where it would not.
+    func obstacle(to plan: UndoPlan, isForced: Bool) throws -> String? {
+        let info = try connection.info()
+        let name = "\(connection.endpoint)"
+        if info["a2_disk_full"] == "1" {
+            return "the disk of \(name) is full: make room, or name another node with --into"
+        }
+        if info["loading"] == "1" { return "\(name) is still loading: wait, or name another node with --into" }
+        if let gate = info["a2_write_gate"], !gate.isEmpty { return "\(name) takes no writes: \(gate)" }
+        if try connection.call("SELECT", "\(plan.highestDatabase)", timeoutMilliseconds: 30_000).isError {
+            return "\(name) has no database \(plan.highestDatabase): choose another with --db"
+        }
+        guard !isForced, let limit = info.integer("maxmemory"), limit > 0 else { return nil }
+        let room = max(Int(limit - (info.integer("used_memory") ?? 0)), 0)
+        if plan.addedBytes <= room { return nil }
+        return
+            "the keys need about \(String(humanBytes: plan.addedBytes)), and \(name) has \(String(humanBytes: room)) left "
+            + "below maxmemory: it would refuse writes or evict newer keys. Raise maxmemory, narrow --key, or say --force"
+    }
+
+    /// Waits until the node's disk and the peers in reach have what was written.
+    func confirmations() throws -> (confirmed: Int, peers: Int) {
+        try waitForLog()
+        let info = try connection.info("a2")
+        let reply = try connection.ask("WAIT", info["a2_peers_up"] ?? "0", "\(Self.patienceMilliseconds)")
+        return (Int(reply.integer ?? 0), Int(info.integer("a2_peers") ?? 0))
+    }
+}

@@ -1,0 +1,137 @@
+/// `a2 snapshot restore --until`: the keys of a moment, into a running node or a new data directory. Every reason to refuse
+/// is looked for before the first write.
+
+import Base
+import CRDT
+import Core
+import OS
+import Options
+import Replication
+import Storage
+
+enum UndoVerb {
+    static func run(until: String, _ tool: Tool) throws -> Int32 {
+        try checkFlags(tool)
+        var keys = try KeySelection(tool)
+        let request = try UndoMoment.Request(until, keys)
+        let target = try tool.value("into").map { try UndoTarget($0, tool) }
+        guard let path = try tool.arguments.operands.first ?? target?.directory() else { throw UsageError(usage) }
+        if !SnapshotOpening.isDirectory(path), NodeAccess.isNode(path) || (try? SnapshotOpening.file(path)) != nil {
+            throw UsageError("--until reads the log, and \(path) is no data directory; " + usage)
+        }
+        try target?.waitForLog()
+        let archive = try LogArchive(path, on: SystemDisk())
+        let moment = try UndoMoment.find(request, in: archive, tool)
+        if let flushed = moment.databases {
+            keys.databases.formIntersection(flushed)
+            if keys.databases.isEmpty {
+                throw refusal("that flush removed keys only from the databases \(flushed.sorted())")
+            }
+        }
+        let past = try PastSnapshot(archive, moment, keys, tool)
+        guard let target else { return try makeDirectory(tool.dataDirectory, of: past, tool) }
+        return try undo(past, target, tool)
+    }
+
+    private static let usage =
+        "write restore [DIR] --until TIME --into URI, or restore DIR --until TIME --data-dir NEW-DIR"
+
+    private static func checkFlags(_ tool: Tool) throws(UsageError) {
+        guard tool.has("into") != tool.has("data-dir") else { throw UsageError(usage) }
+        if tool.arguments.values("key").count > 1 { throw UsageError("--key takes one pattern: run once for each") }
+        if tool.has("keep-identity") { throw UsageError("--until and --keep-identity exclude each other") }
+        let (place, foreign) =
+            tool.has("into")
+            ? ("into", ["node-id"]) : ("data-dir", ["key", "db", "overwrite", "keep-existing", "limit"])
+        if let flag = foreign.first(where: tool.has) { throw UsageError("--\(flag) and --\(place) exclude each other") }
+        guard tool.has("overwrite") else { return }
+        if tool.has("keep-existing") { throw UsageError("--overwrite and --keep-existing exclude each other") }
+        guard tool.has("key") else {
+            throw UsageError("--overwrite discards newer writes: name the keys with --key, all of them with --key '*'")
+        }
+    }
+
+    private static func refusal(_ reason: String) -> ToolFailure { .refused(reason + ". Nothing was changed") }
+
+    /// Why the directory may not know the moment; after all partitions have been read.
+    private static func doubt(about past: PastSnapshot, _ tool: Tool) -> String? {
+        let nodes = Set(past.doubted.map(\.node)).sorted().map { "node \($0)" }.joined(separator: " and ")
+        let identity = past.archive.identity
+        let doubt: String
+        if !nodes.isEmpty {
+            doubt =
+                "writes of \(nodes) around that time came here by repair, mixed with later ones: keys may be missing or older. "
+                + "Use the directory of \(nodes)"
+        } else if identity.leaseUnixMilliseconds < past.moment.end.unixMilliseconds,
+            KeptReplication(identity.members)?.members.contains(where: { $0.replica.node != identity.owner.node })
+                == true
+        {
+            doubt =
+                "this node has not run since about \(TimeText.utc(Int64(identity.leaseUnixMilliseconds))), and lacks what its "
+                + "peers wrote then. Use the directory of a peer"
+        } else {
+            return nil
+        }
+        guard tool.has("force") else { return doubt + ", or say --force" }
+        tool.warn(doubt)
+        return nil
+    }
+
+    /// Without the old stamps: under them the old cluster would hand the mistake over again.
+    private static func makeDirectory(_ path: String, of past: PastSnapshot, _ tool: Tool) throws -> Int32 {
+        let renewed = try RenewedSnapshot(past, nowMilliseconds: SystemClock.wallMilliseconds)
+        let survey = try SnapshotSurvey(renewed, tool)
+        if let doubt = doubt(about: past, tool) { throw refusal(doubt) }
+        let status = try RestoreVerb.restore(renewed, survey, path, tool)
+        tool.note("\(path) begins a cluster of its own: start it without the old peers, and not on an old peer port")
+        return status
+    }
+
+    private static func undo(_ past: PastSnapshot, _ target: UndoTarget, _ tool: Tool) throws -> Int32 {
+        let plan = try UndoPlan(past, target, tool)
+        var report = UndoReport(plan: plan, into: target.title, tool: tool)
+        report.printPlan()
+        defer { report.printJSON() }
+        if let doubt = doubt(about: past, tool) { throw refusal(doubt) }
+        if plan.tallies.isEmpty {
+            let place =
+                past.keys.databases.count < Limits.databasesMax
+                ? " in the databases \(past.keys.databases.sorted())" : ""
+            throw refusal("no key matched \(DiffVerb.quoted(past.keys.pattern))\(place) at that time")
+        }
+        if plan.writeCount > 0, let obstacle = try target.obstacle(to: plan, isForced: tool.has("force")) {
+            throw refusal(obstacle)
+        }
+        if tool.has("dry-run") {
+            report.say("dry run: \(plan.writeCount) keys would be written")
+        } else if plan.writeCount == 0 {
+            report.say("nothing to write")
+        } else {
+            try write(plan, target, &report)
+        }
+        return plan.tallies[.tooLarge] == nil ? ExitStatus.success : ExitStatus.negative
+    }
+
+    private static func write(_ plan: UndoPlan, _ target: UndoTarget, _ report: inout UndoReport) throws {
+        let writer = try NodeWriter(target.connection, keepsExisting: true)
+        let now = SystemClock.wallMilliseconds
+        report.writing = (writer, now)
+        report.say("writing \(plan.writeCount) keys from \(TimeText.utc(now)) on")
+        let progress = Progress(report.tool, "writing")
+        do throws(ToolFailure) {
+            defer { progress.end() }
+            try plan.carryOut(writer, progress)
+        } catch {
+            throw ToolFailure(
+                error.status,
+                "stopped after \(writer.written) of \(plan.writeCount) keys: \(error). Run it again for the same moment to write the rest"
+            )
+        }
+        let (confirmed, peers) = try target.confirmations()
+        report.peersConfirmed = confirmed
+        report.say(
+            "\(writer.written) keys written"
+                + (writer.kept > 0 ? ", \(writer.kept) left to clients that wrote them meanwhile" : "")
+                + (peers > 0 ? "; \(confirmed) of \(peers) peers have confirmed them" : ""))
+    }
+}

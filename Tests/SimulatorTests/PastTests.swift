@@ -1,0 +1,79 @@
+/// Undo in the simulator: the past at random moments, and restored values that meet concurrent writes. A2_SIM_RUNS sets how
+/// many seeds each test takes, A2_SIM_SEED the first.
+
+import CRDT
+import RESP
+import TestSupport
+import Testing
+
+@testable import Simulator
+
+@Suite struct PastTests {
+    private func seeds(_ count: Int) -> Range<UInt64> {
+        let first = UInt64(TestEnvironment.integer("A2_SIM_SEED") ?? 0)
+        return first..<first + UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? count)
+    }
+
+    @Test("A disk gives what its node showed at a moment, with snapshots, repairs and crashes in between")
+    func randomMoments() throws {
+        var (undone, run) = (UndoCounts(), Cluster.Counts())
+        for seed in seeds(6) {
+            var plan = ClusterPlan(seed % 4 == 3 ? .slowWalks : .snapshots, nodes: 3)
+            plan.undoes = true
+            plan.milliseconds = 8000
+            plan.disturbMilliseconds = 1000
+            let cluster = Cluster(seed: seed, plan: plan)
+            cluster.workload.types = seed % 2 == 0 ? .setsAndHashes : .listsAndSortedSets
+            cluster.run()
+            if cluster.failures.isEmpty, !cluster.isAbandoned { try cluster.checkUndo(momentsPerDisk: 10, &undone) }
+            #expect(cluster.failures.isEmpty, "seed \(seed)")
+            run += cluster.counts
+        }
+        #expect(undone.types.isSuperset(of: [.string, .set, .hash, .list, .sortedSet, .stream]))
+        #expect(
+            undone.fromSnapshots > 0 && undone.withLateWrites > 0 && undone.doubted < undone.moments / 2, "\(undone)")
+        #expect(run.recoveries > 0 && run.statesJoined > 0)
+        if TestEnvironment.variable("A2_SIM_COUNTS") != nil { print(undone, run) }
+    }
+
+    @Test("Nodes agree when former values come back among other writes", arguments: CollectionTypes.allCases)
+    func agreement(types: CollectionTypes) {
+        for seed in seeds(15) {
+            var plan = SimulationPlan(members: 3)
+            plan.types = types
+            plan.putsBack = true
+            var simulation = Simulation(seed: seed, plan: plan)
+            if TestEnvironment.variable("A2_SIM_TRACE") != nil { simulation.trace = { print($0) } }
+            simulation.run()
+            #expect(simulation.failures.isEmpty, "seed \(seed)")
+        }
+    }
+
+    @Test(
+        "A write on another node that the undo has not seen is not overwritten",
+        arguments: [
+            ["SET k old", "SET k new", "SET k new"], ["SET k 5", "SET k 7", "SET k 7"],
+            ["SET k 5", "INCR k", "SET k 6"],
+            ["SET k old", "APPEND k new", "SET k new"], ["HSET k a old b old", "HSET k a new", "HSET k a new b old"],
+            ["ZADD k 1 a 2 b", "ZADD k 9 a", "ZADD k 9 a 2 b"], ["SADD k a", "SADD k b", "SADD k a b"],
+        ], [false, true])
+    func race(commands: [String], isEarlier: Bool) throws {
+        let (former, racing, outcome) = (commands[0], commands[1], commands[2])
+        var (regions, expected) = (Regions(2), Regions(2))
+        expected.run(0, outcome)
+        expected.synchronize()
+        regions.run(0, former)
+        guard case .bulk(let dump) = regions.run(0, "DUMP k") else { throw TestSupportError("no dump") }
+        regions.run(0, "FLUSHDB")
+        regions.settle()
+        if isEarlier { regions.run(1, racing) }
+        regions.run(0, "PING")
+        #expect(
+            regions.simulation.nodes[0].run(["A2.RESTORE", Regions.key, "0"].map { Array($0.utf8) } + [dump]) == .ok)
+        if !isEarlier { regions.run(1, racing) }
+        regions.synchronize()
+        #expect(regions.shown() == expected.shown())
+        regions.settle()
+        #expect(regions.shown() == expected.shown())
+    }
+}
