@@ -58,13 +58,13 @@ private final class Writing {
         enter(.frames, group, forPeer: group)
         enter(.event, [2])
         // Whoever writes the log ends a batch behind what is large.
-        enter(.state, [1, 0] + [UInt8](repeating: 7, count: largeBytes))
+        enter(.state, [1, 0, 0] + [UInt8](repeating: 7, count: largeBytes))
         try flush()
         let head = frame(tick + 3, own, records: 0, isElided: true)
         enter(.largeFrame, head + [UInt8](repeating: 9, count: largeBytes), forPeer: head)
         try flush()
         enter(.largeFrame, frame(tick + 3, other, records: 0, isElided: true) + [9, 9])
-        enter(.keyStates, [1, 2, 3])
+        enter(.keyStates, [1, 0, 2, 3])
         try flush()
     }
 }
@@ -150,7 +150,7 @@ private func read(
             let log = try Writing(path)
             try log.mixture(1)
             let before = log.writer.endPosition
-            log.enter(.state, [1, LogStateFlags.replaces.rawValue, 5])
+            log.enter(.state, [1, 0, LogStateFlags.replaces.rawValue, 5])
             try log.flush()
             let renamed = log.writer.endPosition
             try log.mixture(11)
@@ -158,7 +158,7 @@ private func read(
             let reader = try LogFrameReader(log.directory, from: 0, entryBytesMax: 4096)
             _ = try read(reader, upTo: before)
             #expect(throws: LogReadFailure.renamed) { _ = try read(reader, upTo: end) }
-            log.enter(.state, [1, LogStateFlags.adoptsOwnPast.rawValue, 5])
+            log.enter(.state, [1, 0, LogStateFlags.adoptsOwnPast.rawValue, 5])
             try log.flush()
             let recovered = log.writer.endPosition
             let later = try LogFrameReader(log.directory, from: renamed, entryBytesMax: 4096)
