@@ -15,13 +15,13 @@ private let everyType = [
     "SADD set x", "PEXPIREAT set 4102444800789", "RPUSH list c a b", "ZADD scores 1.5 a -inf b", "PFADD seen a b",
     "XADD stream 1-1 f v", "XADD stream 2-1 g w", "XGROUP CREATE stream g 0",
     "XREADGROUP GROUP g c COUNT 1 STREAMS stream >",
-    "SELECT 3", "SET text other", "SELECT 0",
+    "SELECT 3", "SET text other", "QUOTASET quota 10 3600", "SELECT 0",
 ]
 
 private let readings = [
     "GET text", "PEXPIRETIME text", "GET count", "HMGET hash a b", "HPEXPIRETIME hash FIELDS 2 a b", "SMEMBERS set",
     "PEXPIRETIME set", "LRANGE list 0 -1", "ZRANGE scores 0 -1 WITHSCORES", "PFCOUNT seen", "XRANGE stream - +",
-    "XPENDING stream g", "SELECT 3", "GET text", "SELECT 0",
+    "XPENDING stream g", "SELECT 3", "GET text", "TYPE quota", "SELECT 0",
 ]
 
 extension RESPClient {

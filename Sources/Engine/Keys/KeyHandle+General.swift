@@ -16,7 +16,8 @@ extension KeyHandle {
         for operation in operations {
             guard delta.compose(operation, before: before, author: author) else { return false }
         }
-        if context.pointee.draftYields { delta.base?.yields = true }
+        // What a restored quota notes in its ledger is no former value.
+        if context.pointee.draftYields, database < Limits.databasesMax { delta.base?.yields = true }
         if author.dependencies != nil { partition.pointee.rememberUnseen(delta, of: DatabaseKey(place), by: author) }
         if delta.patches != nil, slot?.entry.kind == .general {
             // A second reference to the patches would make a copy of them.

@@ -15,6 +15,8 @@ final class NodeWriter {
     private(set) var kept = 0
     private(set) var failed = 0
     private(set) var firstError: String?
+    /// The first error that the next keys would meet too. TRYAGAIN is about one budget.
+    private(set) var lastingError: String?
 
     private static let commandsMax = 256
     private static let bytesMax = 1 << 20
@@ -77,6 +79,7 @@ final class NodeWriter {
                 kept += 1
             } else if let error = reply.errorText {
                 failed += 1
+                if lastingError == nil, !error.hasPrefix("TRYAGAIN") { lastingError = error }
                 if firstError == nil { firstError = "\(name): \(error)" }
             } else if name == "SET", reply.isNull {
                 kept += 1

@@ -125,13 +125,13 @@ struct UndoPlan {
         tallies[verdict]?.examples.append(example)
     }
 
-    /// Stops at the first key that the node refuses.
+    /// Stops when the node refuses writes. A budget that has to wait for a member holds no other key up.
     func carryOut(_ writer: NodeWriter, _ progress: Progress) throws(ToolFailure) {
         var parts = 0
         func flush() throws(ToolFailure) {
             parts = 0
             try writer.flush()
-            if let error = writer.firstError { throw .refused(error) }
+            if let error = writer.lastingError { throw .refused(error) }
         }
         for partition in past.keys.partitions where !writes[partition].isEmpty {
             let now = SystemClock.wallMilliseconds
@@ -144,6 +144,7 @@ struct UndoPlan {
             progress.show("\(writer.written) of \(writeCount) keys")
         }
         try flush()
+        if let error = writer.firstError { throw .refused(error) }
     }
 }
 
