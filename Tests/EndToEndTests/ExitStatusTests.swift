@@ -177,6 +177,10 @@ extension EndToEnd {
             2 snapshot save --data-dir FILES/none -o FILES/x.a2s
             5 snapshot save --data-dir FILES/empty -o FILES/x.a2s
             2 snapshot save --node NODE -o FILES/none/x
+            0 snapshot status FILES/data
+            5 snapshot status FILES/empty
+            2 snapshot verify FILES/empty
+            2 inspect snapshot FILES/empty
             0 snapshot restore FILES/good.a2s --data-dir FILES/copy
             2 snapshot restore FILES/good.a2s
             1 snapshot restore FILES/good.a2s --data-dir FILES/data
@@ -243,7 +247,6 @@ extension EndToEnd {
                 0 NAME FILES/good.a2s
                 2 NAME
                 2 NAME FILES/none
-                2 NAME FILES/empty
                 5 NAME FILES/junk
                 5 NAME FILES/torn.a2s
                 """
