@@ -245,7 +245,7 @@ extension KeyHandle {
             guard mayMakeBudget(desk, steadyMilliseconds: steadyMilliseconds) else { return false }
             if isNew, partition.pointee.isSole { for cell in ledger.budgetCells { change(cell) { $0.delete() } } }
             if isNew, let left {
-                "\(rule.limit - left)".withBytes { sold in change(.opening) { $0.set(.bytes(sold)) } }
+                change(.opening) { cell in Array("\(rule.limit - left)".utf8).withView { cell.set(.bytes($0)) } }
             }
             if isNew {
                 change(.deal(roster.members.filter { $0.retirement == nil }.map(\.owner))) { $0.set(.bytes(.empty)) }
