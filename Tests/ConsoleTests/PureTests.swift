@@ -66,7 +66,7 @@ import Testing
         for line in [
             "AUTH x", "auth u x", "HELLO 3 AUTH u x", "ACL SETUSER joe >x", "CONFIG SET requirepass x",
             "config set maxmemory 1 masterauth x", "MIGRATE h 1 k 0 1 AUTH x", "@nyc AUTH x", "3 AUTH x",
-            "connect redis://:x@h", "@redis://:x@h:1 PING",
+            ":watch 1s auth x", "auht x", "redis-cli -a x", "connect redis://:x@h", "@redis://:x@h:1 PING",
         ] { #expect(Caution.isSecret(words(line)), "\(line)") }
         for line in ["GET auth", "HELLO 3", "ACL WHOAMI", "CONFIG GET requirepass", "CONFIG SET maxmemory 1"] {
             #expect(!Caution.isSecret(words(line)), "\(line)")
@@ -80,7 +80,9 @@ import Testing
             #expect(danger(line) == nil && !Caution.changesServer(words(line)), "\(line)")
         }
         // These change the server, and are as easily changed back.
-        for line in ["CONFIG SET a b", "config rewrite", "A2.LINK 1 UP"] {
+        for line in [
+            "CONFIG SET a b", "config rewrite", "A2.LINK 1 UP", "ACL SETUSER u off", "CLIENT KILL ID 1", "PUBLISH c m",
+        ] {
             #expect(danger(line) == nil && Caution.changesServer(words(line)), "\(line)")
         }
         #expect(danger("FLUSHALL") == "deletes every key of every database, on all nodes")

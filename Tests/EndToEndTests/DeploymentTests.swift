@@ -5,7 +5,10 @@ extension EndToEnd {
     @Suite struct Deployment {
         @Test(
             "It runs where others expect it to",
-            arguments: ["gateway", "tokens", "smuggling", "metrics", "cluster_client", "package", "large_copy"])
+            arguments: [
+                "gateway", "tokens", "smuggling", "metrics", "cluster_client", "package", "large_copy",
+                "careful_console",
+            ])
         func steps(name: String) throws { try runSteps(name, of: "operation.py") }
     }
 }

@@ -116,6 +116,16 @@ def package():
             assert "--" + name.lower().replace("_", "-") in known, name
 
 
+def careful_console():
+    node = Node()
+    console = [BINARY, "console", "-p", str(node.port)]
+    node.call("HSETEX h EX 5000 FIELDS 1 f old")
+    assert subprocess.run([*console, "--read-only", "--pipe"], input=b"FLUSHALL\r\n").returncode == 1
+    for editor in "truncate -s 0", "sed -i s/old/new/":
+        subprocess.run([*console, "-c", ":edit h"], env={**os.environ, "EDITOR": editor, "VISUAL": editor}, check=True)
+    assert node.call("HGET h f") == b"new" and node.call("HTTL h FIELDS 1 f")[0] > 0
+
+
 def large_copy():
     nodes = [Node()]
     nodes.append(Node(f"--peer 127.0.0.1:{nodes[0].peer_port}", 2))

@@ -58,6 +58,8 @@ struct KeyEditing {
     private mutating func run() throws -> String {
         let text = try file.edit(base.text)
         if text == base.text { return "nothing changed" }
+        // As with git.
+        if text.isEmpty { return "nothing changed: an empty file ends the edit, and DEL deletes a key" }
         var wanted = try value(of: text)
         while let current = try write(wanted) {
             let what = current.rows.isEmpty ? "deleted meanwhile, with its time to live" : "changed meanwhile" + author
@@ -116,8 +118,20 @@ struct KeyEditing {
                 _ = try session.ask("UNWATCH")
                 return current
             }
+            var commands = wanted.commands(from: base, key: key)
+            if base.form == .hash, session.catalog.find(["HPEXPIRETIME"]) != nil, let change = commands.first,
+                change[0].elementsEqual("HSET".utf8)
+            {
+                // HSET drops the deadline of a field.
+                let fields = stride(from: 2, to: change.count, by: 2).map { change[$0] }
+                let times = try session.ask(
+                    request("HPEXPIRETIME", key) + request("FIELDS \(fields.count)") + fields, on: connection)
+                for (field, time) in zip(fields, times.elements ?? []) where time.integer ?? 0 > 0 {
+                    commands.append(request("HPEXPIREAT", key) + request("\(time.integer ?? 0) FIELDS 1", field))
+                }
+            }
             _ = try ask(request("MULTI"), undo: "UNWATCH")
-            for words in wanted.commands(from: base, key: key) { _ = try ask(words, undo: "DISCARD") }
+            for words in commands { _ = try ask(words, undo: "DISCARD") }
             if try !ask(request("EXEC"), undo: "UNWATCH").isNull { return nil }
         }
         throw EditFailure("not written: other clients write the key all the time")

@@ -77,6 +77,10 @@ private struct TypedFormat {
             output.append(style.error("(error) " + String(decoding: harmless(text), as: UTF8.self)))
         case .integer(let number): output.append("(integer) \(number)")
         case .bulk(let bytes): output.append(showsUTF8 ? ViewText.quoted(bytes) : Quoting.quoted(bytes))
+        case .verbatim(_, let text) where style.isTerminal:
+            let lines = text.split(separator: 0x0A, omittingEmptySubsequences: false)
+            output.append(
+                Array(lines.map { harmless(Array($0.last == 0x0D ? $0.dropLast() : $0)) }.joined(separator: [0x0A])))
         case .verbatim(_, let text): output.append(text)
         case .null, .nullArray: output.append(style.dim("(nil)"))
         case .double(let number):

@@ -34,9 +34,21 @@ enum Caution {
         switch words.first.map(upper) {
         case "CONFIG": return ["SET", "REWRITE", "RESETSTAT"].contains(second)
         case "A2.LINK": return second != "HELP"
+        case "ACL":
+            return second == "SETUSER" || second == "SAVE" || second == "LOG" && words.last.map(upper) == "RESET"
+        case "CLIENT": return ["KILL", "UNBLOCK", "UNPAUSE"].contains(second)
+        case "SLOWLOG", "LATENCY": return second == "RESET"
+        case "MODULE": return second != "LIST" && second != "HELP"
+        case "CLUSTER": return !clusterQuestions.contains(second)
+        case "PUBLISH", "SPUBLISH", "SAVE", "BGSAVE", "BGREWRITEAOF", "A2.SYNC": return true
         default: return false
         }
     }
+
+    private static let clusterQuestions: Set = [
+        "COUNT-FAILURE-REPORTS", "COUNTKEYSINSLOT", "GETKEYSINSLOT", "HELP", "INFO", "KEYSLOT", "LINKS", "MYID",
+        "MYSHARDID", "NODES", "REPLICAS", "SHARDS", "SLAVES", "SLOTS",
+    ]
 
     /// Keys beyond which KEYS is asked about.
     static let manyKeys: Int64 = 100_000
@@ -56,7 +68,14 @@ enum Caution {
         guard let name = upperWords.first else { return false }
         let rest = upperWords.dropFirst()
         switch name {
-        case "AUTH": return true
+        // Also with two letters exchanged.
+        case _ where name.utf8.count == 4 && Set(name) == Set("AUTH"): return true
+        case ":WATCH":
+            return (1...3).contains {
+                isSecret(Array(words.dropFirst($0).prefix(64).filter { $0.first != UInt8(ascii: ":") }))
+            }
+        // A line that was meant for the shell.
+        case "REDIS-CLI", "VALKEY-CLI", "A2": return true
         case "HELLO": return rest.contains("AUTH")
         case "ACL": return rest.first == "SETUSER" || rest.first == "GETUSER"
         case "CONFIG":

@@ -12,6 +12,9 @@ enum PipeMode {
     private static let waitingBytesMax = 1 << 20
 
     static func run(_ session: Session) throws(CallFailure) -> Int32 {
+        if session.settings.isReadOnly {
+            return session.fail("read-only: --pipe sends its input unread", ExitStatus.negative)
+        }
         guard let connection = session.connection else { throw .client(.closed("not connected")) }
         let end = Entropy.bytes(20).map { UInt8(ascii: "a") + $0 % 26 }
         var replies = 0
