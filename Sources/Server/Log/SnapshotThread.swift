@@ -17,6 +17,7 @@ final class SnapshotThread {
     let log: LogPost
     let store: Store
     private let poller: Poller
+    private var nextYieldNanoseconds: Int64 = 0
 
     init(_ shared: ProcessState, _ log: LogPost, _ store: Store) throws(SystemError) {
         self.shared = shared
@@ -65,6 +66,13 @@ final class SnapshotThread {
         }
         log.post(.dropBefore(shorter.logNeededFrom))
         store.reportKept(to: shared.node)
+    }
+
+    /// On busy cores a yield costs milliseconds. With one for each slice, a snapshot of nothing took more than ten seconds.
+    private func yieldIfDue() {
+        guard SystemClock.monotonicNanoseconds >= nextYieldNanoseconds else { return }
+        Thread.yield()
+        nextYieldNanoseconds = SystemClock.monotonicNanoseconds + 250_000
     }
 
     /// Nil, or Redis' reply to a snapshot that failed.
@@ -123,13 +131,13 @@ final class SnapshotThread {
             number, start: start, databases: shared.node.databaseCount, replica: origin.replica, now)
         for partition in 0..<Slots.partitionCount {
             if log.snapshots.isEnding { break }
-            Thread.yield()
+            yieldIfDue()
             try walk.write(partition) { (bytes, isSlice) throws(StorageError) in
                 if isSlice { try? digest.add(slice: bytes, databases: shared.node.databaseCount) }
                 try writer.append(partition: partition, bytes)
                 // The partition's lock comes next, and a loop that has to wait for that waits for this thread's core,
                 // too.
-                Thread.yield()
+                yieldIfDue()
             }
             try writer.end(partition: partition)
         }
