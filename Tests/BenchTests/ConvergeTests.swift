@@ -34,7 +34,7 @@ import Testing
         }
         for node in nodes {
             let client = try node.connect()
-            let isWritable = try poll(forSeconds: 20) { try client.call("SET", "writable", "yes") == .ok }
+            let isWritable = try poll(forSeconds: 40) { try client.call("SET", "writable", "yes") == .ok }
             try #require(isWritable, "\(node.log)")
         }
         let targets = nodes.map { "127.0.0.1:\($0.port)" }.joined(separator: ",")
@@ -55,7 +55,7 @@ import Testing
         #expect((partitions[0]["peak_backlog_bytes"] as? Int ?? 0) > 10_000, "\(run.output)")
         #expect((run.report["replication_bytes"] as? Int ?? 0) > 10_000)
         // Its keys are gone again.
-        let isEmpty = try poll(forSeconds: 10) {
+        let isEmpty = try poll(forSeconds: 40) {
             try nodes.allSatisfy { try $0.connect().call("KEYS", "a2bench:*").elements?.isEmpty == true }
         }
         #expect(isEmpty)

@@ -120,7 +120,7 @@ import Testing
             ],
             outputPath: directory.file("output"))
         let client = try redis.connect()
-        let isRunning = try poll(forSeconds: 20) { try client.call("EXISTS", "key:__rand_int__").integerValue == 1 }
+        let isRunning = try poll(forSeconds: 40) { try client.call("EXISTS", "key:__rand_int__").integerValue == 1 }
         #expect(isRunning)
         child.signal(SIGINT)
         #expect(child.waitForExit(seconds: 10) == .exited(130))

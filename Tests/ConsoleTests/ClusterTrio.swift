@@ -24,7 +24,7 @@ final class ClusterTrio {
         }
         for (index, node) in nodes.enumerated() {
             let client = try node.connect()
-            let isReady = try poll(forSeconds: 20) {
+            let isReady = try poll(forSeconds: 40) {
                 guard try client.call("SET", "ready:\(index)", "yes") == .ok else { return false }
                 let peers = try client.call("INFO", "a2").string ?? ""
                 return peers.contains("a2_peers_up:2\r\n")

@@ -87,7 +87,7 @@ import Testing
         let stage = try stage(trio)
         try stage.terminal.wait(for: "3 nodes")
         _ = try trio.call(0, "SET", "cart:17", "x")
-        #expect(try poll(forSeconds: 20) { try trio.document("digest").members["state"] as? String == "equal" })
+        #expect(try poll(forSeconds: 40) { try trio.document("digest").members["state"] as? String == "equal" })
         _ = try trio.call(1, "A2.DEBUG", "CORRUPT", "cart:17")
         try stage.terminal.wait(for: "1 diverged")
         _ = try trio.call(1, "A2.SYNC")

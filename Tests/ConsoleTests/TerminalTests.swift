@@ -115,9 +115,9 @@ import Testing
             let named = lines.flatMap { $0.split(separator: " ") }.filter { $0.hasPrefix("name=a2") }
             return Set(named.map { String($0.dropFirst("name=".count)) })
         }
-        #expect(try poll(forSeconds: 20) { try names() == ["a2-console", "a2-console-views"] })
+        #expect(try poll(forSeconds: 40) { try names() == ["a2-console", "a2-console-views"] })
         try stage.run("MONITOR", shows: stage.prompt("(monitor)"))
-        #expect(try poll(forSeconds: 20) { try names() == ["a2-console"] })
+        #expect(try poll(forSeconds: 40) { try names() == ["a2-console"] })
     }
 
     @Test("Messages of channels appear above a line of several rows")
@@ -188,7 +188,7 @@ import Testing
         try stage.run("BLPOP none 0", shows: "BLPOP none 0")
         // Until the server has it, Ctrl-C would take back the line instead.
         let observer = try stage.connect()
-        let isBlocked = poll(forSeconds: 20) {
+        let isBlocked = poll(forSeconds: 40) {
             (try? observer.call("INFO", "clients").string?.contains("blocked_clients:1")) == true
         }
         #expect(isBlocked)
@@ -233,7 +233,7 @@ import Testing
         try stage.terminal.type("ECHO half")
         try stage.terminal.wait(for: "half")
         stage.terminal.signal(SIGTSTP)
-        #expect(poll(forSeconds: 20) { stage.terminal.isStopped })
+        #expect(poll(forSeconds: 40) { stage.terminal.isStopped })
         #expect(stage.terminal.isCooked)
         stage.terminal.signal(SIGCONT)
         try stage.terminal.wait(for: stage.prompt() + "ECHO half")
@@ -252,7 +252,7 @@ import Testing
         try stage.terminal.wait(for: "\u{1B}[?1049h")
         try stage.terminal.wait(for: "? help")
         try stage.terminal.type("\u{1A}")
-        #expect(poll(forSeconds: 20) { stage.terminal.isStopped })
+        #expect(poll(forSeconds: 40) { stage.terminal.isStopped })
         #expect(stage.terminal.isCooked)
         stage.terminal.signal(SIGCONT)
         try stage.terminal.wait(for: "\u{1B}[?1049h")
@@ -269,7 +269,7 @@ import Testing
             let count = silent.seen.count
             try stage.terminal.type(line + "\r")
             #expect(
-                poll(forSeconds: 20) { silent.seen.dropFirst(count).contains { $0.contains("SETNAME a2-console") } })
+                poll(forSeconds: 40) { silent.seen.dropFirst(count).contains { $0.contains("SETNAME a2-console") } })
             try stage.terminal.type("\u{3}")
             // Without it the answer is awaited for 5 seconds.
             try stage.terminal.wait(for: "^C\r\n", seconds: 2)

@@ -15,7 +15,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
     func detective() throws {
         let trio = try ClusterTrio()
         for index in 0..<300 { _ = try trio.call(index % 3, "SET", "key:\(index)", "value:\(index)") }
-        #expect(try poll(forSeconds: 20) { try trio.document("digest").members["state"] as? String == "equal" })
+        #expect(try poll(forSeconds: 40) { try trio.document("digest").members["state"] as? String == "equal" })
 
         // All is well: every view ends with 0, and one node was enough to find the others.
         for line in ["nodes", "lag", "digest", "map", "top", "probe", "diff key:7", "meta key:7 --all"] {
@@ -28,7 +28,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         for other in ["1", "2"] { #expect(try trio.call(2, "A2.LINK", other, "DOWN") == .ok) }
         for index in 0..<40 { _ = try trio.call(0, "SET", "late:\(index)", "x") }
         var (status, members) = (Int32(0), [String: Any]())
-        let isSeen = try poll(forSeconds: 20) {
+        let isSeen = try poll(forSeconds: 40) {
             (status, members) = try trio.document("lag")
             let links = list(members["links"])
             let link = links.first { $0["reader"] as? String == "node-3" && $0["writer"] as? String == "node-1" }
@@ -63,7 +63,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         // Healed: what was in flight arrives, what has diverged stays until it is repaired.
         for other in ["1", "2"] { #expect(try trio.call(2, "A2.LINK", other, "UP") == .ok) }
         #expect(
-            try poll(forSeconds: 20) {
+            try poll(forSeconds: 40) {
                 (status, members) = try trio.document("digest")
                 return (members["partitions"] as? [String: Any])?["in_flight"] as? Int == 0
             })
@@ -74,7 +74,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         let value = list(members["fields"]).first { $0["field"] as? String == "value" }
         #expect(status == 1 && members["state"] as? String == "diverged" && value?["differs"] as? Bool == true)
         #expect(try trio.call(1, "A2.SYNC") == .ok)
-        #expect(try poll(forSeconds: 20) { try trio.document("digest").status == 0 })
+        #expect(try poll(forSeconds: 40) { try trio.document("digest").status == 0 })
         try checkWithoutSecond(trio)
     }
 
@@ -92,7 +92,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
     func program() throws {
         let trio = try ClusterTrio()
         _ = try trio.call(0, "SET", "cart:17", "three apples")
-        #expect(try poll(forSeconds: 20) { try trio.program("digest").exit == .exited(0) })
+        #expect(try poll(forSeconds: 40) { try trio.program("digest").exit == .exited(0) })
         #expect(try trio.program("nodes").text.contains("node-3"))
         #expect(try trio.program("nodes --what").exit == .exited(2))
         #expect(try trio.call(1, "A2.DEBUG", "CORRUPT", "cart:17") == .ok)

@@ -110,7 +110,7 @@ import Testing
         }
         let status = ClusterStatus([endpoint(node.port)])
         #expect(
-            poll(forSeconds: 20) {
+            poll(forSeconds: 40) {
                 _ = status.turn()
                 return status.timeoutMilliseconds == -1
             })

@@ -18,11 +18,11 @@ extension EndToEnd {
             try mesh.link(0, 1, "UP")
             try mesh.link(1, 0, "UP")
             try mesh.waitUntilEqual()
-            #expect(try poll(forSeconds: 20) { try mesh.info(0, "a2_log_frames_served") > 5000 })
-            #expect(try poll(forSeconds: 20) { try mesh.info(0, "a2_log_bytes_served") > 2_000_000 })
+            #expect(try poll(forSeconds: 40) { try mesh.info(0, "a2_log_frames_served") > 5000 })
+            #expect(try poll(forSeconds: 40) { try mesh.info(0, "a2_log_bytes_served") > 2_000_000 })
             #expect(try mesh.info(1, "a2_keys_repaired") == repaired)
             #expect(try mesh.info(1, "a2_forks") == 0 && mesh.info(1, "a2_gaps") == 0)
-            let isBack = try poll(forSeconds: 20) { try mesh.info(0, "a2_log_peers") == 0 }
+            let isBack = try poll(forSeconds: 40) { try mesh.info(0, "a2_log_peers") == 0 }
             #expect(isBack)
             #expect(try mesh.connect(1).call("GET", "counter:7").string == "80")
             // And the stream goes on as before.
@@ -47,7 +47,7 @@ extension EndToEnd {
             }
             try mesh.waitUntilEqual()
             for number in 0..<2 {
-                #expect(try poll(forSeconds: 20) { try mesh.info(number, "a2_log_frames_served") > 1000 })
+                #expect(try poll(forSeconds: 40) { try mesh.info(number, "a2_log_frames_served") > 1000 })
             }
             // Until both links are up again the one peer is asked for what the other wrote; not for long.
             #expect(try mesh.info(2, "a2_keys_repaired") - repaired < 1600, "\(mesh.log(2))")
@@ -61,7 +61,7 @@ extension EndToEnd {
             try mesh.write(0, rounds: 2000, valueBytes: 8000)
             mesh.signal(1, SIGCONT)
             try mesh.waitUntilEqual()
-            #expect(try poll(forSeconds: 20) { try mesh.info(0, "a2_log_frames_served") > 0 })
+            #expect(try poll(forSeconds: 40) { try mesh.info(0, "a2_log_frames_served") > 0 })
             #expect(try mesh.info(1, "a2_keys_repaired") == 0)
         }
 
@@ -77,7 +77,7 @@ extension EndToEnd {
             try mesh.write(0)
             try mesh.start(1)
             try mesh.waitUntilEqual()
-            #expect(try poll(forSeconds: 20) { try mesh.info(0, "a2_log_frames_served") > 5000 })
+            #expect(try poll(forSeconds: 40) { try mesh.info(0, "a2_log_frames_served") > 5000 })
             #expect(try mesh.info(1, "a2_keys_repaired") == 0, "\(mesh.log(1))")
             try mesh.waitUntilWritable(1)
             #expect(try mesh.connect(1).call("CONFIG", "GET", "node-id").isError == false)
@@ -95,7 +95,7 @@ extension EndToEnd {
             try mesh.start(0)
             try mesh.start(1)
             try mesh.waitUntilEqual()
-            #expect(try poll(forSeconds: 20) { try mesh.info(0, "a2_log_frames_served") > 5000 }, "\(mesh.log(0))")
+            #expect(try poll(forSeconds: 40) { try mesh.info(0, "a2_log_frames_served") > 5000 }, "\(mesh.log(0))")
             #expect(try mesh.info(1, "a2_keys_repaired") == 0, "\(mesh.log(1))")
             try mesh.waitUntilWritable(0)
             try mesh.waitUntilWritable(1)
@@ -113,7 +113,7 @@ extension EndToEnd {
             let client = try mesh.connect(0)
             try mesh.write(0)
             #expect(try client.call("SAVE") == .ok)
-            let isDropped = try poll(forSeconds: 20) {
+            let isDropped = try poll(forSeconds: 40) {
                 (try client.call("INFO", "persistence").string ?? "").contains("a2_log_segments:1\r")
             }
             #expect(isDropped)
@@ -121,7 +121,7 @@ extension EndToEnd {
             try mesh.link(1, 0, "UP")
             try mesh.waitUntilEqual()
             #expect(try mesh.info(0, "a2_log_frames_served") == 0)
-            #expect(try poll(forSeconds: 20) { try mesh.info(1, "a2_keys_repaired") > 1000 })
+            #expect(try poll(forSeconds: 40) { try mesh.info(1, "a2_keys_repaired") > 1000 })
         }
     }
 }

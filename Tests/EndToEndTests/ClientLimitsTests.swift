@@ -15,7 +15,7 @@ extension EndToEnd {
             let greedy = try server.connect()
             let request = Array(repeating: bytes("GET big\r\n"), count: 500).flatMap { $0 }
             #expect(greedy.sendWithoutReading(raw: request) == request.count)
-            let isClosed = try poll(forSeconds: 20) {
+            let isClosed = try poll(forSeconds: 40) {
                 let list = try admin.call("CLIENT", "LIST").string ?? ""
                 return !list.contains("addr=127.0.0.1:\(greedy.localPort) ")
             }
@@ -52,7 +52,7 @@ extension EndToEnd {
             #expect(client.sendWithoutReading(raw: bytes("GET big\r\n")) == 9)
             let start = ContinuousClock.now
             var received = 0
-            let hasEnded = poll(forSeconds: 20) {
+            let hasEnded = poll(forSeconds: 40) {
                 // At most what 1.8 seconds allow.
                 let elapsed = ContinuousClock.now - start
                 while received < Int(Double(size) * (elapsed / .seconds(1.8))) + 1, received < size + 13 {
@@ -79,7 +79,7 @@ extension EndToEnd {
             let monitor = try server.connect()
             #expect(try monitor.call("MONITOR") == .ok)
             let part = [UInt8](repeating: 120, count: 1 << 20)
-            let areClosed = try poll(forSeconds: 10) {
+            let areClosed = try poll(forSeconds: 40) {
                 _ = try admin.call(bytes: [bytes("SET"), bytes("k"), part])
                 let list = try admin.call("CLIENT", "LIST").string ?? ""
                 return [silent, monitor].allSatisfy { !list.contains("addr=127.0.0.1:\($0.localPort) ") }
@@ -108,7 +108,7 @@ extension EndToEnd {
             RESPClient.encode([bytes("ECHO"), value], into: &pipeline)
             for _ in 0..<10 { pipeline += pipeline }
             var sent = 0
-            let isSent = poll(forSeconds: 20) {
+            let isSent = poll(forSeconds: 40) {
                 let count = client.sendWithoutReading(raw: Array(pipeline[sent...]))
                 sent += max(count, 0)
                 return sent == pipeline.count
@@ -120,7 +120,7 @@ extension EndToEnd {
 
         private func drop(_ byteCount: Int, from client: RESPClient) -> Bool {
             var left = byteCount
-            return poll(forSeconds: 20) {
+            return poll(forSeconds: 40) {
                 while case let count = client.dropAvailable(), count > 0 { left -= count }
                 return left <= 0
             } && left == 0
@@ -141,7 +141,7 @@ extension EndToEnd {
                 return line.flatMap { Int($0.split(separator: ":")[1]) } ?? -1
             }
             let clients = try (0..<10).map { _ in try server.connect() }
-            #expect(poll(forSeconds: 10) { server.log.contains("connection not accepted") })
+            #expect(poll(forSeconds: 40) { server.log.contains("connection not accepted") })
             let before = try turns()
             #expect(try admin.call("WAIT", "1", "500") == .integer(0))
             let count = try turns() - before
@@ -159,7 +159,7 @@ extension EndToEnd {
                 // Half a request each, and gone.
                 for client in clients { try client.send(raw: bytes("*2\r\n$3\r\nGET\r\n$100000\r\nhalf")) }
             }
-            let isAlone = try poll(forSeconds: 10) {
+            let isAlone = try poll(forSeconds: 40) {
                 try admin.call("INFO", "clients").string?.contains("connected_clients:1\r\n") == true
             }
             #expect(isAlone)

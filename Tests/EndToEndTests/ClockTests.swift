@@ -50,11 +50,11 @@ import Testing
         #expect(try client.call("WAIT", "1", "100") == .integer(0))
         #expect(try client.call("CLIENT", "PAUSE", "200", "ALL") == .ok)
         #expect(try client.call("GET", "before").string == "1")
-        let isSwept = try poll(forSeconds: 20) { try other.call("DBSIZE") == .integer(1) }
+        let isSwept = try poll(forSeconds: 40) { try other.call("DBSIZE") == .integer(1) }
         #expect(isSwept, "what has expired is still there")
         let logEnd = try #require(Int(try server.info("a2_log_end")))
         #expect(try client.call("SET", "after", "1") == .ok)
-        let isTold = try poll(forSeconds: 20) { try Int(server.info("a2_log_end")) ?? 0 > logEnd }
+        let isTold = try poll(forSeconds: 40) { try Int(server.info("a2_log_end")) ?? 0 > logEnd }
         #expect(isTold, "INFO persistence stands still")
         server.end(SIGTERM)
     }

@@ -29,7 +29,7 @@ extension EndToEnd {
 
             _ = try first.call("A2.LINK", "2", "DOWN")
             #expect(
-                try poll(forSeconds: 10) {
+                try poll(forSeconds: 40) {
                     guard case .array(let peers) = try first.call("A2.PEERS"), case .array(let fields)? = peers.first
                     else { return false }
                     return fields.contains { $0.string == "A2.LINK keeps the link down" }

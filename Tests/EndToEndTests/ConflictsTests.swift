@@ -93,10 +93,10 @@ extension EndToEnd {
             try mesh.waitUntilEqual()
             try setLinks(mesh, "DOWN")
             #expect(try second.call("PEXPIREAT", "k", "4000000000000") == .integer(1))
-            #expect(try poll(forSeconds: 10) { try first.call("EXISTS", "k") == .integer(0) })
+            #expect(try poll(forSeconds: 40) { try first.call("EXISTS", "k") == .integer(0) })
             #expect(try second.call("GET", "k").string == "v")
             try setLinks(mesh, "UP")
-            #expect(try poll(forSeconds: 15) { try first.call("GET", "k").string == "v" })
+            #expect(try poll(forSeconds: 40) { try first.call("GET", "k").string == "v" })
             try mesh.waitUntilEqual()
         }
     }

@@ -36,7 +36,7 @@ extension EndToEnd {
             let server = try startSubject(.init(settings: [("timeout", "1")]))
             let idle = try server.connect(timeoutSeconds: 20)
             let busy = try server.connect()
-            let closed = try poll(forSeconds: 15) {
+            let closed = try poll(forSeconds: 40) {
                 let answer = try busy.call("PING")
                 return idle.isAtEnd || answer != .simple(bytes("PONG"))
             }

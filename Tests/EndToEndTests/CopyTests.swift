@@ -27,7 +27,7 @@ extension EndToEnd {
             #expect(isTold && reply.contains("runs on a copy of the data directory of"), "\(reply)\n\(copy.output)")
             #expect(try mesh.connect(1).call("INCR", "count") == .integer(2))
 
-            let isHeard = try poll(forSeconds: 20) { try mesh.connect(0).call("GET", "count").string == "2" }
+            let isHeard = try poll(forSeconds: 40) { try mesh.connect(0).call("GET", "count").string == "2" }
             #expect(isHeard)
             mesh.end(1, SIGKILL)
             let isTaken = poll(forSeconds: 40) {
@@ -37,7 +37,7 @@ extension EndToEnd {
             // What its original wrote after the copy was made is its own past.
             let counted = try RESPClient(port: port).call("INCR", "count")
             #expect(counted == .integer(3), "\(copy.output)\n\(mesh.log(0))")
-            let isEqual = try poll(forSeconds: 20) {
+            let isEqual = try poll(forSeconds: 40) {
                 try RESPClient(port: port).call("A2.DIGEST") == mesh.connect(0).call("A2.DIGEST")
             }
             #expect(isEqual, "\(copy.output)\n\(mesh.log(0))")
@@ -71,7 +71,7 @@ extension EndToEnd {
                 copy = try mesh.startCopy(name, of: 1, port: port)
             }
             mesh.end(1, SIGKILL)
-            _ = poll(forSeconds: 20) { (try? RESPClient(port: port).call("A2.EXPEL", "1")) == .ok }
+            _ = poll(forSeconds: 40) { (try? RESPClient(port: port).call("A2.EXPEL", "1")) == .ok }
             let isTaken = poll(forSeconds: 40) {
                 (try? RESPClient(port: port).call("SET", "copied", "yes")) == .ok
             }

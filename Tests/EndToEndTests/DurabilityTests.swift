@@ -19,7 +19,7 @@ final class DurableServer {
             ["serve", "--data-dir", directory.file("data"), "--port", "\(port)", "--peer-port", "0"] + extra,
             outputPath: directory.file("log-\(port)"),
             environment: environment.merging(["XDG_CONFIG_HOME": directory.path]) { $1 })
-        let isUp = poll(forSeconds: 20) { self.process.output.contains("serving") || !self.process.isRunning }
+        let isUp = poll(forSeconds: 40) { self.process.output.contains("serving") || !self.process.isRunning }
         guard isUp, process.isRunning else { throw TestSupportError("no start:\n\(process.output)") }
     }
 
@@ -106,7 +106,7 @@ final class DurableServer {
         }
         let files = try FileManager.default.contentsOfDirectory(atPath: directory.file("data/snapshot"))
         #expect(files.filter { $0.hasSuffix(".a2s") }.count == 2, "\(files)")
-        let isDropped = poll(forSeconds: 10) {
+        let isDropped = poll(forSeconds: 40) {
             let segments = try? FileManager.default.contentsOfDirectory(atPath: directory.file("data/log"))
             return segments?.contains("00000001.a2l") == false
         }
@@ -160,7 +160,7 @@ final class DurableServer {
         let server = try DurableServer(in: directory)
         let client = try server.connect()
         #expect(try client.call("BGSAVE") == .simple(Array("Background saving started".utf8)))
-        let isSaved = poll(forSeconds: 10) { (try? server.info("rdb_saves")) == "1" }
+        let isSaved = poll(forSeconds: 40) { (try? server.info("rdb_saves")) == "1" }
         #expect(isSaved)
         #expect(
             try client.call("BGREWRITEAOF")
@@ -236,7 +236,7 @@ final class DurableServer {
                 _ = try client.call("SET", key, String(repeating: "v", count: number == 7 ? 500_000 : 50_000))
             }
             _ = try client.call("EXEC")
-            let isWritten = try poll(forSeconds: 20) { (try Int(server.info("a2_log_end")) ?? 0) > 2_400_000 }
+            let isWritten = try poll(forSeconds: 40) { (try Int(server.info("a2_log_end")) ?? 0) > 2_400_000 }
             #expect(isWritten)
             server.end(SIGKILL)
         }

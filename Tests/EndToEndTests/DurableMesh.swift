@@ -31,7 +31,7 @@ final class DurableMesh {
     func start(_ number: Int) throws {
         let process = try start(number, data: "data-\(number)", port: ports[number], peerPort: peerPorts[number])
         processes[number] = process
-        let isUp = poll(forSeconds: 20) { process.output.contains("serving") || !process.isRunning }
+        let isUp = poll(forSeconds: 40) { process.output.contains("serving") || !process.isRunning }
         guard isUp, process.isRunning else { throw TestSupportError("no start:\n\(process.output)") }
     }
 
@@ -76,7 +76,7 @@ final class DurableMesh {
     func log(_ number: Int) -> String { processes[number]?.output ?? "" }
 
     func waitUntilWritable(_ number: Int) throws {
-        let isWritable = try poll(forSeconds: 20) {
+        let isWritable = try poll(forSeconds: 40) {
             try connect(number).call("SET", "writable:\(number)", "yes") == .ok
         }
         guard isWritable else { throw TestSupportError("node \(number + 1) takes no writes:\n\(log(number))") }

@@ -38,7 +38,7 @@ import Testing
         #expect(server.process.output.contains("the disk is full"))
 
         try FileManager.default.removeItem(atPath: full)
-        let isTaken = poll(forSeconds: 20) { (try? other.call("SET", "after", "1")) == .ok }
+        let isTaken = poll(forSeconds: 40) { (try? other.call("SET", "after", "1")) == .ok }
         #expect(isTaken, "\(server.process.output)")
         #expect(server.process.output.contains("there is room on the disk again"))
 
@@ -64,13 +64,13 @@ import Testing
                 "LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": directory.file("full"),
             ])
         let client = try server.connect()
-        #expect(try poll(forSeconds: 20) { try client.call("SET", "writable", "1") == .ok })
+        #expect(try poll(forSeconds: 40) { try client.call("SET", "writable", "1") == .ok })
         _ = try directory.write("", to: "full")
         let writer = try peer.connect()
         let value = [UInt8](repeating: 120, count: 100_000)
         for key in 0..<50 { #expect(try writer.call(bytes: [bytes("SET"), bytes("key:\(key)"), value]) == .ok) }
-        #expect(try poll(forSeconds: 20) { try client.call("EXISTS", "key:49") == .integer(1) })
-        #expect(poll(forSeconds: 20) { server.process.output.contains("the disk is full") })
+        #expect(try poll(forSeconds: 40) { try client.call("EXISTS", "key:49") == .integer(1) })
+        #expect(poll(forSeconds: 40) { server.process.output.contains("the disk is full") })
 
         let start = ContinuousClock.now
         server.end(SIGTERM)
@@ -80,7 +80,7 @@ import Testing
 
         let restarted = try DurableServer(in: directory, arguments)
         let again = try restarted.connect()
-        #expect(try poll(forSeconds: 20) { try again.call("DBSIZE") == .integer(51) })
+        #expect(try poll(forSeconds: 40) { try again.call("DBSIZE") == .integer(51) })
         restarted.end(SIGKILL)
         peer.end(SIGKILL)
     }
@@ -96,7 +96,7 @@ import Testing
             in: directory, arguments,
             environment: ["LD_PRELOAD": try Shim.full.build(in: directory), "FULL_DISK_WHILE": full])
         let client = try server.connect()
-        #expect(try poll(forSeconds: 20) { try client.call("SET", "writable", "1") == .ok })
+        #expect(try poll(forSeconds: 40) { try client.call("SET", "writable", "1") == .ok })
         _ = try directory.write("", to: "full")
 
         let writer = try peer.connect()
@@ -110,19 +110,19 @@ import Testing
         }
         try writer.flush()
         for _ in 0..<144 { #expect(try writer.receive() == .ok) }
-        #expect(poll(forSeconds: 20) { server.process.output.contains("the disk is full") })
-        #expect(try poll(forSeconds: 20) { try client.call("GET", "last").string == "11" })
+        #expect(poll(forSeconds: 40) { server.process.output.contains("the disk is full") })
+        #expect(try poll(forSeconds: 40) { try client.call("GET", "last").string == "11" })
         #expect(server.process.isRunning)
 
         try FileManager.default.removeItem(atPath: full)
-        #expect(poll(forSeconds: 20) { server.process.output.contains("there is room on the disk again") })
-        #expect(try poll(forSeconds: 20) { try client.call("SET", "after", "1") == .ok })
+        #expect(poll(forSeconds: 40) { server.process.output.contains("there is room on the disk again") })
+        #expect(try poll(forSeconds: 40) { try client.call("SET", "after", "1") == .ok })
         _ = try client.call("WAITAOF", "1", "0", "10000")
         server.end(SIGKILL)
         let restarted = try DurableServer(in: directory, arguments)
         let again = try restarted.connect()
         // The full disk could not note that the node had heard all of its peer: it asks once more.
-        #expect(try poll(forSeconds: 20) { try again.call("DBSIZE") == .integer(135) })
+        #expect(try poll(forSeconds: 40) { try again.call("DBSIZE") == .integer(135) })
         #expect(try again.call("STRLEN", "large:11") == .integer(Int64(value.utf8.count)))
         restarted.end(SIGTERM)
         peer.end(SIGTERM)

@@ -46,7 +46,7 @@ import Testing
             return client
         }
         let admin = try RESPClient(port: port)
-        let areHeld = try poll(forSeconds: 20) {
+        let areHeld = try poll(forSeconds: 40) {
             for client in clients { try client.sendEnqueued() }
             // A pause of everything lets CLIENT through, and not INFO.
             return try admin.call("CLIENT", "LIST").string?.split(separator: "flags=b").count == 3

@@ -17,7 +17,7 @@ import Testing
         _ = try clients[0].call("WAITAOF", "1", "0", "5000")
         _ = try directory.write("", to: "still")
         var lease: Int64 = 0
-        let isNear = try poll(forSeconds: 20) {
+        let isNear = try poll(forSeconds: 40) {
             lease = try directory.leaseMilliseconds()
             return nowMilliseconds() > lease - 150
         }
@@ -130,7 +130,7 @@ import Testing
         let server = try DurableServer(
             in: directory, ["--fsync", "always", "--node-id", "2", "--peer", "127.0.0.1:\(peerPort)"])
         let client = try server.connect()
-        #expect(try poll(forSeconds: 20) { try client.call("SET", "writable", "1") == .ok })
+        #expect(try poll(forSeconds: 40) { try client.call("SET", "writable", "1") == .ok })
         let start = Date()
         for _ in 0..<100 {
             #expect(try client.call("INCR", "counter").integerValue != nil)

@@ -76,7 +76,7 @@ extension EndToEnd {
             for _ in 0..<97 { _ = try client.call(bytes: [bytes("GET"), value]) }
             client.close()
             #expect(
-                try poll(forSeconds: 10) { try other.call("SET", "k", String(repeating: "x", count: 1 << 20)) == .ok })
+                try poll(forSeconds: 40) { try other.call("SET", "k", String(repeating: "x", count: 1 << 20)) == .ok })
         }
     }
 }

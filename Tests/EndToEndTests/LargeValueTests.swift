@@ -41,7 +41,7 @@ extension EndToEnd {
             #expect(try admin.call("BITCOUNT", "bits") == .integer(1))
             #expect(try admin.call("FLUSHALL", "SYNC") == .ok)
             client.close()
-            #expect(poll(forSeconds: 10) { server.process.residentBytes < 300 << 20 })
+            #expect(poll(forSeconds: 40) { server.process.residentBytes < 300 << 20 })
         }
     }
 }

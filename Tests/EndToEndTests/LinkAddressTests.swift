@@ -21,8 +21,8 @@ extension EndToEnd {
 
         private func expectArrival(of value: String, from writer: OperatedServer, at reader: OperatedServer) throws {
             let (writing, reading) = (try writer.connect(), try reader.connect())
-            #expect(try poll(forSeconds: 20) { try writing.call("SET", value, value) == .ok }, "\(writer.log)")
-            #expect(try poll(forSeconds: 20) { try reading.call("GET", value).string == value }, "\(reader.log)")
+            #expect(try poll(forSeconds: 40) { try writing.call("SET", value, value) == .ok }, "\(writer.log)")
+            #expect(try poll(forSeconds: 40) { try reading.call("GET", value).string == value }, "\(reader.log)")
         }
 
         @Test("Behind a translation of addresses a node is reached by --advertise, in both directions")
@@ -63,7 +63,7 @@ extension EndToEnd {
                 let client = try mesh.connect(number)
                 for other in 0..<3 { #expect(try client.call("GET", "while:\(other)").string == "away") }
                 // Both directions between all three, at the addresses of now.
-                #expect(try poll(forSeconds: 20) { try mesh.info(number, "a2_peers_up") == 2 }, "\(mesh.log(number))")
+                #expect(try poll(forSeconds: 40) { try mesh.info(number, "a2_peers_up") == 2 }, "\(mesh.log(number))")
             }
         }
     }

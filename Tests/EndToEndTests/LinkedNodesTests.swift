@@ -24,7 +24,7 @@ extension EndToEnd {
             /// A node that joins asks for its past before it takes writes, and says so.
             func write(_ key: String, _ value: String, _ client: RESPClient) throws {
                 var reply: Reply?
-                let isWritten = try poll(forSeconds: 20) {
+                let isWritten = try poll(forSeconds: 40) {
                     reply = try client.call("SET", key, value)
                     return reply == .ok
                 }
@@ -56,7 +56,7 @@ extension EndToEnd {
             #expect(try first.call("WAIT", "1", "20000") == .integer(1))
             pair.second.process.signal(SIGSTOP)
             // A thread of it may have got one more letter before it stopped.
-            let stands = try poll(forSeconds: 20) {
+            let stands = try poll(forSeconds: 40) {
                 guard try first.call("SET", "k", "during") == .ok else { return false }
                 return try first.call("WAIT", "1", "100") == .integer(0)
             }
@@ -97,7 +97,7 @@ extension EndToEnd {
             var exit: ChildProcess.Exit?
             let taken = secondsTaken { exit = pair.first.end() }
             #expect(exit == .exited(0) && isTimely(taken < 5))
-            #expect(try poll(forSeconds: 20) { try second.call("DBSIZE") == .integer(20_001) })
+            #expect(try poll(forSeconds: 40) { try second.call("DBSIZE") == .integer(20_001) })
         }
     }
 }

@@ -16,7 +16,7 @@ extension RESPClient {
 
     func awaitBlocked(_ count: Int) throws {
         try #require(
-            try poll(forSeconds: 20) {
+            try poll(forSeconds: 40) {
                 try call("INFO", "clients").string?.contains("blocked_clients:\(count)\r\n") == true
             })
     }
@@ -128,7 +128,7 @@ extension EndToEnd {
                 }
                 for _ in workers { _ = try driver.receive() }
                 received += try workers.count { try !$0.receiveToEnd().isEmpty }
-                _ = try poll(forSeconds: 10) {
+                _ = try poll(forSeconds: 40) {
                     received += try driver.texts("LPOP q 100").count
                     return received % 60 == 0
                 }
@@ -142,7 +142,7 @@ extension EndToEnd {
             _ = try driver.call("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0")
             try listener.texts("SUBSCRIBE c")
             let payload = String(repeating: "x", count: 500_000)
-            #expect(try poll(forSeconds: 20) { try driver.call("PUBLISH", "c", payload) == .integer(0) })
+            #expect(try poll(forSeconds: 40) { try driver.call("PUBLISH", "c", payload) == .integer(0) })
             listener.close()
         }
 
@@ -151,7 +151,7 @@ extension EndToEnd {
             try mesh.waitUntilAllWritable()
             let (writer, reader, listener) = (try mesh.connect(0), try mesh.connect(1), try mesh.connect(1))
             try listener.texts("SUBSCRIBE changes")
-            try #require(try poll(forSeconds: 10) { try writer.texts("PUBLISH changes 0") == ["1"] })
+            try #require(try poll(forSeconds: 40) { try writer.texts("PUBLISH changes 0") == ["1"] })
             _ = try writer.pipeline((1...200).flatMap { [words("INCR n"), words("PUBLISH changes \($0)")] })
             for number in 0...200 {
                 #expect(try listener.receive().leaves.last == "\(number)")

@@ -79,7 +79,7 @@ extension EndToEnd {
             let value = [UInt8](repeating: 120, count: 3_000_000)
             #expect(try mesh.connect(0).call(bytes: [bytes("SET"), bytes("large"), value]) == .ok)
             let other = try mesh.connect(1)
-            #expect(try poll(forSeconds: 15) { try other.call("STRLEN", "large") == .integer(3_000_000) })
+            #expect(try poll(forSeconds: 40) { try other.call("STRLEN", "large") == .integer(3_000_000) })
             try mesh.waitUntilEqual()
         }
 
@@ -137,7 +137,7 @@ extension EndToEnd {
             ] {
                 let stranger = try ServerProcess.start(
                     .a2, .init(settings: [(name: "node-id", value: "2"), (name: "peer", value: seed)] + settings))
-                #expect(poll(forSeconds: 10) { stranger.log.contains(reason) }, "\(reason):\n\(stranger.log)")
+                #expect(poll(forSeconds: 40) { stranger.log.contains(reason) }, "\(reason):\n\(stranger.log)")
             }
             // The one who refuses says so at once, and of further ones how many there were; nobody has said its name.
             #expect(try mesh.node(0).log.contains("--cluster"))

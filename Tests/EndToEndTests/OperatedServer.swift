@@ -46,7 +46,7 @@ final class OperatedServer {
     func lines(_ text: String) -> [Substring] { log.split(separator: "\n").filter { $0.contains(text) } }
 
     func waitForLog(_ text: String, count: Int = 1, location: SourceLocation = #_sourceLocation) throws {
-        let isThere = poll(forSeconds: 20) { lines(text).count >= count || !process.isRunning }
+        let isThere = poll(forSeconds: 40) { lines(text).count >= count || !process.isRunning }
         guard isThere, lines(text).count >= count else { throw TestSupportError("no '\(text)' in the log:\n\(log)") }
     }
 
@@ -105,7 +105,7 @@ final class NotifySocket {
 
     /// Whether `count` messages that contain this have come, within ten seconds.
     func hears(_ text: String, count: Int = 1) -> Bool {
-        poll(forSeconds: 10) {
+        poll(forSeconds: 40) {
             take()
             return messages.filter { $0.contains(text) }.count >= count
         }

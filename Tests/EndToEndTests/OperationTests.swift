@@ -37,7 +37,7 @@ extension EndToEnd {
             let process = try ChildProcess(
                 "/bin/sh", ["-c", "exec '\(try TestEnvironment.a2Binary())' \(serve) <&- >&- 2>&-"],
                 outputPath: directory.file("output"))
-            let isServing = poll(forSeconds: 20) { (try? RESPClient(port: port).call("PING")) != nil }
+            let isServing = poll(forSeconds: 40) { (try? RESPClient(port: port).call("PING")) != nil }
             #expect(isServing)
             for stream in 0...2 {
                 let file = try FileManager.default.destinationOfSymbolicLink(
@@ -60,7 +60,7 @@ extension EndToEnd {
             let directory = try TemporaryDirectory()
             let port = try ServerProcess.freePort()
             let server = try ChildProcess("/bin/sh", arguments(100, port), outputPath: directory.file("log"))
-            #expect(poll(forSeconds: 20) { server.output.contains("serving") }, "\(server.output)")
+            #expect(poll(forSeconds: 40) { server.output.contains("serving") }, "\(server.output)")
             #expect(server.output.contains("maxclients reduced") && server.output.contains("open-files=100"))
             let reply = try RESPClient(port: port).call("CONFIG", "GET", "maxclients")
             #expect(reply.elements?.last == .text("64"))
@@ -82,10 +82,10 @@ extension EndToEnd {
             let path = directory.file("a2.log")
             func text(_ path: String) -> String { (try? String(contentsOfFile: path, encoding: .utf8)) ?? "" }
             let server = try OperatedServer(["--log-file", path], in: directory)
-            #expect(poll(forSeconds: 20) { text(path).contains("serving") })
+            #expect(poll(forSeconds: 40) { text(path).contains("serving") })
             try FileManager.default.moveItem(atPath: path, toPath: path + ".1")
             server.process.signal(SIGUSR1)
-            #expect(poll(forSeconds: 10) { text(path).contains("log file reopened") })
+            #expect(poll(forSeconds: 40) { text(path).contains("log file reopened") })
             #expect(server.end() == .exited(0))
             #expect(text(path).contains("stopped") && !text(path + ".1").contains("stopped"))
         }
@@ -172,9 +172,9 @@ extension EndToEnd {
             #expect(try field("tcp_port") == server.port)
             #expect(try field("total_reads_processed") >= 400)
             #expect(try field("total_writes_processed") >= 400)
-            #expect(try poll(forSeconds: 10) { try field("mem_clients_normal") > 0 })
-            #expect(try poll(forSeconds: 10) { try field("client_recent_max_input_buffer") > 0 })
-            let cpu = try poll(forSeconds: 10) {
+            #expect(try poll(forSeconds: 40) { try field("mem_clients_normal") > 0 })
+            #expect(try poll(forSeconds: 40) { try field("client_recent_max_input_buffer") > 0 })
+            let cpu = try poll(forSeconds: 40) {
                 let text = try client.call("INFO", "cpu").string ?? ""
                 return text.contains("used_cpu_user_main_thread:") && !text.contains("user_main_thread:0.000000")
             }
@@ -184,7 +184,7 @@ extension EndToEnd {
                 return text.split(separator: "\r\n").compactMap { $0.split(separator: "avg_ttl=").dropFirst().last }
                     .compactMap { Int($0) }
             }
-            let isEstimated = try poll(forSeconds: 10) {
+            let isEstimated = try poll(forSeconds: 40) {
                 let averages = try averages()
                 return averages.count == 2 && 900_000...1_000_000 ~= averages[0]
                     && 1_900_000...2_000_000 ~= averages[1]

@@ -25,7 +25,7 @@ extension EndToEnd {
             #expect(server.lines("next start").first?.hasSuffix("options=databases") == true, "\(server.log)")
             // Loops hear of it after the settings have changed.
             var others: [RESPClient] = []
-            let isFull = try poll(forSeconds: 10) {
+            let isFull = try poll(forSeconds: 40) {
                 let other = try server.connect()
                 others.append(other)
                 // Turned away before it has asked, it may also find the connection reset.

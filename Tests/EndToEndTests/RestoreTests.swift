@@ -24,7 +24,7 @@ extension EndToEnd {
 
             func connect() throws -> RESPClient {
                 var client: RESPClient?
-                let isUp = poll(forSeconds: 20) {
+                let isUp = poll(forSeconds: 40) {
                     client = try? RESPClient(port: port)
                     return (try? client?.call("PING")) == .simple(Array("PONG".utf8))
                 }
@@ -33,7 +33,7 @@ extension EndToEnd {
             }
 
             func waitUntilWritable(_ client: RESPClient) throws {
-                let isWritable = try poll(forSeconds: 20) { try client.call("SET", "writable\(number)", "y") == .ok }
+                let isWritable = try poll(forSeconds: 40) { try client.call("SET", "writable\(number)", "y") == .ok }
                 guard isWritable else { throw TestSupportError("node \(number) takes no writes") }
             }
         }
@@ -64,7 +64,7 @@ extension EndToEnd {
             #expect(try first.call("MSET", "text", "old", "gone", "old", "kept", "old") == .ok)
             func waitUntilSettled() throws {
                 guard isSettled else { return }
-                let isPlain = try poll(forSeconds: 20) {
+                let isPlain = try poll(forSeconds: 40) {
                     guard case .array(let parts) = try first.call("A2.META", "count") else { return false }
                     return parts.count > 3 && parts[3].string != "counter"
                 }

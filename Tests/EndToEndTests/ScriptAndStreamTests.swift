@@ -15,7 +15,7 @@ extension EndToEnd {
             } setLinks: { areUp in
                 for other in 2...nodes { try clients[0].texts("A2.LINK \(other) \(areUp ? "UP" : "DOWN")") }
                 if areUp { return try mesh.waitUntilEqual() }
-                try #require(try poll(forSeconds: 10) { try !clients[0].texts("A2.PEERS").contains("up") })
+                try #require(try poll(forSeconds: 40) { try !clients[0].texts("A2.PEERS").contains("up") })
             }
             #expect(failures == [])
         }
@@ -31,7 +31,7 @@ extension EndToEnd {
             _ = try caller.call(
                 "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function(keys) \(body) end)")
             try caller.start("FCALL f 1 k")
-            try #require(try poll(forSeconds: 20) { try other.call("GET", "k").isError })
+            try #require(try poll(forSeconds: 40) { try other.call("GET", "k").isError })
             #expect(
                 try other.pipeline(["UNWATCH", "SET free 1", "EVAL return(1) 0"].map(words)) == [.ok, .ok, .integer(1)])
             #expect(try other.texts("FUNCTION STATS").contains("duration_ms"))

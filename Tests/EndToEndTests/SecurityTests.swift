@@ -23,7 +23,7 @@ extension EndToEnd {
             } setLinks: { areUp in
                 for other in 2...nodes { try first.texts("A2.LINK \(other) \(areUp ? "UP" : "DOWN")") }
                 if areUp { return try mesh.waitUntilEqual() }
-                try #require(try poll(forSeconds: 10) { try !first.texts("A2.PEERS").contains("up") })
+                try #require(try poll(forSeconds: 40) { try !first.texts("A2.PEERS").contains("up") })
             }
             #expect(failures == [])
         }

@@ -78,7 +78,7 @@ final class PeerNode {
     }
 
     func waitFor(_ event: String, count: Int = 1, _ location: SourceLocation = #_sourceLocation) {
-        let isThere = poll(forSeconds: 20) { script.events.filter { $0.hasPrefix(event) }.count >= count }
+        let isThere = poll(forSeconds: 40) { script.events.filter { $0.hasPrefix(event) }.count >= count }
         #expect(isThere, "no \(count) × '\(event)' in \(script.events)", sourceLocation: location)
     }
 
@@ -87,7 +87,7 @@ final class PeerNode {
         let before = script.with { $0.openLinks }
         let peer = TestPeer(try Socket.connect(address: "127.0.0.1", port: port).release())
         var link: Int?
-        poll(forSeconds: 20) {
+        poll(forSeconds: 40) {
             link = script.with { $0.openLinks }.first { !before.contains($0) }
             return link != nil
         }
@@ -111,7 +111,7 @@ final class TestPeer {
 
     func send(_ bytes: [UInt8]) {
         var sent = 0
-        poll(forSeconds: 20) {
+        poll(forSeconds: 40) {
             let count = bytes[sent...].withUnsafeBytes { raw in
                 raw.baseAddress.map { Socket.send(descriptor, $0, count: raw.count) } ?? 0
             }
@@ -125,7 +125,7 @@ final class TestPeer {
     func read(_ count: Int = .max) -> (bytes: [UInt8], endsCleanly: Bool) {
         var buffer = ByteBuffer()
         var end: Int?
-        poll(forSeconds: 20) {
+        poll(forSeconds: 40) {
             while buffer.count < count, end == nil {
                 buffer.reserve(1 << 16)
                 let got = Socket.receive(

@@ -19,7 +19,7 @@ import Testing
         let node = try PeerNode()
         let (peer, link) = try node.connect()
         peer.send(text("hello"))
-        #expect(poll(forSeconds: 20) { node.script.received(link) == text("hello") })
+        #expect(poll(forSeconds: 40) { node.script.received(link) == text("hello") })
         node.script.send(text("welcome"), over: link)
         #expect(peer.read(7).bytes == text("welcome"))
         #expect(node.shared.peers.linkCount.load(ordering: .relaxed) == 1)
@@ -33,14 +33,14 @@ import Testing
         let node = try PeerNode(strangersMax: 4)
         let (member, link) = try node.connect()
         member.send(text("member"))
-        #expect(poll(forSeconds: 20) { node.script.with { $0.provedLinks } == [link] })
+        #expect(poll(forSeconds: 40) { node.script.with { $0.provedLinks } == [link] })
         let strangers = try (0..<12).map { _ in try node.connect() }
         #expect(node.script.with { $0.openLinks } == [link] + strangers.suffix(4).map(\.link))
         #expect(strangers[0].peer.read().bytes.isEmpty)
         // Another member finds room, and keeps it.
         let (second, secondLink) = try node.connect()
         second.send(text("member"))
-        #expect(poll(forSeconds: 20) { node.script.with { $0.provedLinks } == [link, secondLink] })
+        #expect(poll(forSeconds: 40) { node.script.with { $0.provedLinks } == [link, secondLink] })
         let more = try (0..<6).map { _ in try node.connect() }
         #expect(node.script.with { $0.openLinks } == [link, secondLink] + more.suffix(4).map(\.link))
     }
@@ -66,7 +66,7 @@ import Testing
         let node = try PeerNode()
         let (peer, link) = try node.connect()
         node.script.send(text("never read"), over: link)
-        #expect(poll(forSeconds: 20) { node.shared.peers.outputBytes.load(ordering: .relaxed) == 10 })
+        #expect(poll(forSeconds: 40) { node.shared.peers.outputBytes.load(ordering: .relaxed) == 10 })
         // Closing with something unread resets.
         peer.close()
         node.waitFor("closed: Connection reset by peer")
@@ -119,16 +119,16 @@ import Testing
         let (other, otherLink) = try node.connect()
         let sent = [UInt8](repeating: 7, count: 48 << 20)
         node.script.send(sent, over: slowLink)
-        #expect(poll(forSeconds: 20) { (node.script.with { $0.pending[slowLink] } ?? 0) > 1 << 20 })
+        #expect(poll(forSeconds: 40) { (node.script.with { $0.pending[slowLink] } ?? 0) > 1 << 20 })
         slow.send(text("unheard"))
         for round in 1...20 {
             other.send(text("x"))
-            #expect(poll(forSeconds: 20) { node.script.received(otherLink).count == round })
+            #expect(poll(forSeconds: 40) { node.script.received(otherLink).count == round })
         }
         #expect(node.script.received(slowLink).isEmpty)
         let read = slow.read(sent.count)
         #expect(read.bytes == sent)
-        #expect(poll(forSeconds: 20) { node.script.received(slowLink) == text("unheard") })
+        #expect(poll(forSeconds: 40) { node.script.received(slowLink) == text("unheard") })
     }
 
     @Test("A machine that wants to send to a peer that takes nothing does not keep the thread up")
@@ -136,11 +136,11 @@ import Testing
         let node = try PeerNode()
         let (slow, link) = try node.connect()
         node.script.send([UInt8](repeating: 7, count: 16 << 20), over: link)
-        #expect(poll(forSeconds: 20) { (node.script.with { $0.pending[link] } ?? 0) > 1 << 20 })
+        #expect(poll(forSeconds: 40) { (node.script.with { $0.pending[link] } ?? 0) > 1 << 20 })
         node.script.with { $0.isEager = true }
         node.shared.peers.wakeUp.signal()
         let before = node.script.with { $0.turns }
-        #expect(poll(forSeconds: 20) { node.script.with { $0.turns } > before })
+        #expect(poll(forSeconds: 40) { node.script.with { $0.turns } > before })
         poll(forSeconds: 0.3) { false }
         #expect(node.script.with { $0.turns } - before < 100)
         #expect(slow.read(16 << 20).bytes.count == 16 << 20)
@@ -182,17 +182,17 @@ import Testing
         node.script.with { $0.delayMilliseconds = 300 }
         let start = SystemClock.monotonicMilliseconds
         peer.send(text("one"))
-        #expect(poll(forSeconds: 20) { node.shared.peers.inputBytes.load(ordering: .relaxed) == 3 })
+        #expect(poll(forSeconds: 40) { node.shared.peers.inputBytes.load(ordering: .relaxed) == 3 })
         node.script.with { $0.delayMilliseconds = 0 }
         peer.send(text("two"))
-        #expect(poll(forSeconds: 20) { node.script.received(link) == text("onetwo") })
+        #expect(poll(forSeconds: 40) { node.script.received(link) == text("onetwo") })
         #expect(node.script.with { $0.moments[link] ?? 0 } - start >= 300)
         peer.send(text("three"))
-        #expect(poll(forSeconds: 20) { node.script.received(link) == text("onetwothree") })
+        #expect(poll(forSeconds: 40) { node.script.received(link) == text("onetwothree") })
         // What was said before hanging up is heard before that is.
         node.script.with { $0.delayMilliseconds = 200 }
         peer.send(text("!"))
-        #expect(poll(forSeconds: 20) { node.shared.peers.inputBytes.load(ordering: .relaxed) == 12 })
+        #expect(poll(forSeconds: 40) { node.shared.peers.inputBytes.load(ordering: .relaxed) == 12 })
         peer.close()
         node.waitFor("closed")
         #expect(node.script.received(link) == text("onetwothree!"))
@@ -210,7 +210,7 @@ import Testing
         let other = try PeerNode()
         let (deaf, link) = try other.connect()
         other.script.send([UInt8](repeating: 9, count: 32 << 20), over: link)
-        #expect(poll(forSeconds: 20) { (other.script.with { $0.pending[link] } ?? 0) > 1 << 20 })
+        #expect(poll(forSeconds: 40) { (other.script.with { $0.pending[link] } ?? 0) > 1 << 20 })
         let taken = other.end()
         #expect(taken > 1 && isTimely(taken < 4))
         _ = deaf

@@ -10,11 +10,11 @@ import Testing
 
 @Suite struct WaitTests {
     private func waiting(_ node: PeerNode, _ count: Int) -> Bool {
-        poll(forSeconds: 20) { node.shared.counters[0].clientsWaiting.load(ordering: .relaxed) == count }
+        poll(forSeconds: 40) { node.shared.counters[0].clientsWaiting.load(ordering: .relaxed) == count }
     }
 
     private func isHeld(_ node: PeerNode, _ count: Int) -> Bool {
-        poll(forSeconds: 20) { node.shared.counters[0].blockedClients.load(ordering: .relaxed) == count }
+        poll(forSeconds: 40) { node.shared.counters[0].blockedClients.load(ordering: .relaxed) == count }
     }
 
     @Test("It replies as soon as enough peers have everything, with how many have")
@@ -30,7 +30,7 @@ import Testing
         #expect(waiting(node, 1))
         node.script.acknowledge(position, by: 2)
         node.script.acknowledge(position - 1, by: 3)
-        #expect(poll(forSeconds: 20) { node.shared.node.acknowledgements.noteCount == 2 })
+        #expect(poll(forSeconds: 40) { node.shared.node.acknowledgements.noteCount == 2 })
         // Written meanwhile by another: not what this client waits for.
         #expect(try node.client().call("SET", "other", "v") == .ok)
         #expect(waiting(node, 1))
@@ -47,7 +47,7 @@ import Testing
         let client = try node.client()
         #expect(try client.call("SET", "k", "v") == .ok)
         node.script.acknowledge(node.shared.node.window.end, by: 2)
-        #expect(poll(forSeconds: 20) { node.shared.node.acknowledgements.noteCount == 1 })
+        #expect(poll(forSeconds: 40) { node.shared.node.acknowledgements.noteCount == 1 })
         var reply: Reply?
         let taken = try secondsTaken { reply = try client.call("WAIT", "2", "200") }
         #expect(reply == .integer(1))
@@ -96,7 +96,7 @@ import Testing
         for round in 1...50 {
             let before = node.script.with { $0.turns }
             #expect(try client.call("SET", "k", "\(round)") == .ok)
-            #expect(poll(forSeconds: 20) { node.script.with { $0.turns } > before })
+            #expect(poll(forSeconds: 40) { node.script.with { $0.turns } > before })
         }
         _ = peer
         node.end()

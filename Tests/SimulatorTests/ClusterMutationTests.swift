@@ -18,10 +18,6 @@
             var disk: DiskFaults = []
             /// Clocks step and processes crash more often than the profile has it.
             var needsSteps = false
-            /// Nodes join that not every member reaches.
-            var needsJoiners = false
-            /// Of a rule that chance needs seldom: where it does.
-            var firstSeed: UInt64 = 0
         }
 
         static let rules: [Rule] = [
@@ -35,9 +31,6 @@
             Rule(name: "the past comes before writes", profile: .crashes, replication: .noGate),
             Rule(name: "a frame follows the one before", profile: .partitions, replication: .ignoresPrevious),
             Rule(name: "who cannot be reached is counted", profile: .partitions, replication: .countsReachableOnly),
-            Rule(
-                name: "a joiner is counted by all members", profile: .churn, replication: .countsMetOnly,
-                needsJoiners: true, firstSeed: 70),
             Rule(name: "what was counted alone adds up", profile: .alone, merge: .forgetsCounts),
             Rule(name: "history is forgotten at the lowest announced cut", profile: .flaky, merge: .settlesAtOwnCut),
             Rule(
@@ -59,7 +52,7 @@
         @Test("A rule left out is caught", arguments: rules.indices)
         func caught(index: Int) {
             let rule = Self.rules[index]
-            for seed in rule.firstSeed..<rule.firstSeed + 60 {
+            for seed: UInt64 in 0..<60 {
                 var plan = ClusterTests.plan(rule.profile, seed: seed)
                 if rule.needsBacklog {
                     // Much that waits in the window for a slow pipe, and stays in it.
@@ -69,10 +62,6 @@
                     plan.clientMilliseconds = 12
                 }
                 if rule.needsSteps { plan.faults += [(.step, 6), (.crash, 3)] }
-                if rule.needsJoiners {
-                    plan.faults = [(.joinPartly, 3), (.leave, 2)]
-                    plan.milliseconds = 15_000
-                }
                 let control = Cluster(seed: seed, plan: plan)
                 plan.mergeFaults = rule.merge
                 plan.faultsOfReplication = rule.replication

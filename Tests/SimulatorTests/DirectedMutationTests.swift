@@ -30,6 +30,22 @@
             if hasRule { #expect(failures == []) }
         }
 
+        @Test("A joiner is counted by a member that has not met it", arguments: [true, false])
+        func joiner(hasRule: Bool) {
+            let scenario = Scenario([[1], [0]]) { if !hasRule { $0.faultsOfReplication = .countsMetOnly } }
+            scenario.pass(1500)
+            scenario.part(1, 2)
+            scenario.cluster.start(2, seeds: [0])
+            scenario.pass(1000)
+            scenario.part(0, 2)
+            scenario.runUntilTaken(1, "SET {a}k v")
+            scenario.pass(2000)
+            // The joiner lacks the write, so no cut may pass it.
+            let partition = scenario.node(1).core.partition(Slots.partition("{a}"))
+            let (cut, write) = (partition.pointee.announcedCut, partition.pointee.latestOwnStamp)
+            #expect((cut < write) == hasRule)
+        }
+
         @Test("The next generation is kept before it writes", arguments: [true, false])
         func generation(hasRule: Bool) {
             let scenario = Scenario([[1, 2], [0, 2], [0, 1]], .disks) {

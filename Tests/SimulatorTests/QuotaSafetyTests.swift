@@ -130,6 +130,7 @@ import Testing
             Rule("a deleted budget is marked before it is forgotten", .forgetsBudgetsAtOnce, budget) { world, quota in
                 for index in 0..<3 { world.call(index, "DECRBY \(quota.name) 10") }
                 world.call(0, "INCRBY \(quota.name) 30")
+                world.pass(100)
                 world.call(0, "DEL \(quota.name)")
                 // Node 3 is the first to write, and is cut off at that moment.
                 world.scenario.node(0).core.node.diskGate = WriteGate("held")

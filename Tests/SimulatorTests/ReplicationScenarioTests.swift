@@ -255,7 +255,8 @@ import Testing
         scenario.cluster.start(3, seeds: [0, 1])
         scenario.pass(200)
         scenario.join(2, 3)
-        scenario.pass(1500)
+        // A dial that times out, and the longest pause before the next.
+        scenario.pass(3000)
         #expect(scenario.node(2).lines.contains { $0.text.contains("counts as written now") })
         for other in [0, 1] { scenario.join(2, other) }
         #expect(scenario.rest() == [])

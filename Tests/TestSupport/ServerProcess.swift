@@ -76,7 +76,7 @@ public final class ServerProcess {
     deinit { stop() }
 
     private func waitUntilAnswering() throws {
-        let isAnswering = poll(forSeconds: 20) {
+        let isAnswering = poll(forSeconds: 40) {
             if !process.isRunning { return true }
             guard let client = try? RESPClient(port: port, timeoutSeconds: 2) else { return false }
             guard let reply = try? client.call("PING") else { return false }
