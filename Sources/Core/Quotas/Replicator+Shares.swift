@@ -70,7 +70,10 @@ extension Replicator {
 
     func shareReport(_ now: Moment) -> ShareReport {
         var report = ShareReport()
+        // A node that has not found its cluster cannot make room in it.
+        let makesRoom = isFounder || ownHolder?.isAdmitted == true || hasHeardMostSeeds
         report.nodes = shares.roster.members.filter { $0.retirement == nil }.map(\.owner.node)
+            .filter { makesRoom || $0 == replica.node }
         report.hasUnbookedUse = node.quotas.hasUnbookedUse(steady: now.monotonicMilliseconds)
         report.isolationMilliseconds = settings.timing.quotaIsolationMilliseconds
         return report
@@ -123,6 +126,12 @@ extension Replicator {
         settings.seeds.isEmpty && acquaintance.origin != .cluster && ownHolder?.standing.forgotMilliseconds ?? 0 == 0
     }
 
+    /// Seeds that have not answered may be a cluster of their own.
+    private var hasHeardMostSeeds: Bool {
+        let seeds = targets.filter { !$0.isSelf && !isDeserted($0) }
+        return 2 * (seeds.count(where: { hasTold($0) }) + 1) > seeds.count + 1
+    }
+
     /// The link of a member from which this node has everything.
     private func toldLink(_ holder: Shareholder) -> PeerLink? {
         holder.replica.flatMap { telling($0) }.flatMap { hasShownAll($0) && !hasHoles($0) ? $0 : nil }
@@ -131,12 +140,10 @@ extension Replicator {
     private func admitWhenAllMadeRoom(_ now: Moment) {
         guard let own = ownHolder, !own.isAdmitted, own.replica != nil, holders.count > 1 else { return }
         if !isFounder {
-            let seeds = targets.filter { !$0.isSelf && !isDeserted($0) }
             let reports = otherHolders.compactMap { $0.hasUnnotedLoss ? nil : toldLink($0)?.receiving.shareReport }
-            // Seeds that have not answered may be a cluster of their own.
             let haveAll =
                 reports.count { $0.nodes.contains(replica.node) } == otherHolders.count && departures.isEmpty
-                && 2 * (seeds.count(where: { hasTold($0) }) + 1) > seeds.count + 1
+                && hasHeardMostSeeds
             guard !past.isAsking, !isListening, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
                 return
             }
