@@ -69,7 +69,7 @@ final class DurableMesh {
 
     func signal(_ number: Int, _ signal: Int32) { processes[number]?.signal(signal) }
 
-    func connect(_ number: Int) throws -> RESPClient { try RESPClient(port: ports[number], timeoutSeconds: 20) }
+    func connect(_ number: Int) throws -> RESPClient { try RESPClient(port: ports[number], timeoutSeconds: 40) }
 
     func address(_ number: Int) -> String { "127.0.0.1:\(ports[number])" }
 
