@@ -128,7 +128,9 @@ extension Replicator {
 
     /// Seeds that have not answered may be a cluster of their own.
     private var hasHeardMostSeeds: Bool {
-        let seeds = targets.filter { !$0.isSelf && !isDeserted($0) }
+        // Newcomers that have dialled this node must not outvote the seeds of its configuration.
+        let hasFoundCluster = otherHolders.contains { $0.isAdmitted }
+        let seeds = targets.filter { !$0.isSelf && !isDeserted($0) && ($0.isSeed || hasFoundCluster) }
         return 2 * (seeds.count(where: { hasTold($0) }) + 1) > seeds.count + 1
     }
 
