@@ -158,7 +158,9 @@ public enum ReplicationPage {
             [
                 "Both sides go on, reads and writes. When they meet again each takes in what it missed, and the "
                     + "rules below decide where both changed one key. Nothing has to be done. Do not expel nodes "
-                    + "that serve clients on the other side: what they wrote since is lost to the cluster."
+                    + "that serve clients on the other side: what they wrote since is lost to the cluster. "
+                    + "Stop an expelled node before you add a node that can reach it: the new node would take writes "
+                    + "from it that the members never get."
             ]
         ),
         (
