@@ -114,15 +114,15 @@ import Testing
     @Test("Bulk input that the server ends says how far it has come")
     func brokenPipeMode() throws {
         let server = try ViewScriptedNode { command in
-            command == "END" ? .close : .bytes(command == "BAD" ? "-ERR bad\r\n" : "*0\r\n")
+            // ECHO comes last. A close with unread input is a reset, which drops replies that have not left.
+            command.hasPrefix("ECHO") ? .close : .bytes(command == "BAD" ? "-ERR bad\r\n" : "*0\r\n")
         }
         defer { server.close() }
-        let input = ["PING", "BAD", "PING", "END"].map { "*1\r\n$\($0.count)\r\n\($0)\r\n" }.joined()
+        let input = ["PING", "BAD", "PING"].map { "*1\r\n$\($0.count)\r\n\($0)\r\n" }.joined()
         let result = try ChildProcess.run(
             try TestEnvironment.a2Binary(), ["console", "-p", "\(server.port)", "--pipe"], input: input)
-        // The last reply may be lost with the connection.
         #expect(
-            result.exit == .exited(3) && result.output.contains(" replies had come, 1 of them errors"), "\(result)")
+            result.exit == .exited(3) && result.output.contains("3 replies had come, 1 of them errors"), "\(result)")
     }
 
     @Test("Arguments in quotes are bytes where asked for, and flags that exclude each other are refused")
