@@ -38,16 +38,16 @@ class Wrong(Exception):
     pass
 
 
+port_holders = collections.deque(maxlen=256)
+
+
 def free_port():
-    # Below those that the system gives to outgoing connections: one of them could take it before the server does.
-    while True:
-        port = random.randrange(10000, 32000)
-        with socket.socket() as s:
-            try:
-                s.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                pass
+    """The socket stays bound without listening, so that no other test takes the port between two lives of a node."""
+    holder = socket.socket()
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    port_holders.append(holder)
+    return holder.getsockname()[1]
 
 
 def stamp(text):
