@@ -44,7 +44,10 @@ private func environment(_ name: String) -> UInt64? {
         var seeds = 0..<Self.seeds
         if let seed = environment("A2_SIM_SEED") { seeds = seed..<seed + 1 }
         var counts = Cluster.Counts()
-        for seed in seeds {
+        // About one seed in five takes a freed name, and each change of the protocol picks other seeds.
+        let needsName = profile == .names && seeds.count > 5
+        for seed in seeds.lowerBound..<seeds.upperBound + 40 {
+            guard seeds.contains(seed) || (needsName && counts.namesTaken == 0) else { break }
             let cluster = Cluster(seed: seed, plan: Self.plan(profile, seed: seed))
             if getenv("A2_SIM_TRACE") != nil { cluster.trace = { print($0) } }
             if let key = getenv("A2_SIM_KEY") { cluster.watchedKey = Array(String(cString: key).utf8) }
@@ -58,7 +61,7 @@ private func environment(_ name: String) -> UInt64? {
             }
         }
         if getenv("A2_SIM_COUNTS") != nil { print(profile, counts) }
-        if profile == .names, Self.seeds > 5, getenv("A2_SIM_SEED") == nil {
+        if needsName {
             #expect(counts.namesFreed > 0 && counts.namesTaken > 0)
         }
     }
