@@ -167,6 +167,14 @@ static int run_script(lua_State *lua) {
     return 0;
 }
 
+// The collector allocates when it shrinks the table of strings. Outside lua_pcall, Lua ends the process if that is refused.
+static void collect(a2_script_state *state) {
+    size_t memory_max = state->memory_max;
+    state->memory_max = SIZE_MAX;
+    lua_gc(state->lua, LUA_GCCOLLECT, 0);
+    a2_script_set_memory_max(state, memory_max);
+}
+
 static void release_large(a2_script_state *state) {
     a2_lua_shrink(state, &state->reply, buffer_kept);
     a2_lua_shrink(state, &state->call_bytes, buffer_kept);
@@ -191,7 +199,7 @@ a2_script_outcome a2_script_execute(a2_script_state *state, const a2_script_run 
     if (state->outcome == a2_script_ended) {
         lua_sethook(lua, look_up, LUA_MASKCOUNT, instructions_between_looks);
     } else if (status != 0) {
-        if (status == LUA_ERRMEM) lua_gc(lua, LUA_GCCOLLECT, 0);
+        if (status == LUA_ERRMEM) collect(state);
         lua_pushvalue(lua, on_failure);
         lua_insert(lua, -2);
         if (lua_pcall(lua, 1, 0, 0) != 0) {
@@ -203,7 +211,7 @@ a2_script_outcome a2_script_execute(a2_script_state *state, const a2_script_run 
     lua_settop(lua, bottom);
     state->run = NULL;
     // Lua collects when its memory has doubled, which the limit would not allow any more.
-    if (state->memory > state->memory_max / 2) lua_gc(lua, LUA_GCCOLLECT, 0);
+    if (state->memory > state->memory_max / 2) collect(state);
     if (reply->start == NULL) {
         reply->start = state->reply.start;
         reply->count = state->reply.count;
@@ -307,6 +315,6 @@ void a2_script_set_memory_max(a2_script_state *state, size_t memory_max) {
 size_t a2_script_memory(const a2_script_state *state) { return state->memory; }
 
 void a2_script_collect(a2_script_state *state) {
-    lua_gc(state->lua, LUA_GCCOLLECT, 0);
+    collect(state);
     release_large(state);
 }
