@@ -10,11 +10,11 @@ enum HelpOverview {
         ],
         "Look": [
             ":top": "what is wrong and why", ":events": "what happened when", ":past": "the last hour's figures",
-            ":memory": "what fills it, by prefix", ":hot": "the keys used most", ":clients": "who is there, who waits",
+            ":memory": "what fills it, by prefix", ":hot": "the keys used most", ":clients": "connected and blocked",
             ":slow": "the slowest commands",
         ],
         "Cluster": [
-            ":nodes": "who is there", ":lag": "who is behind whom", ":map": "who sends to whom",
+            ":nodes": "the members", ":lag": "lag between nodes", ":map": "links of nodes",
             ":probe": "time a write's way",
             ":digest": "which keys differ", ":diff KEY": "a key on every node", ":meta KEY": "its stamps and parts",
             ":versions": "the vector clocks",
