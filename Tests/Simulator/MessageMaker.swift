@@ -118,10 +118,10 @@ public struct MessageMaker {
         let partition = random.below(256)
         let hello = Hello(
             lowestProtocol: UInt8(random.below(4)), highestProtocol: UInt8(4 + random.below(4)),
-            identity: try identity(), nonce: wide(), horizon: stamp(), isUnsure: flag())
+            identity: try identity(), nonce: wide(), horizon: stamp(), isUnsure: flag(), companions: [1, .max])
         let challenge = Challenge(
             protocolVersion: UInt8(random.below(4)), identity: try identity(), horizon: stamp(),
-            isUnsure: flag(), knowsDialler: flag())
+            isUnsure: flag(), knowsDialler: flag(), companions: [2])
         let proof = LinkProof(place: LinkPlace(name: text(), socket: text()), code: bytes())
         let refusal = Refusal(RefusalCode.allCases[random.below(RefusalCode.allCases.count)], text())
         let entries = [try entry(), try entry()]

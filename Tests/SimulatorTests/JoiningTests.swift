@@ -1,4 +1,7 @@
 /// What becomes of data that a node has from before it met others.
+import Commands
+import Core
+import RESP
 import Testing
 
 @testable import Simulator
@@ -48,6 +51,24 @@ import Testing
         }
         #expect(scenario.rest() == [])
         for key in Self.keys { #expect(scenario.shown(key.name) == [key.together], "\(key.name)") }
+    }
+
+    @Test("The members refuse a node that an expelled node has let in, and it stops taking writes")
+    func letInByExpelled() {
+        let scenario = Scenario([[1, 2], [0, 2], [0, 1]])
+        scenario.pass(1500)
+        let cuts = [(0, 2), (1, 2), (0, 3), (1, 3)]
+        for (left, right) in cuts { scenario.part(left, right) }
+        scenario.node(0).replicator.request(.expel(node: 3, isForced: false, isDead: false), scenario.cluster.moment(0))
+        scenario.run(2, "SET unseen 1", later: 1000)
+        scenario.cluster.start(3, seeds: [2])
+        scenario.runUntilTaken(3, "SET own 1")
+        for (left, right) in cuts { scenario.join(left, right) }
+        scenario.pass(20_000)
+        #expect(scenario.run(0, "EXISTS unseen own") == .integer(0))
+        #expect(text(scenario.run(3, "SET own 2")).contains("READONLY"))
+        #expect(scenario.run(0, "INCR own") == .integer(1))
+        #expect(scenario.cluster.failures.allSatisfy { $0.contains("was expelled") }, "\(scenario.cluster.failures)")
     }
 
     @Test("Two nodes that were alone have the sum of their counts")

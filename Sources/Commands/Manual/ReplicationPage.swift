@@ -159,8 +159,8 @@ public enum ReplicationPage {
                 "Both sides go on, reads and writes. When they meet again each takes in what it missed, and the "
                     + "rules below decide where both changed one key. Nothing has to be done. Do not expel nodes "
                     + "that serve clients on the other side: what they wrote since is lost to the cluster. "
-                    + "Stop an expelled node before you add a node that can reach it: the new node would take writes "
-                    + "from it that the members never get."
+                    + "The members also refuse a new node that only an expelled node has let in: stop the expelled node, "
+                    + "then start the new one empty."
             ]
         ),
         (

@@ -40,7 +40,7 @@ extension Replicator {
             case .opened:
                 // What is said of us is to be of now.
                 link.handshake = handshake(link.handshake.role)
-                if let hello = link.handshake.start() { link.send(hello) }
+                if let hello = link.handshake.start(companions: companions) { link.send(hello) }
             case .refused(let refusal, let isTheirs, _):
                 if refusal.code == .malformedMessage, !isTheirs {
                     logRefusal("refused a stranger: \(refusal.text)", &complaints.strangers, now)
@@ -64,10 +64,16 @@ extension Replicator {
         return Stamp(tick: max(latest, stability.cut.tick, now << Stamp.counterBits), replica: replica).asCut
     }
 
+    var companions: [UInt128] {
+        let met = peers.map(\.identity.incarnation) + onDisk.resumePoints.map(\.incarnation)
+        return Set(members.present.map(\.incarnation) + met).subtracting([incarnation]).sorted()
+    }
+
     /// What the handshake has to know of the other peers.
     private var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
         facts.horizon = horizon
+        facts.companions = companions
         facts.connected = links.filter(\.isEstablished).compactMap(\.peer)
         facts.resumePoints = peers.compactMap { peer in
             peer.resumePosition.map {

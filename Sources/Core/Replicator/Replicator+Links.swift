@@ -85,7 +85,7 @@ extension Replicator {
             number: number, target: target, place: address, handshake: handshake(.dialler), sealed: sealed, now)
         links.append(link)
         if let sealed = link.sealed { return sealed.start() }
-        if let hello = link.handshake.start() { link.send(hello) }
+        if let hello = link.handshake.start(companions: companions) { link.send(hello) }
     }
 
     /// `socket` is this end of the connection, "ip:port".
@@ -270,6 +270,7 @@ extension Replicator {
             // Of a life that a crash has ended, perhaps, and lost with it; the versions that follow say what there is.
             if let peer = link.peer { held.removeAll(origin: peer.replica) }
             link.receiving.receivedPosition = position
+            if position < link.receiving.appliedPosition { forgetPositions(link) }
         case .heartbeat(let heartbeat): receive(heartbeat, link, now)
         case .quotas(let messages): receive(messages, link, now)
         case .entrance(let entrance): link.entrance = entrance

@@ -15,6 +15,16 @@ extension Replicator {
         link.receiving.awaitsVersions = true
     }
 
+    /// The peer's directory was set back, and its window with it: former positions would acknowledge new writes.
+    func forgetPositions(_ link: PeerLink) {
+        link.receiving.appliedPosition = 0
+        link.receiving.acknowledgedPosition = 0
+        link.receiving.durable = DurableProgress(0)
+        guard let peer = link.peer else { return }
+        change(peer.replica) { ($0.resumePosition, $0.resumeOnDisk) = (nil, nil) }
+        onDisk.resumePoints.removeAll { $0.replica == peer.replica }
+    }
+
     func receiveFrames(_ link: PeerLink, position: UInt64, _ bytes: ByteView, _ now: Moment) {
         var rest = bytes
         while !rest.isEmpty {

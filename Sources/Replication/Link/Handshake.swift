@@ -34,8 +34,8 @@ public enum HandshakeRole: Sendable {
 }
 
 public struct Handshake: Sendable {
-    public static let lowestProtocol: UInt8 = 6
-    public static let highestProtocol: UInt8 = 6
+    public static let lowestProtocol: UInt8 = 7
+    public static let highestProtocol: UInt8 = 7
 
     private enum State: Sendable {
         case start
@@ -92,11 +92,11 @@ public struct Handshake: Sendable {
     }
 
     /// What the dialler says first; the acceptor says nothing.
-    public mutating func start() -> LinkMessage? {
+    public mutating func start(companions: [UInt128] = []) -> LinkMessage? {
         guard role == .dialler, case .start = state else { return nil }
         let hello = Hello(
             lowestProtocol: protocols.lowerBound, highestProtocol: protocols.upperBound, identity: own, nonce: nonce,
-            horizon: horizon, isUnsure: isUnsure)
+            horizon: horizon, isUnsure: isUnsure, companions: companions)
         state = .challengeAwaited
         return .hello(hello)
     }
@@ -159,7 +159,7 @@ public struct Handshake: Sendable {
         let version = min(hello.highestProtocol, protocols.upperBound)
         let challenge = Challenge(
             protocolVersion: version, identity: own, horizon: horizon, isUnsure: isUnsure,
-            knowsDialler: facts.knows(theirs))
+            knowsDialler: facts.knows(theirs), companions: facts.companions)
         state = .consentAwaited(hello, challenge)
         return .challenge(challenge)
     }
@@ -171,6 +171,7 @@ public struct Handshake: Sendable {
         try HandshakeFacts.checkDuplicate(theirs, own)
         try facts.check(theirs)
         try facts.checkPast(theirs, isUnsure: hello.isUnsure)
+        try facts.checkCompanions(hello.companions, of: theirs)
         state = .over
         let resume = facts.resumePoint(of: theirs)
         let peer = EstablishedPeer(
@@ -202,6 +203,7 @@ public struct Handshake: Sendable {
         let mustWait = challenge.horizon.isZero ? facts.mayBeLetIn : facts.isBeingLetIn
         if mustWait, !facts.knows(theirs) { throw .notYet(own) }
         try facts.checkPast(theirs, isUnsure: challenge.isUnsure)
+        try facts.checkCompanions(challenge.companions, of: theirs)
         state = .welcomeAwaited(theirs, version: challenge.protocolVersion, horizon: challenge.horizon)
         return .consent
     }

@@ -26,6 +26,8 @@ public struct HandshakeFacts: Sendable {
     public var mayBeLetIn = false
     /// This node has no cluster, and another peer, which has one, has this node's proof.
     public var isBeingLetIn = false
+    /// The incarnations of the nodes that this node counts as members, or has linked with.
+    public var companions: [UInt128] = []
 
     public init(
         table: MemberTable = MemberTable(), connected: [PeerIdentity] = [], resumePoints: [ResumePoint] = []
@@ -44,6 +46,19 @@ public struct HandshakeFacts: Sendable {
     func check(_ theirs: PeerIdentity) throws(Refusal) {
         try checkGone(theirs)
         for other in connected { try Self.checkDuplicate(theirs, other) }
+    }
+
+    /// A node that only an expelled node has let in holds writes that the cut here has passed without them. If a member has
+    /// let it in too, that member's table names it soon.
+    func checkCompanions(_ companions: [UInt128], of theirs: PeerIdentity) throws(Refusal) {
+        if knows(theirs) { return }
+        for entry in table.entries where entry.status == .expelled {
+            guard companions.contains(where: { Incarnation.isOfOneDirectory($0, entry.incarnation) }) else { continue }
+            throw Refusal(
+                .expelled,
+                "\(theirs.label) has joined \(entry.label), which was expelled, and no member has reported it: if this "
+                    + "lasts, stop the expelled node, then start the new one with an empty data directory")
+        }
     }
 
     /// It has written under a name that another incarnation has used: its stamps would pass for the other's.

@@ -106,11 +106,14 @@ public struct Hello: Equatable, Sendable {
     public var horizon: Stamp
     /// The dialler has taken writes without having heard of its own past from all peers.
     public var isUnsure: Bool
+    /// See `HandshakeFacts.companions`.
+    public var companions: [UInt128]
 
     public init(
         lowestProtocol: UInt8, highestProtocol: UInt8, identity: PeerIdentity, nonce: UInt128,
-        horizon: Stamp = .zero, isUnsure: Bool = false
+        horizon: Stamp = .zero, isUnsure: Bool = false, companions: [UInt128] = []
     ) {
+        self.companions = companions
         self.horizon = horizon
         self.isUnsure = isUnsure
         self.lowestProtocol = lowestProtocol
@@ -129,11 +132,13 @@ public struct Challenge: Equatable, Sendable {
     public var isUnsure: Bool
     /// The acceptor's cluster has heard of the dialler, under this incarnation.
     public var knowsDialler: Bool
+    public var companions: [UInt128]
 
     public init(
         protocolVersion: UInt8, identity: PeerIdentity, horizon: Stamp = .zero, isUnsure: Bool = false,
-        knowsDialler: Bool = false
+        knowsDialler: Bool = false, companions: [UInt128] = []
     ) {
+        self.companions = companions
         self.horizon = horizon
         self.isUnsure = isUnsure
         self.knowsDialler = knowsDialler

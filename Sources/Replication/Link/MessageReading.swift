@@ -94,6 +94,12 @@ extension LinkMessage {
         }
     }
 
+    private static func companions(_ reader: inout ByteReader, version: UInt8) -> [UInt128] {
+        // The message of version 6 ends here. The handshake refuses it by its number.
+        if version == 6, reader.isAtEnd { return [] }
+        return (0..<reader.count()).map { _ in reader.littleEndian(UInt128.self) }
+    }
+
     private static func handshake(_ kind: MessageKind, _ reader: inout ByteReader) -> LinkMessage? {
         switch kind {
         case .hello:
@@ -106,7 +112,7 @@ extension LinkMessage {
             return .hello(
                 Hello(
                     lowestProtocol: lowest, highestProtocol: highest, identity: identity, nonce: nonce,
-                    horizon: horizon, isUnsure: isUnsure))
+                    horizon: horizon, isUnsure: isUnsure, companions: companions(&reader, version: highest)))
         case .challenge:
             let version = reader.byte()
             guard let identity = reader.identity() else { return nil }
@@ -115,7 +121,7 @@ extension LinkMessage {
             return .challenge(
                 Challenge(
                     protocolVersion: version, identity: identity, horizon: horizon, isUnsure: isUnsure,
-                    knowsDialler: knowsDialler))
+                    knowsDialler: knowsDialler, companions: companions(&reader, version: version)))
         case .consent: return .consent
         case .greeting:
             let version = reader.byte()

@@ -167,12 +167,16 @@ extension ByteBuffer {
             append(littleEndian: hello.nonce)
             append(littleEndian: hello.horizon.rawValue)
             append(UInt8(hello.isUnsure ? 1 : 0))
+            append(varint: hello.companions.count)
+            for incarnation in hello.companions { append(littleEndian: incarnation) }
         case .challenge(let challenge):
             append(challenge.protocolVersion)
             append(challenge.identity)
             append(littleEndian: challenge.horizon.rawValue)
             append(UInt8(challenge.isUnsure ? 1 : 0))
             append(UInt8(challenge.knowsDialler ? 1 : 0))
+            append(varint: challenge.companions.count)
+            for incarnation in challenge.companions { append(littleEndian: incarnation) }
         case .consent: break
         case .welcome(let resume):
             append(UInt8(resume == nil ? 0 : 1))
