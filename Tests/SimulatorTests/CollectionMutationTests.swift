@@ -36,6 +36,9 @@
                 "a write to one type removes the other", .keepsOtherTypes, "0 HSET k f v; 1 SADD k a; sync; 0 HDEL k f",
                 "EXISTS k", "0"),
             Rule(
+                "a PFADD that comes early still counts", .dropsEarlyRaises,
+                "0 PFADD k a; 0>1; 1 PFADD k b; 1>2; 2 PFADD k c", "PFCOUNT k", "3"),
+            Rule(
                 "an expired field stays until the settle cut has passed", .reclaimsByClock,
                 "0 HSET k g v; 0 HSETEX k PX 500 FIELDS 1 f v; sync; 1 HPERSIST k FIELDS 1 f; sweep", "HLEN k", "2"),
             Rule(

@@ -64,8 +64,14 @@ extension Conflict {
             "Visitors of a known key add up", before: ["PFADD k a b"],
             ["1 PFADD k x a", "2 PFADD k y", "1 PFADD k v", "2 PFADD k z"], shows: ["PFCOUNT k": "6"]),
         Conflict(
-            "PFADD ‖ DEL: unlike in P2, unseen visitors stay", before: ["PFADD k e1"], ["1 PFADD k e2", "2 DEL k"],
-            shows: ["PFCOUNT k": "1"]),
+            "P2: PFADD ‖ DEL", before: ["PFADD k e1"], ["1 PFADD k e2", "2 DEL k"],
+            shows: ["PFCOUNT k": "0", "EXISTS k": "0"]),
+        Conflict(
+            "P2, dense", before: ["PFADD k e1", "PFDEBUG TODENSE k"], ["1 DEL k", "2 PFADD k e2"],
+            shows: ["PFCOUNT k": "0", "EXISTS k": "0"]),
+        Conflict(
+            "P1, dense", before: ["PFADD k", "PFDEBUG TODENSE k"], ["1 PFADD k x", "2 PFADD k y"],
+            shows: ["PFCOUNT k": "2"]),
     ]
 
     private static let wholeCollections = [

@@ -69,6 +69,13 @@ public struct Delta: Equatable, Sendable {
 
     public init() {}
 
+    /// As a cell keeps them: a PFADD behind a clear creates the key.
+    var keptPatches: NewPatches? {
+        guard clears, var patches, patches.operations.allSatisfy(\.needsValue) else { return patches }
+        patches.operations.insert(.raise([]), at: 0)
+        return patches
+    }
+
     /// It removes, and does nothing else: all that can be said of a whole collection.
     public var isClear: Bool {
         var rest = self
@@ -157,7 +164,7 @@ extension KeyState {
             new.yields = base.yields
             cell.insert(new)
         }
-        if admitted, let patches = delta.patches {
+        if admitted, let patches = delta.keptPatches {
             cell.insert(
                 Patch(stamp: frame.stamp, target: patches.target.stamp, operations: patches.operations))
         }

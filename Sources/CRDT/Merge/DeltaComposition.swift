@@ -71,6 +71,7 @@ extension KeyState {
         if delta.clears { state.clear { _ in true } }
         var rest = delta
         rest.clears = false
+        rest.patches = delta.keptPatches
         let frame = FrameContext(
             stamp: author.stamp, dependencies: Versions(), prev: .zero, cut: author.announcedCut)
         var receiver = MergeContext()

@@ -87,6 +87,12 @@ public struct Faults: OptionSet, Sendable {
     public static let keepsOvertakenGroups = Faults(rawValue: 1 << 22)
     /// No rule is left out, but every collection is walked and freed in slices, as large ones are.
     public static let takesLargePaths = Faults(rawValue: 1 << 23)
+    /// A PFADD that creates a key removes the PFADDs that have overtaken the key's first one.
+    public static let dropsEarlyRaises = Faults(rawValue: 1 << 24)
+    /// A cell settles although the stamp of its write decides between two types.
+    public static let settlesContested = Faults(rawValue: 1 << 25)
+    /// A partition goes on settling while a snapshot walks it.
+    public static let settlesWhileWalked = Faults(rawValue: 1 << 26)
 }
 
 /// The receiver's side of a merge: what it has applied in the partition, and what it remembers of removes

@@ -76,7 +76,15 @@ public struct Cell: Equatable, Sendable {
         bases.isEmpty && patches.isEmpty && runs.isEmpty && resets.isEmpty && settledSum == nil
     }
 
-    public var exists: Bool { !bases.isEmpty || !patches.isEmpty || hasIncrements }
+    public var exists: Bool { !bases.isEmpty || hasIncrements || patches.contains { !$0.needsValue } }
+
+    /// What PFADDs have raised of a HyperLogLog that is not here.
+    public var strayRegisters: [UInt8] {
+        if exists { return [] }
+        var stray: [UInt8] = []
+        for case .raise(let registers) in patches.lazy.flatMap(\.operations) { stray += registers }
+        return stray
+    }
 
     public var hasIncrements: Bool { !runs.isEmpty || settledSum != nil }
 

@@ -30,6 +30,10 @@ public enum PatchOperation: Equatable, Sendable {
             }
     }
 
+    /// A PFADD to a HyperLogLog that was there makes no value by itself: so a concurrent DEL wins. The PFADD that creates
+    /// the key begins with a raise of no registers.
+    var needsValue: Bool { if case .raise(let registers) = self { !registers.isEmpty } else { false } }
+
     /// How long a value of `count` bytes is afterwards.
     private func length(from count: Int) -> Int {
         switch self {
@@ -95,6 +99,8 @@ public struct Patch: Equatable, Sendable {
     /// The dot of the base it belongs to; zero for none. When that base is gone the patch stands alone.
     public var target: Stamp
     public var operations: [PatchOperation]
+
+    var needsValue: Bool { operations.allSatisfy(\.needsValue) }
 
     public init(stamp: Stamp, target: Stamp, operations: [PatchOperation]) {
         self.stamp = stamp

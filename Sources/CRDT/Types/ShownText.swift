@@ -63,7 +63,7 @@ struct ShownText {
 
 extension Cell {
     /// What GET shows; nil when there is nothing.
-    public var visible: [UInt8]? { shown.spelled }
+    public var visible: [UInt8]? { exists ? shown.spelled : nil }
 
     /// See `ShownText.isSaturated`. Such a sum stays one when everything has settled: as a value, it would have forgotten by
     /// how much it is too large, and nodes that have not settled it yet would take another amount from it.
@@ -116,7 +116,7 @@ extension Cell {
         if bases.count == 1, bases[0].yields, bases[0].dot <= cut, patches.isEmpty { bases[0].yields = false }
         if patches.isEmpty { return settleRuns(cut) }
         if hasIncrements { return settleInOrder(cut) }
-        guard let first = patches.first, first.stamp <= cut else { return }
+        guard let first = patches.first, first.stamp <= cut, exists else { return }
         if bases.isEmpty { bases = [CellBase(dot: .zero, value: [])] }
         for index in patches.indices where patches[index].stamp <= cut {
             let patch = patches[index]
