@@ -36,6 +36,8 @@ extension EndToEnd {
                 })
             _ = try first.call("SADD", "both", "a")
             _ = try second.call("SET", "both", "b")
+            _ = try first.call("SET", "{both}reversed", "b")
+            _ = try second.call("SADD", "{both}reversed", "a")
             _ = try first.call("A2.LINK", "2", "UP")
             try mesh.waitUntilEqual()
             _ = try snapshot("save", "--node", node, "-o", directory.file("two.a2s"))
@@ -43,7 +45,9 @@ extension EndToEnd {
                 "export-rdb", directory.file("two.a2s"), "-o", directory.file("dump.rdb"), "--rdb-version", "10")
             let redis = try ServerProcess.start(
                 .redis, ServerProcess.Options(settings: [(name: "dir", value: directory.path)]))
-            #expect(try redis.connect().call("TYPE", "both").string == "set")
+            for key in ["both", "{both}reversed"] {
+                #expect(try redis.connect().call("TYPE", key) == first.call("TYPE", key))
+            }
         }
     }
 }

@@ -121,7 +121,8 @@ import Testing
 
     private func command(_ family: Int, _ random: inout SeededRandom) -> String {
         let die = random.below(100)
-        let patterns = die < 18 ? Self.ofAnyKey : Self.families[(die < 23 ? die : family) % Self.families.count]
+        let patterns =
+            die < 18 ? Self.ofAnyKey : Self.families[(die < 23 || family % 7 == 6 ? die : family) % Self.families.count]
         let words = patterns[random.below(patterns.count)].split(separator: " ")
         return words.map { word in Self.choices[word].map { $0[random.below($0.count)] } ?? word }.joined(
             separator: " ")

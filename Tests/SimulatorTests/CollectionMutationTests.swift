@@ -8,7 +8,7 @@
     @testable import Simulator
 
     @Suite struct CollectionMutationTests {
-        /// A step is "node command", "0>1" for the frames of one node to another, "sync", or "sweep" for node 0 a second later.
+        /// A step is "node command", "0>1" for the frames of one node to another, "sync", "settle", or "sweep" for node 0 a second later.
         struct Rule: Sendable, CustomStringConvertible {
             let description: String
             let faults: Faults
@@ -33,8 +33,11 @@
                 "an LTRIM waits for the pushes it saw", .noPendingClear, "0 RPUSH k a b c; 0>1; 1 LTRIM k 2 2; 1>2",
                 "LRANGE k 0 -1", "c"),
             Rule(
-                "a write to one type removes the other", .keepsOtherTypes, "0 HSET k f v; 1 SADD k a; sync; 0 HDEL k f",
+                "a write to one type removes the other", .keepsOtherTypes, "1 SADD k a; 0 HSET k f v; sync; 0 HDEL k f",
                 "EXISTS k", "0"),
+            Rule(
+                "settling does not change which type shows", .settlesContested,
+                "0 SET k v; 1 SADD k a; 0 EXPIRE k 9000; sync; settle", "TYPE k", "set"),
             Rule(
                 "a PFADD that comes early still counts", .dropsEarlyRaises,
                 "0 PFADD k a; 0>1; 1 PFADD k b; 1>2; 2 PFADD k c", "PFCOUNT k", "3"),
@@ -61,6 +64,8 @@
                 let digits = step.prefix(3).compactMap(\.wholeNumberValue)
                 if step == "sync" {
                     regions.deliverAmongMembers()
+                } else if step == "settle" {
+                    regions.settle()
                 } else if step == "sweep" {
                     regions.run(0, "PING", later: 1000)
                     _ = regions.simulation.nodes[0].executor.maintain(Slots.partition(Regions.key), bucketsMax: 100)

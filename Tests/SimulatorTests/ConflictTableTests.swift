@@ -109,7 +109,7 @@ import Testing
     }
 
     @Test(
-        "U6: of two types under one key the collection is visible, and the next write removes the other",
+        "U6: of two types under one key the later is visible, and the next write removes the other",
         arguments: sizes)
     func u6(size: Int) {
         var regions = regions(size)
@@ -118,8 +118,11 @@ import Testing
         regions.run(0, "SADD l x")
         regions.run(1, "SET l v")
         expect(regions, "set {x}")
-        expect(regions, key: "l", "set {x}")
-        regions.run(0, "SREM l x")
+        expect(regions, key: "l", "'v'")
+        regions.run(0, "SREM k x")
+        regions.run(0, "PEXPIRE l 1")
+        regions.run(0, "PING", later: 10)
+        expect(regions, "nothing")
         expect(regions, key: "l", "nothing")
     }
 

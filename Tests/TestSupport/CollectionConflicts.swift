@@ -81,7 +81,11 @@ extension Conflict {
         Conflict(
             "E1 of a hash: PERSIST wins", before: ["HSET k f v", "PEXPIREAT k \(soon)"],
             ["1 PERSIST k", "2 PEXPIREAT k \(late)"], shows: ["TTL k": "-1"]),
-        Conflict("U6: of two types the collection shows", ["1 SADD k a", "2 SET k b"], shows: ["TYPE k": "set"]),
+        Conflict("U6: SADD ‖ a later SET", ["1 SADD k a", "2 SET k b"], shows: ["TYPE k": "string", "GET k": "b"]),
+        Conflict("U6: SET ‖ a later SADD", ["1 SET k b", "2 SADD k a"], shows: ["SMEMBERS k": "a"]),
+        Conflict(
+            "Of two types a remove counts as no write", ["1 HSET k f 1", "2 SADD k a", "1 HSET k g 1", "1 HDEL k g"],
+            shows: ["TYPE k": "set"]),
         Conflict(
             "U7: RENAME ‖ SADD", before: ["SADD k x"], ["1 RENAME k l", "2 SADD k y"],
             shows: ["SMEMBERS k": "y", "SMEMBERS l": "x"]),
@@ -94,6 +98,7 @@ extension Conflict {
     private static let large =
         padded(hashes, "HSET k") { "p\($0) v" } + padded(sets, "SADD k") { "p\($0)" }
         + padded(sortedSets, "ZADD k") { "9 p\($0)" } + padded(lists, "RPUSH k") { "p\($0)" }
+        + padded(wholeCollections.filter { $0.name.hasPrefix("U6") }, "SADD k") { "p\($0)" }
 
     private static func padded(_ rows: [Conflict], _ command: String, _ element: (Int) -> String) -> [Conflict] {
         let filling = ([command] + (0..<520).map(element)).joined(separator: " ")

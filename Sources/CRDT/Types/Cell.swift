@@ -95,6 +95,13 @@ public struct Cell: Equatable, Sendable {
         return latest
     }
 
+    /// The same without values that an undo has put back.
+    public var writtenByClient: Stamp {
+        bases.reduce(max(patches.last?.stamp ?? .zero, runs.last?.last ?? .zero)) { latest, base in
+            base.yields && base.rank == base.dot ? latest : max(latest, base.rank)
+        }
+    }
+
     // MARK: which base
 
     /// The base a patch made on `target` changes now, if it still has one.

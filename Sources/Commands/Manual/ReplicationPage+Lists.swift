@@ -49,8 +49,9 @@ extension ReplicationPage {
         ),
         (
             "Two types",
-            "A key that two nodes write as different types at the same time shows the first of: stream, sorted set, "
-                + "list, hash, set, string. The next write to the key removes what does not show."
+            "A key that two nodes write as different types at the same time shows the type with the latest write; a quota "
+                + "always shows. The next write to the key removes the other type. Without such a write the other type "
+                + "shows when the first expires."
         ),
         (
             "EXPIRE and EXPIRE",

@@ -95,7 +95,7 @@ public enum UndoPage {
                 "The node puts a key back only if it is still missing. A value or a field that a client writes on another node "
                     + "at the same time wins over the restored one, also across a cut link. Increments add to the restored "
                     + "number. Elements join the restored collection and share its deadline. Of two types under one name the "
-                    + "usual one shows: a2-replication(7).",
+                    + "client's shows.",
                 "Run one undo at a time. Two on different nodes would put the elements of a list back twice.",
             ]
         ),

@@ -14,6 +14,7 @@ extension Partition {
         if collection.pointee.type == .quota { quotas.counts.keys -= 1 }
         ownedBytes -= Collection.bytes
         releaseOrder(of: collection)
+        collection.forgetLatestWrites()
         let table = UnsafeMutablePointer<Table>.allocate(capacity: 1)
         table.moveInitialize(from: collection.table, count: 1)
         collection.deallocate()
@@ -79,6 +80,7 @@ extension Partition {
                     let collection = slot.entry.collection
                     collection.pointee.order?.deinitialize(count: 1)
                     collection.pointee.order?.deallocate()
+                    collection.forgetLatestWrites()
                     releaseOwned(in: collection.table, from: 0)
                     collection.deinitialize(count: 1)
                     collection.deallocate()

@@ -37,6 +37,8 @@ struct Collection: ~Copyable {
     var draftedCells = Chain()
     /// Of a list or a sorted set.
     var order: UnsafeMutablePointer<ElementOrder>?
+    /// Nil until the key holds another type too.
+    var latestWrites: UnsafeMutablePointer<LatestWrites>?
 
     enum Writes {
         case none

@@ -91,6 +91,7 @@ public struct CollectionHandle {
         // One that is there is written anew where another node may be removing it.
         if !isNew, key.partition.pointee.isSole { return false }
         noteWrite(isNews: isNew)
+        collection.noteWritten(member.hash)
         member.set(.bytes(.empty))
         return isNew
     }

@@ -1,4 +1,4 @@
-/// What a key's name means where there are collections. Which of several values a reader sees: see PartitionCollections.
+/// What a key's name means where there are collections. Which of several values a reader sees: see ContestedKeys.
 import Base
 import CRDT
 
@@ -71,6 +71,7 @@ extension KeyHandle {
     func setCollectionDeadline(_ milliseconds: Int64) {
         guard let collection = shownCollection()?.entry.collection else { return }
         partition.pointee.touch(collection)
+        if collection.pointee.isContested { deleteOthers(collection) }
         collection.pointee.mayHaveDeadline = true
         collection.pointee.writes = .changes
         var text = ByteBuffer(capacity: 24)
@@ -152,21 +153,6 @@ extension KeyHandle {
         return CollectionHandle(key: self, collection: collection)
     }
 
-    /// Removes what another region wrote under the key's name as another type.
-    private func deleteOthers(_ winner: UnsafeMutablePointer<Collection>) {
-        if partition.pointee.receiver.faults.contains(.keepsOtherTypes) { return }
-        for type in ValueType.allCases where type != .string && type != winner.pointee.type {
-            guard let other = partition.pointee.findCollection(type, database, name, hash) else { continue }
-            if other.entry.collection.hasAnythingToRemove {
-                partition.pointee.flush(other.entry.collection, &context.pointee)
-            }
-        }
-        guard let position = slot, !position.entry.isDeletedByDraft,
-            partition.pointee.state(of: position.entry).exists(at: context.pointee.nowMilliseconds)
-        else { return }
-        context.pointee.drafts = true
-        draftDelete(position)
-    }
 }
 
 extension UnsafeMutablePointer<Partition> {
@@ -190,6 +176,7 @@ extension UnsafeMutablePointer<Partition> {
         if place.part == .deadline { collection.pointee.mayHaveDeadline = true }
         let hash = place.part == .deadline ? collection.pointee.table.deadlineHash : pointee.hash(of: place.element)
         if place.part == .element { pointee.leaveOrder(of: collection, place.element, hash) }
+        collection.noteWritten(hash)
         return KeyHandle(
             partition: self, context: context, database: place.database, collection: collection, hash: hash,
             name: place.element)

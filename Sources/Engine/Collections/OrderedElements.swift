@@ -13,6 +13,7 @@ extension CollectionHandle {
         noteWrite(isNews: isNews)
         let element = element(name)
         key.partition.pointee.leaveOrder(of: collection, name, element.hash)
+        collection.noteWritten(element.hash)
         return element
     }
 

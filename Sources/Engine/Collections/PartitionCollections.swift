@@ -1,7 +1,4 @@
 /// The collections of a partition: finding and making them, and what becomes of them when a frame has changed them.
-///
-/// A key has a string and a collection, or two collections, only after two regions have written different types at the same
-/// time. Readers see one of them (`winner`); the next write of a client to the key removes the others.
 import Base
 import CRDT
 
@@ -13,6 +10,10 @@ struct CollectionList {
     /// Deadlines that came from another node after they had passed, of collections that this one has written since.
     var outlived: [DatabaseKey] = []
     var overtaken: [OvertakenGroups] = []
+    /// A key here has held two types: see ContestedKeys.
+    var mayBeContested = false
+    /// Cells that would have settled but for that.
+    var contestedCells = WaitingKeys()
     /// Hashes that have fields with a deadline.
     var expiringHashes = 0
     /// Tables of large collections that are gone: their entries are freed in slices.
@@ -61,20 +62,6 @@ extension Partition {
         return tables[database].find(hash) { $0.address == winner.address }
     }
 
-    /// Of several values under one key, the one that readers see: the collection whose type comes last, else the string. What
-    /// decides is the same on every node whatever it has forgotten of the key's history, and costs nothing to find.
-    private func winner(
-        _ database: Int, _ key: ByteView, _ hash: UInt64, at unixMilliseconds: Int64
-    ) -> Entry? {
-        for type in ValueType.allCases.reversed() where type != .string {
-            guard let entry = findCollection(type, database, key, hash)?.entry else { continue }
-            if entry.collection.count > 0, !entry.collection.isExpired(at: unixMilliseconds) { return entry }
-        }
-        return tables[database].find(hash) {
-            $0.kind != .collection && $0.matches(key) && $0.holdsValue && !$0.isExpired(at: unixMilliseconds)
-        }?.entry
-    }
-
     /// The key's collection of this type. One that is not there is made, and goes again where nothing comes into it.
     mutating func makeCollection(
         _ type: ValueType, _ database: Int, _ key: ByteView, _ hash: UInt64, access: UInt32
@@ -95,21 +82,6 @@ extension Partition {
         noteNeighbours(database, key, hash)
         touch(collection)
         return collection
-    }
-
-    /// A key may have got a second value: each of its collections is told.
-    mutating func noteNeighbours(_ database: Int, _ key: ByteView, _ hash: UInt64) {
-        var entries = 0
-        _ = tables[database].find(hash) {
-            if $0.matches(key) { entries += 1 }
-            return false
-        }
-        if entries < 2 { return }
-        for type in ValueType.allCases where type != .string {
-            guard let found = findCollection(type, database, key, hash) else { continue }
-            found.entry.collection.pointee.isContested = true
-            touch(found.entry.collection)
-        }
     }
 
     /// To be called before a cell of the collection changes.
@@ -260,18 +232,4 @@ extension Partition {
     @inline(__always)
     public var hasAmendments: Bool { !collections.outlived.isEmpty || !collections.overtaken.isEmpty }
 
-    /// Of several values under one key readers see one, and the table counts one.
-    private mutating func showWinner(_ database: Int, _ key: ByteView, _ hash: UInt64) {
-        let table = changeableTable(database)
-        var entries: [Entry] = []
-        _ = table.pointee.find(hash) {
-            if $0.matches(key) { entries.append($0) }
-            return false
-        }
-        let winner = winner(database, key, hash, at: .min)
-        for entry in entries {
-            if entry.kind == .collection { entry.collection.pointee.isContested = entries.count > 1 }
-            if !entry.isDrafted { table.pointee.setGone(entry, entry.address != winner?.address) }
-        }
-    }
 }

@@ -154,7 +154,7 @@ extension KeyHandle {
     ) -> Bool {
         let settleCut = partition.pointee.settleCut
         if let entry = position?.entry, entry.hasDeadline, partition.pointee.hasSettledPast(entry) { return false }
-        guard var counter = counter(under: record, author, position) else { return false }
+        guard !hasRival, var counter = counter(under: record, author, position) else { return false }
         counter.modified = max(counter.modified, stamp)
         if record.clears {
             let author = copy author

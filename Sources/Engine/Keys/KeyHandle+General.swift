@@ -72,6 +72,7 @@ extension KeyHandle {
             present = number
         }
         guard let text = (present + amount).humanText else { throw .overflow }
+        deleteLosers()
         if drafts {
             draftIncrementFloat(to: text)
         } else if !compose([.incrementFloat(amount)]) {
@@ -149,9 +150,10 @@ extension Partition {
         if state.cell.bases.count > 1, isSole || state.modified <= settleCut, handle.place.part == .deadline {
             state = state.withLongestDeadline
         }
+        let isHeld = !isSole && handle.decidesContest(state)
         if isSole {
             state.settleAlone(over: position?.entry.countAlone?.modified)
-        } else {
+        } else if !isHeld {
             state.settle(settleCut)
         }
         if state.isBlank {
@@ -183,6 +185,8 @@ extension Partition {
         // What is settled stays as it is until the next write: only other types keep the general form then.
         if !isSole, state.modified > settleCut {
             unsettled.insert(DatabaseKey(handle.place))
+        } else if isHeld {
+            collections.contestedCells.insert(DatabaseKey(handle.place))
         }
     }
 }

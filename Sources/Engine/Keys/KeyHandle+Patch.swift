@@ -8,6 +8,7 @@ import CRDT
 extension KeyHandle {
     /// APPEND. Returns the new length; the caller has checked the limit.
     public func append(_ suffix: ByteView) -> Int {
+        deleteLosers()
         if drafts, !suffix.isEmpty { return draftPatch(.append, at: 0, suffix) }
         guard let position = liveEntry() else {
             if !shortWay(nil), !suffix.isEmpty { return generalPatch(.append(suffix.array)) }
@@ -43,6 +44,7 @@ extension KeyHandle {
 
     /// SETRANGE: overwrites from `offset`, zeroes in between. Returns the new length.
     public func overwrite(at offset: Int, _ bytes: ByteView) -> Int {
+        deleteLosers()
         if drafts { return draftPatch(.overwrite, at: offset, bytes) }
         guard let position = liveEntry() else {
             if !shortWay(nil) { return generalPatch(.overwrite(offset: offset, bytes: bytes.array)) }
@@ -62,6 +64,7 @@ extension KeyHandle {
 
     /// SETBIT. The caller has read the old bit.
     public func setBit(at offset: Int, to bit: Bool) {
+        deleteLosers()
         if drafts {
             _ = draftPatch(bit ? .setBit : .clearBit, at: offset, .empty)
             return
@@ -98,6 +101,7 @@ extension KeyHandle {
     /// PFADD and PFMERGE: raises registers of the HyperLogLog that the value is, or of a new one; three bytes for each, as
     /// `HyperLogLog` has them.
     public func raise(_ registers: ByteView) {
+        deleteLosers()
         let early = earlyRegisters
         if early.isEmpty { return writeRaise(registers) }
         (early + registers.array).withView { writeRaise($0) }

@@ -141,6 +141,7 @@ extension KeyHandle {
     @inline(__always)
     public func increment(by amount: Int64) throws(IncrementFailure) -> Int64 {
         if isCollection { throw .wrongType }
+        deleteLosers()
         if drafts { return try draftIncrement(by: amount) }
         let position = writtenPosition()
         var record = PlainRecord(place)
@@ -260,6 +261,7 @@ extension KeyHandle {
     /// lies in the future.
     public func setDeadline(milliseconds: Int64) {
         guard let position = liveEntry() else { return setCollectionDeadline(milliseconds) }
+        deleteLosers()
         if drafts { return draftDeadline(milliseconds, position) }
         guard shortWay(position) else { return generalDeadline(milliseconds) }
         let entry = position.entry

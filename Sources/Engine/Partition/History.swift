@@ -6,7 +6,7 @@ public struct History: Equatable, Sendable {
     /// Strings in general form that will settle.
     public var unsettledStrings = 0
     /// Strings that keep their history until the next write: they stand beside what a deadline hides, or merging took a sum
-    /// out of Int64.
+    /// out of Int64, or their key holds two types.
     public var keptStrings = 0
     public var deferredKeys = 0
     public var pendingClears = 0
@@ -34,10 +34,11 @@ extension Partition {
         for database in 0..<databaseCount {
             var position: UInt64? = 0
             while let at = position {
-                position = visitCells(database, from: at) { _, slot in
+                position = visitCells(database, from: at) { place, slot in
                     guard let state = slot.entry.unsettledState else { return }
                     // What a node that is alone has counted in fractions.
                     if isSole, state.isCountAlone, !state.cell.isSaturated { return }
+                    if collections.contestedCells.contains(DatabaseKey(place)) { return history.keptStrings += 1 }
                     let living = state.living(at: settleCut.unixMilliseconds)
                     if state.modified <= settleCut, living.cell.exists,
                         living != state || state.cell.isSaturated

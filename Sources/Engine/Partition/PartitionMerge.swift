@@ -207,6 +207,7 @@ extension Partition {
 
     /// Forgets the history that no frame still in flight can ask for; of compact counters a share of them.
     public mutating func settleWhatIsStable(_ context: inout ExecutionContext) {
+        retryContestedCells()
         settleHistories(&context)
         settleCounters(&context)
         settleTouched(.zero)
@@ -238,6 +239,8 @@ struct WaitingKeys {
 
     var isEmpty: Bool { order.isEmpty }
     var count: Int { order.count }
+
+    func contains(_ key: DatabaseKey) -> Bool { members.contains(key) }
 
     mutating func insert(_ key: DatabaseKey) {
         guard members.insert(key).inserted else { return }

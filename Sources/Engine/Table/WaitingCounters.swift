@@ -154,7 +154,7 @@ extension Partition {
                 let handle = KeyHandle(
                     partition: partition, context: context, database: Int(place.database),
                     collection: partition.pointee.collection(of: table), hash: place.hash, name: name)
-                if counter.settle(cut), let shown = counter.shown {
+                if !handle.hasRival, counter.settle(cut), let shown = counter.shown {
                     partition.pointee.store(counter, shown: shown, at: position, for: handle)
                 } else {
                     partition.pointee.store(CompactCounter(entry).state, for: handle)

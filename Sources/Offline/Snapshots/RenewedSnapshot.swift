@@ -59,25 +59,30 @@ struct RenewedSnapshot: SnapshotSource {
     }
 
     private func renew(_ state: ByteView, _ partition: Int) throws(ToolFailure) -> [UInt8] {
+        // Under one stamp the other type might show.
+        let hidden = try VisibleKeys.hiddenValues(in: state, partition: partition, at: now)
+        func isShown(_ place: CellPlace) -> Bool {
+            hidden.isEmpty || !hidden.contains(DatabaseKey(place).collection ?? DatabaseKey(place))
+        }
         do throws(StateFailure) {
             var reader = try StateReader(state)
             var entries = ByteBuffer(capacity: state.count + 128)
             while let item = try reader.next() {
-                if case .entry(let entry) = item { renew(entry)?.encode(to: &entries) }
+                if case .entry(let entry) = item { renew(entry, isShown)?.encode(to: &entries) }
             }
             return StateExport.ofOneMoment(entries.view, stamp, partition: partition)
         } catch { throw .state(error, partition: partition) }
     }
 
     /// Nil for what does not show any more.
-    private func renew(_ entry: StateEntry) -> StateEntry? {
+    private func renew(_ entry: StateEntry, _ isShown: (CellPlace) -> Bool) -> StateEntry? {
         switch entry {
         case .plain(var plain):
             if let deadline = plain.deadline, deadline <= now { return nil }
             plain.stamp = stamp
-            return .plain(plain)
+            return isShown(plain.place) ? .plain(plain) : nil
         case .general(let place, let state):
-            return state.restamped(stamp, at: now).map { .general(place, $0) }
+            return isShown(place) ? state.restamped(stamp, at: now).map { .general(place, $0) } : nil
         case .name: return nil
         }
     }

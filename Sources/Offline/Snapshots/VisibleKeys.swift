@@ -53,8 +53,8 @@ enum VisibleKeys {
             guard cell.place.isInCollection, let key = DatabaseKey(cell.place).collection else { return }
             gathered[key, default: GatheredCollection()].add(cell)
         }
-        // Of several types under one name the last shows: Redis refuses a dump that has a name twice.
-        var shown: Set<DatabaseKey> = []
+        // Redis refuses a dump that has a name twice.
+        let hidden = gathered.isEmpty ? [] : try hiddenValues(in: state, partition: partition, at: now)
         for (key, collection) in gathered.sorted(by: { $0.key > $1.key }) {
             // A ledger shows as what is left of its quota.
             if key.database == QuotaLedger.database { continue }
@@ -62,7 +62,7 @@ enum VisibleKeys {
             else { continue }
             if let deadline = collection.deadline, deadline <= now {
                 losses.expired += 1
-            } else if !shown.insert(DatabaseKey(database: key.database, key: key.key)).inserted {
+            } else if hidden.contains(key) {
                 losses.concurrentValues += 1
             } else {
                 try key.key.withView { (name) throws(ToolFailure) in
@@ -76,7 +76,7 @@ enum VisibleKeys {
         var countedBefore = Losses()
         try forEachCell(in: state, partition: partition, at: now, &countedBefore) { (cell) throws(ToolFailure) in
             if cell.place.isInCollection { return }
-            if !shown.isEmpty, shown.contains(DatabaseKey(cell.place)) { return losses.concurrentValues += 1 }
+            if !hidden.isEmpty, hidden.contains(DatabaseKey(cell.place)) { return losses.concurrentValues += 1 }
             try body(
                 VisibleKey(
                     database: cell.place.database, name: cell.place.key, value: .string(cell.value),
@@ -84,7 +84,7 @@ enum VisibleKeys {
         }
     }
 
-    private static func forEachCell(
+    static func forEachCell(
         in state: ByteView, partition: Int, at now: Int64, _ losses: inout Losses,
         _ body: (VisibleCell) throws(ToolFailure) -> Void
     ) throws(ToolFailure) {
@@ -101,10 +101,14 @@ enum VisibleKeys {
         }
     }
 
-    fileprivate struct VisibleCell {
+    struct VisibleCell {
         let place: CellPlace
         let value: [UInt8]
         let deadline: Int64?
+        let written: Stamp
+
+        /// What the cell of a collection's deadline says; nil for never.
+        var collectionDeadline: Int64? { value.withView { $0.canonicalInteger }.flatMap { $0 > 0 ? $0 : nil } }
     }
 
     private static func cell(_ entry: StateEntry, at now: Int64, _ losses: inout Losses) -> VisibleCell? {
@@ -115,7 +119,7 @@ enum VisibleKeys {
                 return nil
             }
             let value = plain.integer.map { Array(String($0).utf8) } ?? plain.value.array
-            return VisibleCell(place: plain.place, value: value, deadline: plain.deadline)
+            return VisibleCell(place: plain.place, value: value, deadline: plain.deadline, written: plain.stamp)
         case .general(let place, let state):
             losses.unsettled += 1
             losses.concurrentValues += max(state.cell.bases.count - 1, 0)
@@ -123,7 +127,8 @@ enum VisibleKeys {
                 losses.expired += state.visible(at: .min) == nil ? 0 : 1
                 return nil
             }
-            return VisibleCell(place: place, value: value, deadline: state.deadline(at: now))
+            return VisibleCell(
+                place: place, value: value, deadline: state.deadline(at: now), written: state.cell.writtenByClient)
         case .name: return nil
         }
     }
@@ -137,7 +142,7 @@ private struct GatheredCollection {
 
     mutating func add(_ cell: VisibleKeys.VisibleCell) {
         if cell.place.part == .deadline {
-            deadline = cell.value.withView { $0.canonicalInteger }.flatMap { $0 > 0 ? $0 : nil }
+            deadline = cell.collectionDeadline
         } else {
             elements[cell.place.element.array] = cell.value
             if let deadline = cell.deadline { fieldDeadlines[cell.place.element.array] = deadline }

@@ -1,0 +1,92 @@
+/// The elements of a collection by the stamp of their latest write, for a key that holds two types (`ContestedKeys`).
+///
+/// The first contest walks the collection once. After that a write costs one insert, also when it removes the latest element.
+import Base
+import CRDT
+
+/// A binary heap. A stamp in it may be too high: the reader checks the first against its cell.
+struct LatestWrites {
+    typealias Write = (stamp: Stamp, hash: UInt64)
+
+    private var heap: [Write] = []
+
+    var count: Int { heap.count }
+
+    mutating func insert(_ write: Write) {
+        var place = heap.count
+        heap.append(write)
+        while place > 0, heap[(place - 1) / 2].stamp < write.stamp {
+            heap.swapAt(place, (place - 1) / 2)
+            place = (place - 1) / 2
+        }
+    }
+
+    mutating func removeLatest() -> Write? {
+        guard let last = heap.popLast() else { return nil }
+        guard let latest = heap.first else { return last }
+        heap[0] = last
+        var place = 0
+        while 2 * place + 1 < heap.count {
+            var child = 2 * place + 1
+            if child + 1 < heap.count, heap[child + 1].stamp > heap[child].stamp { child += 1 }
+            if heap[child].stamp <= last.stamp { break }
+            heap.swapAt(place, child)
+            place = child
+        }
+        return latest
+    }
+}
+
+extension UnsafeMutablePointer<Collection> {
+    /// To be called before the element with this hash is written.
+    @inline(__always)
+    func noteWritten(_ hash: UInt64) {
+        if pointee.latestWrites != nil { addToLatestWrites(hash) }
+    }
+
+    @inline(never)
+    private func addToLatestWrites(_ hash: UInt64) {
+        guard let writes = pointee.latestWrites else { return }
+        // By now these writes have paid for another walk.
+        if writes.pointee.count > 2 * pointee.table.count { return forgetLatestWrites() }
+        writes.pointee.insert((.distantFuture, hash))
+    }
+
+    func forgetLatestWrites() {
+        pointee.latestWrites?.deinitialize(count: 1)
+        pointee.latestWrites?.deallocate()
+        pointee.latestWrites = nil
+    }
+}
+
+extension Partition {
+    /// Of the elements that readers see at a time.
+    func latestWrite(in collection: UnsafeMutablePointer<Collection>, at unixMilliseconds: Int64) -> Stamp {
+        let writes = latestWrites(of: collection)
+        // A clock that is set back shows an expired field again.
+        var kept: [LatestWrites.Write] = []
+        defer { for write in kept { writes.pointee.insert(write) } }
+        while let write = writes.pointee.removeLatest() {
+            let cell = collection.table.pointee.find(write.hash) { hash(of: $0.key) == write.hash }
+            guard let entry = cell?.entry, entry.holdsValue else { continue }
+            if entry.written != write.stamp {
+                writes.pointee.insert((entry.written, write.hash))
+                continue
+            }
+            kept.append(write)
+            if !entry.isExpired(at: unixMilliseconds) { return write.stamp }
+        }
+        return .zero
+    }
+
+    private func latestWrites(of collection: UnsafeMutablePointer<Collection>) -> UnsafeMutablePointer<LatestWrites> {
+        if let writes = collection.pointee.latestWrites { return writes }
+        let writes = UnsafeMutablePointer<LatestWrites>.allocate(capacity: 1)
+        writes.initialize(to: LatestWrites())
+        visitCells(of: collection) { place, slot in
+            if place.part == .element { writes.pointee.insert((slot.entry.written, hash(of: place.element))) }
+        }
+        collection.pointee.latestWrites = writes
+        return writes
+    }
+}
