@@ -134,10 +134,28 @@ final class FleetNode {
 
     func join(_ state: [UInt8], fences: Versions, adoptsOwnPast: Bool = false) -> StateJoinOutcome {
         let outcome = state.withView { partition.pointee.joinState($0, &bench.context.pointee) }
+        takeOver(fences, adoptsOwnPast)
+        return outcome
+    }
+
+    /// The same by a `JoinWalk`. `cellsLeft`: what its last step had to join one by one.
+    func walk(_ state: [UInt8], fences: Versions, betweenSlices: () -> Void) -> (
+        outcome: StateJoinOutcome, cellsLeft: Int
+    ) {
+        defer { takeOver(fences, false) }
+        return state.withView { state in
+            guard let walk = JoinWalk(state, for: partition, largeCellsMin: 1) else { return (.malformed, 0) }
+            defer { walk.discard() }
+            while !walk.step(cellsMax: 2, bench.context) { betweenSlices() }
+            let cellsLeft = walk.cellsLeft
+            return (walk.finish(limit: .distantFuture, bench.context), cellsLeft)
+        }
+    }
+
+    private func takeOver(_ fences: Versions, _ adoptsOwnPast: Bool) {
         if adoptsOwnPast { partition.pointee.adoptOwnPast() }
         for fence in fences.stamps where fence.replica != replica { self.fences.advance(to: fence) }
         adopt()
-        return outcome
     }
 
     /// What a key shows at a time, and until when.
@@ -168,6 +186,8 @@ struct FleetPlan {
     var disturbances = 6
     /// Whether the sender writes between the slices of a state.
     var writesBetweenSlices = true
+    /// Whether the receiver joins in slices, and writes between them.
+    var walks = false
 }
 
 struct Fleet {
@@ -364,7 +384,11 @@ struct Fleet {
         _ state: [UInt8], _ fences: Versions, _ origin: Int, _ node: Int, _ adoptsOwnPast: Bool
     ) {
         nodes[node].bench.now = now + skew[node]
-        let outcome = nodes[node].join(state, fences: fences, adoptsOwnPast: adoptsOwnPast)
+        let receiver = nodes[node]
+        let outcome =
+            plan.walks && !adoptsOwnPast
+            ? receiver.walk(state, fences: fences) { if !isQuiet, chance(8) { write(node) } }.outcome
+            : receiver.join(state, fences: fences, adoptsOwnPast: adoptsOwnPast)
         trace?.append(
             "\(node) joins \(origin): \(outcome), cut \(nodes[node].cut) settle \(nodes[node].settleCut), partition "
                 + "\(nodes[node].partition.pointee.settleCut) \(nodes[node].partition.pointee.versions)")

@@ -57,6 +57,8 @@ public final class SimNode {
     public let replica: Replica
     public let node: Node
     public var executor: Executor<PlainLending>
+    /// Where it is set, every COPY, RENAME and STORE runs in parts. It is called before the last step.
+    public var afterParts: ((inout Executor<PlainLending>) -> Void)?
     /// What the node's monotonic clock shows to a command.
     public var steadyMilliseconds: Int64 = 0
     public private(set) var sent: [SentFrame] = []
@@ -180,6 +182,15 @@ public final class SimNode {
             _ = executor.runSingleKey(
                 found, call, partition: partition, hash: node.partitions[partition].pointee.hash(of: key),
                 reply: reply, session: session)
+        } else if let afterParts, let found, found.pointee.flags.contains(.copiesElements),
+            found.pointee.accepts(argumentCount: call.count), session.pointee.transaction == nil
+        {
+            executor.runInParts(
+                found, call, session, announce: {},
+                run: {
+                    afterParts(&$0)
+                    _ = $0.dispatch(found, call, reply: reply, session: session)
+                })
         } else {
             carryOut(executor.dispatch(found, call, reply: reply, session: session), found, call)
         }

@@ -132,6 +132,7 @@ import Testing
     private func disagreement(seed: Int) -> String? {
         var random = SeededRandom(seed: UInt64(seed))
         var regions = Regions(3)
+        regions.simulation.nodes[0].afterParts = { _ in }
         var trace: [String] = []
         for _ in 0..<6 {
             for _ in 0..<12 {

@@ -53,6 +53,11 @@ public struct PendingClears: Sendable {
         databases.append((database: database, clear: clear))
     }
 
+    /// Whether a clear may cover any cell under this name.
+    public func concern(_ key: DatabaseKey) -> Bool {
+        !databases.isEmpty || keys.keys.contains { $0.database == key.database && $0.key == key.key }
+    }
+
     public func covers(_ dot: Stamp, of key: DatabaseKey) -> Bool {
         if isEmpty { return false }
         func hit(_ clear: FrameContext) -> Bool { clear.covers(dot) }

@@ -138,6 +138,7 @@ private struct SortedElement {
 private func sort(_ call: inout Invocation, stores: Bool) throws(CommandError) {
     var request = try SortRequest(call.arguments, stores: stores)
     let source = try call.sortable(1)
+    if let destination = request.destination, call.storesPrepared(in: destination, event: "sortstore") { return }
     if request.keepsOrder, source?.type == .set, request.destination != nil || call.isInTransaction {
         request.sortAlphabetically()
     }

@@ -64,6 +64,8 @@ public final class Node: Sendable {
     public let acknowledgements = PeerAcknowledgements()
     /// What replication last said of itself.
     public let cluster = Guarded<ClusterReport>(ClusterReport())
+    /// The keys that the script thread copies in parts. A loop reads them when that thread tells it of a reservation.
+    public let copiedKeys = Guarded<Set<[UInt8]>>([])
     private let gate = Guarded<WriteGate?>(nil)
     private let disk = Guarded<WriteGate?>(nil)
     /// What the log and the snapshots last said of themselves.

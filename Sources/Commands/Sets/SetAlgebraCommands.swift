@@ -145,6 +145,7 @@ private func countIntersection(_ call: inout Invocation) throws(CommandError) {
 }
 
 private func store(_ call: inout Invocation, _ operation: SetOperation) throws(CommandError) {
+    if call.storesPrepared(in: 1) { return }
     let sets = try call.sets(2..<call.arguments.count)
     var result = NameList()
     operation.forEach(sets) { name in

@@ -75,6 +75,7 @@ private func storing(
         keys: [KeySpec(1, 1, "OW UPDATE"), KeySpec(countedAt: 2, "RO ACCESS")], arguments: arguments, summary: summary,
         since: since, group: "sorted-set", complexity: complexity, conflict: storeConflict
     ) { (call) throws(CommandError) in
+        if call.storesPrepared(in: 1) { return }
         let members = try SetRequest(call, operation, countedAt: 2, .stores).result()
         call.reply.integer(try call.store(members, in: 1))
     }

@@ -15,7 +15,7 @@ let sortedSetRangeCommands: [Command] = [
         complexity: rangeComplexity
     ) { (call) throws(CommandError) in try reply(&call, RangeRequest(call.arguments, source: 1)) },
     Command(
-        name: "ZRANGESTORE", arity: -5, flags: [.write, .denyOutOfMemory],
+        name: "ZRANGESTORE", arity: -5, flags: [.write, .copiesElements, .denyOutOfMemory],
         keys: [KeySpec(1, 1, "OW UPDATE"), KeySpec(2, 2, "RO ACCESS")],
         arguments: "dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]",
         summary: "Stores a range of members from sorted set in a key.", since: "6.2.0", group: "sorted-set",
@@ -187,6 +187,7 @@ extension ReplyWriter {
 @Sendable
 private func store(_ call: inout Invocation) throws(CommandError) {
     let request = try RangeRequest(call.arguments, source: 2, stores: true)
+    if call.storesPrepared(in: 1) { return }
     var found = ScoredNames()
     if let members = try call.collection(2, .sortedSet) {
         members.visit(request.places(in: members), reversed: request.reversed) { member in
@@ -219,6 +220,12 @@ struct ScoredNames: ~Copyable {
 }
 
 extension Invocation {
+    /// How many members a ZRANGESTORE would store.
+    var storedRangeCount: Int {
+        guard case .found(let members) = key(2).peekCollection(.sortedSet) else { return 0 }
+        return (try? RangeRequest(arguments, source: 2, stores: true))?.places(in: members).count ?? 0
+    }
+
     /// Puts them in the place of whatever the key at an argument holds. Returns how many there are.
     func store(_ members: borrowing ScoredNames, in index: Int, event: StaticString? = nil) throws(CommandError) -> Int
     {

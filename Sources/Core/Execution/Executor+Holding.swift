@@ -77,12 +77,7 @@ extension Executor {
 
     /// Whether a command that `copiesElements` would hold this loop's other clients up. Its partitions are held.
     func takesTooLong(_ call: borrowing Invocation) -> Bool {
-        guard longScripts == .handOver else { return false }
-        var elements = 0
-        call.command.pointee.forEachKey(call.arguments) { index, spec in
-            if spec.readsValue { elements += call.key(index).peekCollection()?.count ?? 0 }
-        }
-        return elements > Self.copiedElementsMax
+        longScripts == .handOver && StorePlan.elements(of: call) > Self.copiedElementsMax
     }
 
     // MARK: partitions of a long script
@@ -90,6 +85,7 @@ extension Executor {
     /// From now on this executor locks none of these.
     public mutating func keepOut(of partitions: PartitionSet) {
         reserved = partitions
+        copiedKeys = node.copiedKeys.withLock { $0 }
         for (partition, errand) in exchange(&errands, with: []) { run(errand, in: partition) }
     }
 
@@ -103,10 +99,23 @@ extension Executor {
         if let transaction = session.pointee.transaction {
             guard command.pointee.flags.contains(.notQueued) else { return false }
             if command.pointee.name.isWord("exec") {
-                return reserved.intersects(transaction.partitions.union(session.pointee.watchedPartitions))
+                var writesCopied = false
+                transaction.forEach { writesCopied = writesCopied || writesCopiedKey($0, $1) }
+                return writesCopied
+                    || reserved.intersects(transaction.partitions.union(session.pointee.watchedPartitions))
             }
         }
+        if writesCopiedKey(command, arguments) { return true }
         return reserved.intersects(command.pointee.flags.contains(.walks) ? .all : partitions(of: command, arguments))
+    }
+
+    private func writesCopiedKey(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+        guard !copiedKeys.isEmpty, command.pointee.flags.mayWrite else { return false }
+        var writes = false
+        command.pointee.forEachKey(arguments) { index, _ in
+            writes = writes || copiedKeys.contains(arguments[index].array)
+        }
+        return writes
     }
 
     mutating func run(_ errand: Errand, in partition: Int) {

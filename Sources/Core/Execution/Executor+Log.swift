@@ -9,22 +9,21 @@ import Replication
 
 extension Executor {
     /// What is too large for the ring stands beside it.
-    func enter(_ kind: Window.Kind, _ head: ByteView, _ body: ByteView) {
+    /// `spare` is a copy of the body that the caller has made before it locked a partition.
+    func enter(_ kind: Window.Kind, _ head: ByteView, _ body: ByteView, spare: SpareCopy? = nil) {
         guard node.window.log != nil else { return }
         context.pointee.logEntriesWritten &+= 1
         if head.count + body.count <= min(node.window.frameBytesMax, 1 << 20) {
             return node.window.append(head, body, kind)
         }
-        var beside = ByteBuffer(capacity: body.count)
-        beside.append(body)
-        node.window.append(head, beside: beside, kind)
+        node.window.append(head, beside: (spare ?? SpareCopy(body)).take(), kind)
     }
 
-    func enterState(_ partition: Int, _ flags: LogStateFlags, _ state: ByteView) {
+    func enterState(_ partition: Int, _ flags: LogStateFlags, _ state: ByteView, spare: SpareCopy? = nil) {
         var head = ByteBuffer(capacity: 8)
         head.append(partition: partition)
         head.append(flags.rawValue)
-        enter(.state, head.view, state)
+        enter(.state, head.view, state, spare: spare)
     }
 
     func enterKeyStates(_ partition: Int, _ states: ByteView) {
@@ -49,4 +48,16 @@ extension Executor {
         _ = export.writeSlice(partitions[partition], bucketsMax: .max, into: &bytes)
         enterState(partition, .replaces, bytes.view)
     }
+}
+
+/// Bytes that the log is to keep.
+final class SpareCopy {
+    private var bytes: ByteBuffer
+
+    init(_ view: ByteView) {
+        bytes = ByteBuffer(capacity: view.count)
+        bytes.append(view)
+    }
+
+    func take() -> ByteBuffer { exchange(&bytes, with: ByteBuffer()) }
 }

@@ -57,7 +57,7 @@ extension Executor {
         lending.release(partition)
     }
 
-    /// What this node has of a partition, for whoever is to fill in the rest.
+    /// What this node has of a partition, for the peer that fills in the rest.
     func stateRequest(_ partition: Int) -> StateRequest {
         lending.acquire(partition)
         defer { lending.release(partition) }
@@ -86,6 +86,9 @@ extension Executor {
     }
 
     private static var briefJoinBytesMax: Int { 1 << 20 }
+    /// About a millisecond's worth.
+    private static var briefJoinCellsMax: Int { 2048 }
+    static var sliceCellsMax: Int { 256 }
 
     /// Joins a peer's state of a partition with what is here.
     /// `isFirst`: this node's own content has been seen by nobody yet, and goes on top.
@@ -94,13 +97,33 @@ extension Executor {
     ) -> StateJoinOutcome {
         // A join reads the state, and looks at every cell that is here.
         lending.acquire(partition)
-        let takesLong = state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
+        let isRehearsal = partitions[partition].pointee.takesLargePaths
+        var takesLong = isRehearsal || state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
         lending.release(partition)
+        // A node that loads has no clients to spare, and a walk only takes longer.
+        let walk =
+            takesLong && !isFirst && !adoptsOwnPast && !node.isLoading
+            ? JoinWalk(state, for: partitions[partition], largeCellsMin: isRehearsal ? 1 : Self.sliceCellsMax) : nil
+        if let walk {
+            if walk.latestStamp > limit { return .ahead(walk.latestStamp) }
+            while !slice(of: partition, { walk.step(cellsMax: Self.sliceCellsMax, context) }) {}
+            takesLong = slice(of: partition) { walk.cellsLeft } > Self.briefJoinCellsMax
+        }
+        defer { if let walk { slice(of: partition) { walk.discard() } } }
+        let spare = walk != nil && node.window.log != nil ? SpareCopy(state) : nil
         if takesLong { node.process.reserveForJoin(partition) }
         defer { if takesLong { node.process.reserveForJoin(nil) } }
         return Self.reserving(node.window.log, upTo: limit) { limit in
-            joinReserved(partition, state: state, limit: limit, adoptsOwnPast: adoptsOwnPast, isFirst: isFirst)
+            joinReserved(
+                partition, state: state, walk, spare, limit: limit, adoptsOwnPast: adoptsOwnPast, isFirst: isFirst)
         }
+    }
+
+    /// Holds the partition for `body`. A thread that waits for it gets it next.
+    func slice<Result>(of partition: Int, _ body: () -> Result) -> Result {
+        lending.acquire(partition)
+        defer { lending.handOver(partition) }
+        return body()
     }
 
     /// Takes in a state of a peer, whose clock may be ahead: the disk knows of its stamps before a partition goes on from
@@ -115,7 +138,8 @@ extension Executor {
     }
 
     private mutating func joinReserved(
-        _ partition: Int, state: ByteView, limit: Stamp, adoptsOwnPast: Bool, isFirst: Bool
+        _ partition: Int, state: ByteView, _ walk: JoinWalk?, _ spare: SpareCopy?, limit: Stamp, adoptsOwnPast: Bool,
+        isFirst: Bool
     ) -> StateJoinOutcome {
         lending.acquire(partition)
         defer { lending.release(partition) }
@@ -127,10 +151,12 @@ extension Executor {
             node.report(partitions[partition])
             return outcome
         }
-        let outcome = partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
+        let outcome =
+            walk?.finish(limit: limit, context)
+            ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
         if case .joined = outcome {
             if adoptsOwnPast { partitions[partition].pointee.adoptOwnPast() }
-            enterState(partition, adoptsOwnPast ? .adoptsOwnPast : [], state)
+            enterState(partition, adoptsOwnPast ? .adoptsOwnPast : [], state, spare: spare)
         }
         writeAmendments(partition)
         node.report(partitions[partition])

@@ -27,7 +27,7 @@ extension Executor {
             _ body: (inout Self) -> Void
         ) {
             draftsSeen += 1
-            guard takesBack, draftsSeen % 10 == 0 else { return body(&self) }
+            guard takesBack, draftsSeen % 10 == 0, context.pointee.preparedStore == nil else { return body(&self) }
             let (mark, database, drafts) = (reply.pointee.mark, session.pointee.database, context.pointee.drafts)
             let named = held
             let before = witnesses(named)

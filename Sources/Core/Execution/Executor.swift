@@ -38,6 +38,8 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     var hasFlushed = false
     /// Partitions that this executor must not lock: on a loop those of a long script, on the script thread all others.
     public internal(set) var reserved = PartitionSet()
+    /// Writes of these keys wait: see `Node.copiedKeys`.
+    var copiedKeys: Set<[UInt8]> = []
     var errands: [(partition: Int, errand: Errand)] = []
     /// Opened by the thread's first script.
     var scripts: (run: ScriptRun, lua: ScriptState)?

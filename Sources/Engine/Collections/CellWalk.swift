@@ -36,6 +36,13 @@ extension Partition {
         return places
     }
 
+    /// The entry of a cell, whatever a reader would see there.
+    func entry(at place: CellPlace) -> Entry? {
+        guard place.isInCollection else { return tables[place.database].find(place.key, hash(of: place.key))?.entry }
+        guard let collection = findCollection(of: place) else { return nil }
+        return collection.table.pointee.find(place.element, hash(of: place, in: collection))?.entry
+    }
+
     /// Lends the handle of a cell. A collection that is not there is made; it goes again where nothing comes into it.
     mutating func withHandle(
         _ place: CellPlace, _ context: inout ExecutionContext, _ body: (KeyHandle) -> Void

@@ -174,7 +174,7 @@ extension UnsafeMutablePointer<Partition> {
             access: context.pointee.access.initialWord)
         pointee.touch(collection)
         if place.part == .deadline { collection.pointee.mayHaveDeadline = true }
-        let hash = place.part == .deadline ? collection.pointee.table.deadlineHash : pointee.hash(of: place.element)
+        let hash = pointee.hash(of: place, in: collection)
         if place.part == .element { pointee.leaveOrder(of: collection, place.element, hash) }
         collection.noteWritten(hash)
         return KeyHandle(

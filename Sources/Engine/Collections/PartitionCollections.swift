@@ -20,6 +20,8 @@ struct CollectionList {
     var abandoned: [AbandonedTable] = []
     /// What they will give back, about: it counts as free already, or eviction would go on until it is.
     var abandonedBytes = 0
+    /// What every `StagedCollection` here takes.
+    var stagedBytes = 0
 
     var isEmpty: Bool { count == 0 }
 }
@@ -67,6 +69,19 @@ extension Partition {
         _ type: ValueType, _ database: Int, _ key: ByteView, _ hash: UInt64, access: UInt32
     ) -> UnsafeMutablePointer<Collection> {
         if let found = findCollection(type, database, key, hash) { return found.entry.collection }
+        let collection = allocateCollection(type, database, key, access: access)
+        let table = changeableTable(database)
+        hang(collection.pointee.owner, table, hash)
+        table.pointee.setGone(collection.pointee.owner, true)
+        noteNeighbours(database, key, hash)
+        touch(collection)
+        return collection
+    }
+
+    /// An empty one, whose entry stands in no table.
+    mutating func allocateCollection(
+        _ type: ValueType, _ database: Int, _ key: ByteView, access: UInt32
+    ) -> UnsafeMutablePointer<Collection> {
         let owner = allocate(kind: .collection, key: key, valueLength: 8, deadline: nil, stamp: .zero, access: access)
         let collection = UnsafeMutablePointer<Collection>.allocate(capacity: 1)
         collection.initialize(
@@ -76,12 +91,18 @@ extension Partition {
         if type.isOrdered { makeOrder(of: collection) }
         collections.count += 1
         if type == .quota { quotas.counts.keys += 1 }
-        let table = changeableTable(database)
-        hang(owner, table, hash)
-        table.pointee.setGone(owner, true)
-        noteNeighbours(database, key, hash)
-        touch(collection)
         return collection
+    }
+
+    /// The collection that a cell belongs to.
+    func findCollection(of place: CellPlace) -> UnsafeMutablePointer<Collection>? {
+        findCollection(place.type, place.database, place.key, hash(of: place.key))?.entry.collection
+    }
+
+    /// Where a cell stands in its collection's table.
+    @inline(__always)
+    func hash(of place: CellPlace, in collection: UnsafeMutablePointer<Collection>) -> UInt64 {
+        place.part == .deadline ? collection.pointee.table.deadlineHash : hash(of: place.element)
     }
 
     /// To be called before a cell of the collection changes.

@@ -145,7 +145,11 @@ extension UnsafeMutablePointer<Partition> {
         var record = PlainRecord(
             CellPlace(database: flush.database, key: key, type: collection.pointee.type, part: .whole))
         record.clears = true
-        record.append(to: &context.pointee.records)
+        if let prepared = context.pointee.preparedStore, prepared.taker == collection {
+            prepared.giveRecords(to: &context.pointee.records)
+        } else {
+            record.append(to: &context.pointee.records)
+        }
         pointee.announce(flush.database, key, &context.pointee)
         let dependencies = pointee.dependenciesBehind()
         if pointee.hasHistories(collection) || dependencies != nil {

@@ -33,6 +33,8 @@ public struct ExecutionContext: ~Copyable {
     /// Into the log, besides frames: what came from peers, and what happened to the node.
     public var logEntriesWritten: UInt64 = 0
     public var frameBytes: UInt64 = 0
+    /// For the one command that runs next.
+    public var preparedStore: PreparedStore?
 
     /// Where a value is put together that is stored in another form than it is shown.
     var text = ByteBuffer(capacity: 64)

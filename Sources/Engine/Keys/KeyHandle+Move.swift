@@ -29,6 +29,8 @@ extension KeyHandle {
     private func copyCollection(to destination: KeyHandle) {
         guard let source = shownCollection()?.entry.collection else { return }
         let deadline = source.deadline
+        defer { if let deadline { destination.setDeadline(milliseconds: deadline) } }
+        if destination.takePrepared() != nil { return }
         destination.context.pointee.drafts = true
         destination.delete()
         guard let copy = destination.makeCollection(source.pointee.type) else { return }
@@ -43,6 +45,5 @@ extension KeyHandle {
                 element.withBytes { copy.elementToChange(element.name).set(.bytes($0), deadline: deadline) }
             }
         }
-        if let deadline { destination.setDeadline(milliseconds: deadline) }
     }
 }

@@ -53,6 +53,9 @@ extension Partition {
         return history
     }
 
+    /// Whether a test sends small keys along the paths of large ones.
+    public var takesLargePaths: Bool { receiver.faults.contains(.takesLargePaths) }
+
     #if DEBUG
         /// Leaves rules out, so that tests can show that each is needed.
         public mutating func leaveOut(_ faults: Faults) { receiver.faults = faults }

@@ -129,7 +129,7 @@ public struct Partition: ~Copyable {
     }
 
     /// Memory in use by keys, values and tables, and by what waits to settle; without what is about to be freed.
-    public var usedBytes: Int { max(footprintBytes - collections.abandonedBytes, 0) }
+    public var usedBytes: Int { max(footprintBytes - collections.abandonedBytes - collections.stagedBytes, 0) }
 
     /// The same with it.
     public var footprintBytes: Int {

@@ -26,7 +26,7 @@ extension Partition {
     /// What would become of joining it, where that is not a join.
     private func failure(of bytes: ByteView, limit: Stamp) -> StateJoinOutcome? {
         do throws(StateFailure) {
-            let latest = try StateDocument(bytes, databases: databaseCount) { _ in }.latestStamp
+            let latest = try StateDocument(bytes, databases: databaseCount).latestStamp
             return latest > limit ? .ahead(latest) : nil
         } catch {
             if case .version(let version) = error { return .unknownVersion(version) }

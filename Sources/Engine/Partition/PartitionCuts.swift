@@ -68,7 +68,7 @@ extension Partition {
     /// can settle now waits for `settleWhatIsStable`.
     public mutating func adopt(cut: Stamp, settleCut: Stamp, fences: Versions) {
         self.cut = max(self.cut, cut)
-        if walkers == 0 { announcedByAll = max(announcedByAll, settleCut) }
+        if !isWalked { announcedByAll = max(announcedByAll, settleCut) }
         returns.settle(settleCut)
         // A state, or this node's former life, may have shown more of a replica than has been heard since.
         if fences.covers(self.fences) { self.fences = fences } else { self.fences.formUnion(fences) }

@@ -153,6 +153,8 @@ extension Partition {
     /// keep their stamps in the snapshot, and the log repeats them.
     public mutating func beginWalk() { walkers += 1 }
 
+    var isWalked: Bool { walkers > 0 && !receiver.faults.contains(.settlesWhileWalked) }
+
     public mutating func endWalk() {
         precondition(walkers > 0, "a walk that ends twice")
         walkers -= 1

@@ -21,51 +21,63 @@ extension Partition {
     public mutating func joinState(
         _ bytes: ByteView, limit: Stamp = .distantFuture, _ context: inout ExecutionContext
     ) -> StateJoinOutcome {
-        precondition(draftStamp.isZero, "a state arrived while a frame is being drafted")
-        let known = StateContext(
-            versions: versions, fences: fences, settleCut: settleCut, cut: cutAgreed, deferred: receiver.deferred,
-            pendingClears: receiver.pendingClears)
-        var meetsStrangers = false
-        var latest = Stamp.zero
         let document: StateDocument
         do throws(StateFailure) {
-            document = try StateDocument(bytes, databases: databaseCount) { entry in
-                // Written before the two had heard of each other: the cut here never spoke of it.
-                func isStrange(_ stamp: Stamp) -> Bool { stamp <= known.settleCut && !known.knows(stamp.replica) }
-                switch entry {
-                case .plain(let entry):
-                    latest = max(latest, entry.stamp)
-                    if entry.stamp <= known.settleCut, isStrange(entry.stamp) { meetsStrangers = true }
-                case .general(_, let state):
-                    latest = max(latest, state.modified)
-                    if state.hasPart(isStrange) { meetsStrangers = true }
-                case .name: break
-                }
-            }
+            document = try StateDocument(bytes, databases: databaseCount)
         } catch {
             if case .version(let version) = error { return .unknownVersion(version) }
             return .malformed
         }
-        if document.latestStamp > limit { return .ahead(document.latestStamp) }
-        // Nothing is written here any more at or below the sender's cut.
-        latest = max(latest, document.head.cut)
-        for stamp in document.head.context.versions.stamps { latest = max(latest, stamp) }
-        clock.observe(latest)
-        if known.coversAll(of: document.head.context) { return .joined(keysChanged: 0) }
-        if meetsStrangers {
-            // Whatever cut passes this was announced by members that count both.
-            let tick = max(clock.tick, announcedByAll.tick) + 1
-            settlesAfter = Stamp(tick: tick, replica: replica).asCut
+        var joiner: StateJoiner
+        switch beginJoin(document, limit: limit, keepsNames: keyCount > 0) {
+        case .over(let outcome): return outcome
+        case .begun(let begun): joiner = begun
         }
-        var joiner = StateJoiner(document.head, known, keepsNames: keyCount > 0, faults: receiver.faults)
-        joiner.raisesCut = mayRaiseCut(to: document.head, known)
         withUnsafeMutablePointer(to: &self) { partition in
             withUnsafeMutablePointer(to: &context) { context in
                 for slice in document.slices { joiner.join(slice, partition, context) }
                 joiner.joinAbsent(partition, context)
             }
         }
-        settleTouched(latest)
+        return endJoin(joiner, document, &context)
+    }
+
+    /// What is known here.
+    var stateContext: StateContext {
+        StateContext(
+            versions: versions, fences: fences, settleCut: settleCut, cut: cutAgreed, deferred: receiver.deferred,
+            pendingClears: receiver.pendingClears)
+    }
+
+    enum JoinStart {
+        case over(StateJoinOutcome)
+        /// The caller joins the cells and calls `endJoin`, without letting the partition go.
+        case begun(StateJoiner)
+    }
+
+    mutating func beginJoin(_ document: StateDocument, limit: Stamp, keepsNames: Bool) -> JoinStart {
+        precondition(draftStamp.isZero, "a state arrived while a frame is being drafted")
+        let known = stateContext
+        // Written before the two had heard of each other: the cut here never spoke of it.
+        let meetsStrangers = document.earliestParts.contains { $0 <= known.settleCut && !known.knows($0.replica) }
+        if document.latestStamp > limit { return .over(.ahead(document.latestStamp)) }
+        // Nothing is written here any more at or below the sender's cut.
+        clock.observe(document.latestWrite)
+        if known.coversAll(of: document.head.context) { return .over(.joined(keysChanged: 0)) }
+        if meetsStrangers {
+            // Whatever cut passes this was announced by members that count both.
+            let tick = max(clock.tick, announcedByAll.tick) + 1
+            settlesAfter = Stamp(tick: tick, replica: replica).asCut
+        }
+        var joiner = StateJoiner(document.head, known, keepsNames: keepsNames, faults: receiver.faults)
+        joiner.raisesCut = mayRaiseCut(to: document.head, known)
+        return .begun(joiner)
+    }
+
+    mutating func endJoin(
+        _ joiner: StateJoiner, _ document: StateDocument, _ context: inout ExecutionContext
+    ) -> StateJoinOutcome {
+        settleTouched(document.latestWrite)
         finish(joiner)
         settleWhatIsStable(&context)
         return .joined(keysChanged: joiner.keysChanged)
@@ -151,7 +163,7 @@ extension Partition {
         if joiner.raisesCut {
             cut = max(cut, joiner.head.cut)
             let settled = min(joiner.settledUpTo, joiner.head.cut)
-            if walkers == 0 { announcedByAll = max(announcedByAll, settled) }
+            if !isWalked { announcedByAll = max(announcedByAll, settled) }
         }
         dependencyChain.noteNews()
         digestCache.invalidate()

@@ -12,7 +12,7 @@ struct StateJoiner {
     private(set) var settledUpTo = Stamp.zero
     /// The lowest stamp of a key that stays as it is here although the sender has it otherwise. What the sender removed
     /// of it may never have come here, and nothing of the key tells of that.
-    private(set) var keptFrom = Stamp.distantFuture
+    var keptFrom = Stamp.distantFuture
     /// What the sender's keys show beyond its head's versions, of each replica the latest.
     private(set) var seenAhead = Versions()
     /// The sender's cuts hold here too, once this is done.
@@ -57,30 +57,45 @@ struct StateJoiner {
         _ slice: StateSlice, _ partition: UnsafeMutablePointer<Partition>,
         _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
-        let rule = rule(slice.context)
-        settledUpTo = max(settledUpTo, slice.context.settleCut)
+        let rule = begin(slice)
         var reader = ByteReader(slice.entries)
         while let entry = reader.stateEntry(databases: partition.pointee.databaseCount) {
-            switch entry {
-            case .plain(let entry):
-                let handle = partition.handle(entry.place, context)
-                note(entry.place)
-                if !head.context.versions.covers(entry.stamp) { seenAhead.advance(to: entry.stamp) }
-                if !takesShortWay(entry, handle, rule) {
-                    join(entry.state(settledUpTo: slice.context.settleCut), handle, rule)
-                }
-            case .general(let place, let state):
-                let handle = partition.handle(place, context)
-                note(place)
-                seenAhead.formUnion(state.latestParts { !head.context.versions.covers($0) })
-                join(state, handle, rule)
-            case .name(let hash):
-                if keepsNames, !faults.contains(.joinClearsUnsent) { names.insert(hash) }
-            }
+            join(entry, rule, slice.context.settleCut, partition, context)
         }
     }
 
-    @inline(__always)
+    /// Returns the rule for the slice's cells.
+    mutating func begin(_ slice: StateSlice) -> StateJoin {
+        settledUpTo = max(settledUpTo, slice.context.settleCut)
+        return rule(slice.context)
+    }
+
+    mutating func join(
+        _ entry: StateEntry, _ rule: StateJoin, _ settleCut: Stamp, _ partition: UnsafeMutablePointer<Partition>,
+        _ context: UnsafeMutablePointer<ExecutionContext>
+    ) {
+        switch entry {
+        case .plain(let entry):
+            let handle = partition.handle(entry.place, context)
+            note(entry.place)
+            if !head.context.versions.covers(entry.stamp) { seenAhead.advance(to: entry.stamp) }
+            if !takesShortWay(entry, handle, rule) { join(entry.state(settledUpTo: settleCut), handle, rule) }
+        case .general(let place, let state):
+            let handle = partition.handle(place, context)
+            note(place)
+            seenAhead.formUnion(state.latestParts { !head.context.versions.covers($0) })
+            join(state, handle, rule)
+        case .name(let hash):
+            if keepsNames, !faults.contains(.joinClearsUnsent) { names.insert(hash) }
+        }
+    }
+
+    /// Plain cells have come in as a whole collection. `stamps` has the latest of each replica.
+    mutating func noteReplaced(cells: Int, stamps: Versions) {
+        keysChanged += cells
+        for stamp in stamps.stamps where !head.context.versions.covers(stamp) { seenAhead.advance(to: stamp) }
+    }
+
     private mutating func note(_ place: CellPlace) {
         if keepsNames { names.insert(StateExport.nameHash(place, salt: head.salt)) }
     }
@@ -89,7 +104,7 @@ struct StateJoiner {
     @inline(__always)
     private mutating func takesShortWay(_ entry: PlainEntry, _ handle: KeyHandle, _ rule: StateJoin) -> Bool {
         if let position = handle.slot {
-            return !position.entry.isUnsettled && position.entry.stamp == entry.stamp
+            return position.entry.isSame(as: entry)
         }
         if !rule.isDominated {
             guard isUnhindered else { return false }
@@ -125,52 +140,68 @@ struct StateJoiner {
         _ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
         guard keepsNames, !faults.contains(.joinKeepsAbsent) else { return }
-        let rule = rule(head.context)
-        let isHindered = !head.context.deferred.isEmpty || !head.context.pendingClears.isEmpty
         for database in 0..<partition.pointee.databaseCount {
             var doubtful: [DatabaseKey] = []
             var position: UInt64? = 0
             while let at = position {
                 position = partition.pointee.visitCells(database, from: at) { place, slot in
-                    let entry = slot.entry
-                    // What is plain and news to the sender stays.
-                    if !isHindered, !entry.isUnsettled, !rule.there.covers(entry.stamp) {
-                        keptFrom = min(keptFrom, entry.stamp)
-                        return
-                    }
+                    if head.leavesAlone(slot.entry) { return keptFrom = min(keptFrom, slot.entry.stamp) }
                     if !names.contains(StateExport.nameHash(place, salt: head.salt)) {
                         doubtful.append(DatabaseKey(place))
                     }
                 }
             }
-            for key in doubtful {
-                key.withPlace { join(KeyState(), partition.handle($0, context), rule) }
-            }
+            joinAbsent(doubtful, partition, context)
         }
     }
+
+    mutating func joinAbsent(
+        _ cells: [DatabaseKey], _ partition: UnsafeMutablePointer<Partition>,
+        _ context: UnsafeMutablePointer<ExecutionContext>
+    ) {
+        let rule = rule(head.context)
+        for cell in cells { cell.withPlace { join(KeyState(), partition.handle($0, context), rule) } }
+    }
+}
+
+extension StateHead {
+    /// A plain cell that is news to the sender stays, whether the state names it or not.
+    func leavesAlone(_ entry: Entry) -> Bool {
+        !entry.isUnsettled && !context.covers(entry.stamp) && context.deferred.isEmpty && context.pendingClears.isEmpty
+    }
+}
+
+extension Entry {
+    func isSame(as plain: PlainEntry) -> Bool { !isUnsettled && stamp == plain.stamp }
 }
 
 extension KeyHandle {
     /// Puts in a key that is known to be absent.
-    @inline(__always)
     fileprivate func insert(_ plain: PlainEntry) {
         announce()
+        let entry = partition.pointee.allocate(plain, named: name, access: context.pointee.access.initialWord)
+        partition.pointee.insert(entry, table, hash)
+    }
+}
+
+extension Partition {
+    mutating func allocate(_ plain: PlainEntry, named name: ByteView, access: UInt32) -> Entry {
         let isLarge = plain.value.count >= Limits.sharedValueBytesMin
         let isInteger = plain.integer != nil
-        let entry = partition.pointee.allocate(
+        let entry = allocate(
             kind: isInteger ? .integer : isLarge ? .shared : .bytes, key: name,
             valueLength: isInteger || isLarge ? 8 : plain.value.count, deadline: plain.deadline, stamp: plain.stamp,
-            access: context.pointee.access.initialWord)
+            access: access)
         if let integer = plain.integer {
             entry.integer = integer
         } else if isLarge {
             let block = CountedBlock.copying(plain.value)
             entry.block = block
-            partition.pointee.ownedBytes += block.footprintBytes
+            ownedBytes += block.footprintBytes
         } else {
             a2_memory_copy(entry.valueAddress, plain.value.start, plain.value.count)
         }
         if plain.isRaw { entry.isRaw = true }
-        partition.pointee.insert(entry, table, hash)
+        return entry
     }
 }

@@ -57,14 +57,24 @@ struct StateDocument {
     let slices: [StateSlice]
     /// No stamp in it is later, whatever it names.
     let latestStamp: Stamp
+    /// The latest of the sender's versions, its cut and the records of its cells.
+    let latestWrite: Stamp
+    /// For each replica the earliest stamp that a part of a cell goes by.
+    let earliestParts: [Stamp]
 
-    init(_ bytes: ByteView, databases: Int, visit: (StateEntry) -> Void) throws(StateFailure) {
+    init(_ bytes: ByteView, databases: Int, visit: (StateEntry) -> Void = { _ in }) throws(StateFailure) {
         var reader = ByteReader(bytes)
         let version = reader.byte()
         guard reader.isValid else { throw .malformed }
         guard version == StateExport.version else { throw .version(version) }
         guard let head = reader.stateHead(databases: databases) else { throw .malformed }
         var slices: [StateSlice] = []
+        var modified = Stamp.zero
+        var earliest = [Stamp](repeating: .distantFuture, count: Int(Replica.countMax))
+        func note(part: Stamp) {
+            let index = Int(part.replica.rawValue)
+            earliest[index] = min(earliest[index], part)
+        }
         while true {
             let tag = reader.byte()
             if tag == StateExport.Tag.endOfState { break }
@@ -75,7 +85,21 @@ struct StateDocument {
             context.settleCut = reader.stamp()
             guard reader.isValid else { throw .malformed }
             let start = reader.offset
-            while let entry = reader.stateEntry(databases: databases) { visit(entry) }
+            while let entry = reader.stateEntry(databases: databases) {
+                visit(entry)
+                switch entry {
+                case .plain(let entry):
+                    modified = max(modified, entry.stamp)
+                    note(part: entry.stamp)
+                case .general(_, let state):
+                    modified = max(modified, state.modified)
+                    _ = state.hasPart {
+                        note(part: $0)
+                        return false
+                    }
+                case .name: break
+                }
+            }
             guard reader.isValid else { throw .malformed }
             slices.append(StateSlice(context: context, entries: bytes.slice(start, reader.offset - start)))
         }
@@ -83,6 +107,8 @@ struct StateDocument {
         self.head = head
         self.slices = slices
         latestStamp = reader.latestStamp
+        latestWrite = max(modified, head.cut, head.context.versions.stamps.max() ?? .zero)
+        earliestParts = earliest.filter { $0 != .distantFuture }
     }
 }
 

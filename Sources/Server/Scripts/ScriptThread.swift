@@ -51,7 +51,6 @@ final class ScriptPost: Sendable {
 final class ScriptThread {
     private let shared: ProcessState
     private let post: ScriptPost
-    private var executor: Executor<PartitionLocks>
 
     /// Of every thread that runs Lua; pages that are never touched cost nothing.
     static let stackBytes = 16 << 20
@@ -59,21 +58,21 @@ final class ScriptThread {
     init(_ shared: ProcessState) {
         self.shared = shared
         post = shared.scripts
-        executor = Executor(
-            node: shared.node, lending: shared.locks, statistics: shared.node.statistics[shared.mailboxes.count],
-            random: SeededRandom(seed: Entropy.seed))
     }
 
     func run() {
+        var executor = Executor(
+            node: shared.node, lending: shared.locks, statistics: shared.node.statistics[shared.mailboxes.count],
+            random: SeededRandom(seed: Entropy.seed))
         while true {
             guard let job = post.jobs.withLock({ $0.isEmpty ? nil : $0.removeFirst() }) else {
                 sleep()
                 continue
             }
             shared.node.scripts.isKilled.store(false, ordering: .relaxed)
-            run(job, in: job.partitions)
-            if case .handOver(let more) = job.effect { run(job, in: more.union(job.partitions)) }
-            if case .handOver = job.effect { run(job, in: .all) }
+            begin(job, &executor)
+            if case .handOver(let more) = job.effect { run(job, in: more.union(job.partitions), &executor) }
+            if case .handOver = job.effect { run(job, in: .all, &executor) }
             job.needsDisk = exchange(&executor.context.pointee.quotas.needsDisk, with: false)
             executor.lookAfterScripts()
             executor.publishCounters()
@@ -82,7 +81,29 @@ final class ScriptThread {
         }
     }
 
-    private func run(_ job: ScriptJob, in partitions: PartitionSet) {
+    private func begin(_ job: ScriptJob, _ executor: inout Executor<PartitionLocks>) {
+        job.command.forEach { command, arguments in
+            guard command.pointee.flags.contains(.copiesElements) else {
+                return run(job, in: job.partitions, &executor)
+            }
+            setClock(executor.context, SystemClock.wallMilliseconds)
+            executor.runInParts(
+                command, arguments, job.standIn.session, announce: { reserve(PartitionSet()) },
+                run: {
+                    run(job, in: job.partitions, &$0)
+                    // Freeing what the parts have taken needs no partition.
+                    reserve(PartitionSet())
+                })
+        }
+    }
+
+    private func setClock(_ context: UnsafeMutablePointer<ExecutionContext>, _ unixMilliseconds: Int64) {
+        context.pointee.nowMilliseconds = unixMilliseconds
+        context.pointee.access.seconds = UInt32(truncatingIfNeeded: unixMilliseconds / 1000)
+        shared.node.refresh(&context.pointee.access)
+    }
+
+    private func run(_ job: ScriptJob, in partitions: PartitionSet, _ executor: inout Executor<PartitionLocks>) {
         reserve(partitions)
         executor.keepOut(of: partitions.complement)
         var now = SystemClock.wallMilliseconds
@@ -90,9 +111,7 @@ final class ScriptThread {
             sleep(milliseconds: 5)
             now = SystemClock.wallMilliseconds
         }
-        executor.context.pointee.nowMilliseconds = now
-        executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
-        shared.node.refresh(&executor.context.pointee.access)
+        setClock(executor.context, now)
         // The job may have waited for long.
         let session = job.standIn.session
         if let user = shared.node.users[session.pointee.user.name], user.continues(session.pointee.user) {

@@ -1,0 +1,137 @@
+/// A large COPY, RENAME or STORE in parts.
+///
+/// The script thread prepares the result, and holds a partition for one part at a time. A STORE first copies its sources into
+/// a partition of its own and runs its handler there. The sources are watched all along: clients' writes of them wait, but a
+/// peer's write or an expiry voids the result. Then the command runs as any other, and takes the result if it still holds.
+import Base
+import CRDT
+import Commands
+import Engine
+
+extension Executor {
+    /// `announce` is called when `Node.copiedKeys` names the sources. `run` dispatches the command.
+    public mutating func runInParts(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
+        announce: () -> Void, run: (inout Self) -> Void
+    ) {
+        let call = Invocation(
+            arguments: arguments, command: command, reply: scratch.reply, session: session, context: context,
+            partitions: partitions, node: node)
+        let plan = StorePlan(call)
+        guard let destination = plan.destination else { return run(&self) }
+        var names: Set<[UInt8]> = []
+        let sources = plan.sources.filter { names.insert(arguments[$0].array).inserted }.map { call.key($0) }
+        node.copiedKeys.withLock { $0 = names }
+        announce()
+        for key in sources {
+            lend(key) {
+                key.partition.pointee.watch(
+                    client: PreparedStore.watcher, database: key.database, key: key.name, &context.pointee)
+            }
+        }
+        let prepared =
+            plan.isCopy ? sources.first.flatMap { copy($0, to: destination) } : compute(call, sources, destination)
+        prepared?.watched = sources.map(\.partition)
+        context.pointee.preparedStore = prepared
+        run(&self)
+        context.pointee.preparedStore = nil
+        lend(destination) { prepared?.discard() }
+        for key in sources { lend(key) { key.partition.pointee.unwatch(client: PreparedStore.watcher) } }
+        node.copiedKeys.withLock { $0 = [] }
+    }
+
+    /// A key of the private partition needs no lock.
+    private func lend<Result>(_ key: KeyHandle, _ body: () -> Result) -> Result {
+        let index = Slots.partition(of: key.name)
+        return key.partition == partitions[index] ? slice(of: index, body) : body()
+    }
+
+    /// Nil where the source is no collection, or has changed.
+    private func copy(_ source: KeyHandle, to destination: KeyHandle) -> PreparedStore? {
+        guard let (type, count) = lend(source, { source.peekCollection().map { ($0.type, $0.count) } }), type != .quota
+        else { return nil }
+        let prepared = PreparedStore(type, for: destination, cellsExpected: count)
+        var position: UInt64? = 0
+        while let start = position {
+            let isRead = lend(source) {
+                guard case .found(let cells) = source.peekCollection(type),
+                    !source.partition.pointee.watchFailed(client: PreparedStore.watcher, &source.context.pointee)
+                else { return false }
+                position = prepared.read(cells, from: start, cellsMax: Self.sliceCellsMax)
+                return true
+            }
+            lend(destination) { if isRead { prepared.stagePart(context) } else { prepared.discard() } }
+            guard isRead else { return nil }
+            prepared.keepPart()
+        }
+        return prepared
+    }
+
+    /// Nil where the handler fails: it will do so again for the client.
+    private func compute(_ call: borrowing Invocation, _ sources: [KeyHandle], _ destination: KeyHandle)
+        -> PreparedStore?
+    {
+        let bench = PrivatePartition(node, context)
+        defer { withExtendedLifetime(bench) {} }
+        for source in sources where lend(source, { source.touch() }) {
+            guard let prepared = copy(source, to: bench.key(source)) else { return nil }
+            bench.take(prepared, as: source)
+        }
+        guard bench.run(call) else { return nil }
+        // Of an empty result the type does not matter.
+        return copy(bench.key(destination), to: destination) ?? PreparedStore(.set, for: destination, cellsExpected: 0)
+    }
+}
+
+/// One partition for all keys of a command. No other thread knows it, and its frames go nowhere.
+private final class PrivatePartition {
+    private let partition = UnsafeMutablePointer<Partition>.allocate(capacity: 1)
+    private let context = UnsafeMutablePointer<ExecutionContext>.allocate(capacity: 1)
+
+    init(_ node: Node, _ outer: UnsafeMutablePointer<ExecutionContext>) {
+        partition.initialize(to: Partition(index: 0, replica: node.replica, hashSeed: outer.pointee.random.next()))
+        context.initialize(to: ExecutionContext(random: outer.pointee.random))
+        context.pointee.nowMilliseconds = outer.pointee.nowMilliseconds
+    }
+
+    deinit {
+        partition.deinitialize(count: 1)
+        partition.deallocate()
+        context.deinitialize(count: 1)
+        context.deallocate()
+    }
+
+    func key(_ key: KeyHandle) -> KeyHandle {
+        KeyHandle(
+            partition: partition, context: context, database: key.database, hash: partition.pointee.hash(of: key.name),
+            name: key.name)
+    }
+
+    func take(_ prepared: PreparedStore, as name: KeyHandle) {
+        context.pointee.preparedStore = prepared
+        guard key(name).takePrepared() != nil else { preconditionFailure("a private partition refuses a copy") }
+        commit()
+        context.pointee.preparedStore = nil
+        prepared.discard()
+    }
+
+    /// Returns whether the handler has succeeded.
+    func run(_ outer: borrowing Invocation) -> Bool {
+        let standIn = StandIn()
+        var call = Invocation(
+            arguments: outer.arguments, command: outer.command, reply: standIn.reply, session: outer.sessionPointer,
+            context: context, partitions: PartitionArray(first: partition, strideBytes: 0), node: outer.node)
+        context.pointee.drafts = true
+        defer { withExtendedLifetime(standIn) { commit() } }
+        return (try? outer.command.pointee.handler(&call)) != nil
+    }
+
+    private func commit() {
+        if !partition.pointee.draftStamp.isZero {
+            partition.pointee.commitDraft(&context.pointee)
+            partition.pointee.closeDraft(at: context.pointee.nowMilliseconds)
+        }
+        context.pointee.endDraft()
+        context.pointee.records = ByteBuffer()
+    }
+}

@@ -1,0 +1,130 @@
+/// The result of a large COPY, RENAME or STORE, made in parts before the command runs.
+///
+/// It has the destination's cells and the frame's records. The command then takes both in one step, so readers, the log and
+/// peers see all of it or nothing. Where a source has changed meanwhile, the command does its work itself.
+import Base
+import CIntrinsics
+import CRDT
+
+public final class PreparedStore {
+    /// No client has this id.
+    public static let watcher = UInt64.max
+
+    public let type: ValueType
+    private let database: Int
+    private let name: [UInt8]
+    private let partition: UnsafeMutablePointer<Partition>
+    private var staged: StagedCollection?
+    /// They get the frame's stamp in the end.
+    private var entries: [Entry] = []
+    private var records = ByteBuffer(capacity: 4096)
+    /// The records of the part that has been read and not staged.
+    private var part = ByteBuffer(capacity: 4096)
+    /// Where `watcher` watches the sources. The command holds these partitions.
+    public var watched: [UnsafeMutablePointer<Partition>] = []
+    /// The collection that has taken the cells.
+    private(set) var taker: UnsafeMutablePointer<Collection>?
+
+    public init(_ type: ValueType, for destination: KeyHandle, cellsExpected: Int) {
+        (self.type, database, name, partition) = (
+            type, destination.database, destination.name.array, destination.partition
+        )
+        entries.reserveCapacity(cellsExpected)
+        var clear = PlainRecord(CellPlace(database: database, key: destination.name, type: type, part: .whole))
+        clear.clears = true
+        clear.append(to: &records)
+    }
+
+    /// With the source's partition lent. Returns where the next part begins, nil behind the last.
+    public func read(_ source: CollectionHandle, from start: UInt64, cellsMax: Int) -> UInt64? {
+        var position: UInt64? = start
+        var left = cellsMax
+        name.withView { key in
+            while left > 0, part.count < Self.partBytesMax, let at = position {
+                left -= 1
+                position = source.visit(from: at) { element in
+                    left -= 1
+                    var record = PlainRecord(
+                        CellPlace(database: database, key: key, type: type, part: .element, element: element.name))
+                    element.withBytes {
+                        record.set($0, deadline: element.deadlineMilliseconds)
+                        record.append(to: &part)
+                    }
+                }
+            }
+        }
+        return position
+    }
+
+    private static let partBytesMax = 256 << 10
+
+    /// With the destination's partition lent.
+    public func stagePart(_ context: UnsafeMutablePointer<ExecutionContext>) {
+        let staged = staged ?? StagedCollection(type, database: database, in: partition)
+        self.staged = staged
+        var reader = ByteReader(part.view)
+        while !reader.isAtEnd {
+            guard let record = PlainRecord(&reader) else { preconditionFailure("a part that cannot be read back") }
+            var plain = PlainEntry()
+            (plain.place, plain.value, plain.deadline) = (record.place, record.value, record.deadline)
+            if let entry = staged.add(plain, context) { entries.append(entry) }
+        }
+    }
+
+    /// With no partition lent, because the records may move.
+    public func keepPart() {
+        records.append(part.view)
+        part.removeAll()
+    }
+
+    /// With the destination's partition lent, whether a command has taken the cells or not.
+    public func discard() { staged.take()?.discard() }
+
+    // MARK: in the command
+
+    fileprivate func suits(_ key: KeyHandle) -> Bool {
+        guard taker == nil, key.partition == partition, key.database == database, name.withView({ $0 == key.name })
+        else { return false }
+        if watched.contains(where: { $0.pointee.watchFailed(client: Self.watcher, &key.context.pointee) }) {
+            return false
+        }
+        // Each of these needs a record of its own for a cell: a waiting client's pop, a counter's reset, a write seen ahead.
+        let former = partition.pointee.findCollection(type, database, key.name, key.hash)?.entry.collection
+        return !(partition.pointee.hasWaiters && type.isOrdered)
+            && former.map { partition.pointee.hasHistories($0) } != true
+            && partition.pointee.dependenciesBehind() == nil
+    }
+
+    fileprivate func put(under key: KeyHandle) -> Int {
+        key.context.pointee.drafts = true
+        key.delete()
+        guard !entries.isEmpty, let collection = key.makeCollection(type)?.collection else { return 0 }
+        partition.pointee.flush(collection, &key.context.pointee)
+        let stamp = partition.pointee.draftStamp
+        entries.withUnsafeBufferPointer { entries in
+            for index in entries.indices {
+                if index + 16 < entries.count { a2_prefetch_write(entries[index + 16].address) }
+                entries[index].stamp = stamp
+            }
+        }
+        staged?.exchangeCells(with: collection)
+        collection.pointee.writes = .changes
+        taker = collection
+        return entries.count
+    }
+
+    /// The frame's records so far are of other values, so these may stand before them.
+    func giveRecords(to frame: inout ByteBuffer) {
+        records.append(frame.view)
+        swap(&records, &frame)
+    }
+}
+
+extension KeyHandle {
+    /// Replaces the key's value with what was prepared for it, and returns the number of elements. Nil, and nothing changed,
+    /// where nothing suits. The draft cannot be taken back after this.
+    public func takePrepared() -> Int? {
+        guard let prepared = context.pointee.preparedStore, prepared.suits(self) else { return nil }
+        return prepared.put(under: self)
+    }
+}

@@ -1,0 +1,209 @@
+/// Joining a large state while clients go on.
+///
+/// The walk changes nothing that a reader sees. In slices it finds the cells that differ, and builds new collections aside.
+/// The last step joins those cells by the rule of `StateJoiner` and puts the collections in. So the join stays one step for
+/// readers and in the log, and that step costs what differs.
+///
+/// A client's write between two slices spoils nothing: a state that adds nothing to a cell adds nothing to a later version of it.
+import Base
+import CRDT
+
+public final class JoinWalk {
+    private enum Phase {
+        case beginning
+        /// Looks for cells here that the state lacks.
+        case ownCells(CellCursor)
+        /// Looks for cells of the state that are not here as they are.
+        case theirCells(StatePlace)
+        case done
+    }
+
+    private let state: ByteView
+    private let document: StateDocument
+    private let partition: UnsafeMutablePointer<Partition>
+    /// Salted hashes of the sender's names. Looked up, never iterated.
+    private let names: Set<UInt64>
+    /// How many cells the state has of its large collections. Looked up, never iterated.
+    private let sizes: [DatabaseKey: Int]
+    private let largeCellsMin: Int
+
+    private var phase = Phase.beginning
+    private var known = StateContext(versions: Versions())
+    private var keptFrom = Stamp.distantFuture
+    /// Clients' writes during the walk are later than this.
+    private var start = Stamp.zero
+    /// Of strings and small collections.
+    private var differences = JoinDifferences()
+    private var collections: [DatabaseKey: JoinedCollection] = [:]
+    /// The cells of a collection follow each other: this one was asked for last.
+    private var recent: (key: DatabaseKey, collection: JoinedCollection?)?
+
+    /// Reads the state, for which the partition need not be lent. The bytes have to last. Nil where they are no state.
+    public init?(_ state: ByteView, for partition: UnsafeMutablePointer<Partition>, largeCellsMin: Int) {
+        guard let salt = (try? StateReader(state))?.head.salt else { return nil }
+        var names: Set<UInt64> = []
+        var sizes: [DatabaseKey: Int] = [:]
+        var run: (place: CellPlace, count: Int)?
+        func endRun() {
+            if let run, run.count >= largeCellsMin, let key = DatabaseKey(run.place).collection {
+                sizes[key] = run.count
+            }
+        }
+        func note(_ place: CellPlace) {
+            names.insert(StateExport.nameHash(place, salt: salt))
+            if run?.place.isOfOneValue(with: place) != true {
+                endRun()
+                run = (place, 0)
+            }
+            run?.count += 1
+        }
+        let document = try? StateDocument(state, databases: partition.pointee.databaseCount) { entry in
+            switch entry {
+            case .plain(let entry): note(entry.place)
+            case .general(let place, _): note(place)
+            case .name(let hash): names.insert(hash)
+            }
+        }
+        endRun()
+        guard let document else { return nil }
+        (self.state, self.document, self.names, self.sizes) = (state, document, names, sizes)
+        (self.partition, self.largeCellsMin) = (partition, largeCellsMin)
+    }
+
+    public var latestStamp: Stamp { document.latestStamp }
+
+    /// One slice, with the partition lent. Returns whether only `finish` is left.
+    public func step(cellsMax: Int, _ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
+        switch phase {
+        case .beginning:
+            known = partition.pointee.stateContext
+            start = Stamp(tick: partition.pointee.clock.tick, replica: partition.pointee.replica)
+            phase = known.coversAll(of: document.head.context) ? .done : .ownCells(CellCursor())
+        case .ownCells(var cursor):
+            var left = cellsMax
+            while left > 0, !cursor.isAtEnd(partition) {
+                left -= 1
+                cursor.step(partition) { place, entry in
+                    left -= 1
+                    look(atOwn: entry, place)
+                }
+            }
+            phase = cursor.isAtEnd(partition) ? .theirCells(StatePlace(slice: 0, offset: 0)) : .ownCells(cursor)
+        case .theirCells(let place):
+            phase = place.slice < document.slices.count ? .theirCells(look(from: place, cellsMax, context)) : .done
+        case .done: return true
+        }
+        return false
+    }
+
+    private func look(atOwn entry: Entry, _ place: CellPlace) {
+        if document.head.leavesAlone(entry) { return keptFrom = min(keptFrom, entry.stamp) }
+        if names.contains(StateExport.nameHash(place, salt: document.head.salt)) { return }
+        guard let collection = collection(of: place) else { return differences.absent.append(DatabaseKey(place)) }
+        collection.noteAbsent(entry, place, document.head.context)
+    }
+
+    /// Returns where to go on.
+    private func look(
+        from start: StatePlace, _ cellsMax: Int, _ context: UnsafeMutablePointer<ExecutionContext>
+    ) -> StatePlace {
+        let slice = document.slices[start.slice]
+        var reader = ByteReader(slice.entries.dropFirst(start.offset))
+        var place = start
+        for _ in 0..<cellsMax {
+            switch reader.stateEntry(databases: partition.pointee.databaseCount) {
+            case nil: return StatePlace(slice: start.slice + 1, offset: 0)
+            case .name: break
+            case .general: differences.entries.append(place)
+            case .plain(let plain):
+                let own = partition.pointee.entry(at: plain.place)
+                if own?.isSame(as: plain) == true { break }
+                let isStaged =
+                    replaces(plain, own, slice)
+                    && collection(of: plain.place)?.stage(plain, at: place, over: own, context) == true
+                if !isStaged { differences.entries.append(place) }
+            }
+            place.offset = start.offset + reader.offset
+        }
+        return place
+    }
+
+    /// Whether the join of the two is the sender's cell as it is.
+    private func replaces(_ plain: PlainEntry, _ own: Entry?, _ slice: StateSlice) -> Bool {
+        if known.covers(plain.stamp) { return false }
+        guard let own else { return true }
+        return own.isSeen(by: document.head.context)
+            && plain.stamp > max(own.stamp, known.settleCut, slice.context.settleCut)
+    }
+
+    /// Nil for a string and for a collection that is small on both sides.
+    private func collection(of place: CellPlace) -> JoinedCollection? {
+        guard place.isInCollection, place.type != .quota else { return nil }
+        if let recent, recent.key.withPlace({ $0.isOfOneValue(with: place) }) { return recent.collection }
+        let key = DatabaseKey(CellPlace(database: place.database, key: place.key, type: place.type, part: .whole))
+        let ownCount = partition.pointee.findCollection(of: place)?.pointee.table.count ?? 0
+        if collections[key] == nil, sizes[key] != nil || ownCount >= largeCellsMin {
+            collections[key] = JoinedCollection(key, cellsExpected: sizes[key] ?? 0, in: partition)
+        }
+        recent = (key, collections[key])
+        return recent?.collection
+    }
+
+    // MARK: the last step, with the partition lent
+
+    /// How many cells `finish` would join one by one.
+    public var cellsLeft: Int {
+        collections.values.reduce(differences.count) { $0 + ($1.isReplaceable ? 0 : $1.differences.count) }
+    }
+
+    /// As `Partition.joinState`.
+    public func finish(limit: Stamp, _ context: UnsafeMutablePointer<ExecutionContext>) -> StateJoinOutcome {
+        guard isValid else { return partition.pointee.joinState(state, limit: limit, &context.pointee) }
+        switch partition.pointee.beginJoin(document, limit: limit, keepsNames: false) {
+        case .over(let outcome): return outcome
+        case .begun(var joiner):
+            joinDifferences(&joiner, context)
+            return partition.pointee.endJoin(joiner, document, &context.pointee)
+        }
+    }
+
+    /// Whether the walk is done, and only this node's clients have written meanwhile.
+    private var isValid: Bool {
+        guard case .done = phase else { return false }
+        let own = partition.pointee.replica
+        return partition.pointee.fences == known.fences && known.covers(document.head.context.versions[own])
+            && partition.pointee.versions.stamps.allSatisfy { $0.replica == own || known.versions.covers($0) }
+    }
+
+    private func joinDifferences(_ joiner: inout StateJoiner, _ context: UnsafeMutablePointer<ExecutionContext>) {
+        // What clients have written meanwhile is news to the sender.
+        joiner.keptFrom = partition.pointee.latestOwnStamp > start ? min(keptFrom, start) : keptFrom
+        let rules = document.slices.map { joiner.begin($0) }
+        var left = [differences]
+        for (_, collection) in collections.sorted(by: { $0.key < $1.key }) {
+            if collection.isReplaceable {
+                collection.replace(&joiner, context)
+            } else {
+                left.append(collection.differences)
+            }
+        }
+        for place in left.lazy.flatMap(\.entries) {
+            let slice = document.slices[place.slice]
+            var reader = ByteReader(slice.entries.dropFirst(place.offset))
+            guard let entry = reader.stateEntry(databases: partition.pointee.databaseCount) else { continue }
+            joiner.join(entry, rules[place.slice], slice.context.settleCut, partition, context)
+        }
+        for differences in left { joiner.joinAbsent(differences.absent, partition, context) }
+    }
+
+    /// To be called once, whatever has become of the join.
+    public func discard() {
+        for (_, collection) in collections.sorted(by: { $0.key < $1.key }) { collection.staged.discard() }
+    }
+}
+
+extension CellPlace {
+    fileprivate func isOfOneValue(with other: CellPlace) -> Bool {
+        type == other.type && database == other.database && key == other.key
+    }
+}

@@ -1,0 +1,71 @@
+/// States that are written or joined in slices while clients write.
+import Base
+import CRDT
+import Glibc
+import Testing
+
+@testable import Engine
+
+@Suite struct JoinWalkTests {
+    private let start = PartitionBench.start
+
+    @Test("Nodes that join in slices show what a node shows that only applies frames")
+    func agreement() {
+        for seed in 0..<(getenv("A2_SIM_RUNS").flatMap { UInt64(String(cString: $0)) } ?? 100) {
+            var fleet = Fleet(seed: seed, plan: FleetPlan(disturbances: 14, walks: true))
+            fleet.run()
+            #expect(fleet.failures == [], "seed \(seed)")
+        }
+    }
+
+    private func fill(_ node: FleetNode, _ members: Range<Int>, anew: Bool, at time: Int64) {
+        node.write(start + time) { bench in
+            bench.with(Array("s".utf8)) { key in
+                if anew { key.delete() }
+                for member in members { key.add(Array("\(member)".utf8)) }
+            }
+        }
+    }
+
+    private func state(of node: FleetNode, for request: StateRequest, afterHead: () -> Void = {}) -> [UInt8] {
+        var export = StateExport(request)
+        var state = ByteBuffer()
+        export.writeHead(node.partition, into: &state)
+        afterHead()
+        while !export.writeSlice(node.partition, bucketsMax: 16, into: &state) {}
+        return state.array
+    }
+
+    @Test("The last step costs what differs, and readers see nothing before it")
+    func lastStep() {
+        let nodes = pair([])
+        let steps = [(0..<200, true, 0), (200..<203, false, 3), (100..<300, true, 0), (0..<0, true, 0)]
+        for (time, (members, anew, cellsLeft)) in steps.enumerated() {
+            fill(nodes[0], members, anew: anew, at: Int64(time))
+            let before = nodes[1].shown("s")
+            let state = state(of: nodes[0], for: nodes[1].partition.pointee.stateRequest())
+            let walked = nodes[1].walk(state, fences: Versions()) { #expect(nodes[1].shown("s") == before) }
+            #expect(walked.cellsLeft == cellsLeft, "\(members)")
+            #expect(nodes[1].shown("s") == nodes[0].shown("s"))
+        }
+    }
+
+    #if DEBUG
+        @Test("A partition that settles during a snapshot counts an increment twice", arguments: [true, false])
+        func settlingWhileWalked(hasRule: Bool) {
+            let nodes = pair(hasRule ? [] : .settlesWhileWalked)
+            nodes[0].set("k", "10", 1)
+            nodes[0].partition.pointee.beginWalk()
+            let snapshot = state(of: nodes[0], for: .everything) {
+                nodes[0].write(start + 2) { $0.with(Array("k".utf8)) { _ = try? $0.increment(by: 1) } }
+                let cut = nodes[0].partition.pointee.latestOwnStamp.asCut
+                nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: Versions())
+                nodes[0].settle()
+            }
+            nodes[0].partition.pointee.endWalk()
+            _ = nodes[1].join(snapshot, fences: Versions())
+            for frame in nodes[0].sent { _ = nodes[1].receive(frame, start + 5) }
+            #expect(nodes[1].shown("k") == (hasRule ? "'11' until -" : "'12' until -"))
+        }
+    #endif
+}
