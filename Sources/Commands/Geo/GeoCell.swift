@@ -64,11 +64,11 @@ struct GeoCell: Equatable {
 
     /// The cells around: `columns` to the east, `rows` to the north.
     func neighbour(columns: Int, rows: Int) -> GeoCell {
-        // Behind the last column comes the first.
+        // Behind the last column comes the first. As in Redis, a cell behind the last stays there on the axis that does not move.
         let mask = UInt64(1) << UInt64(step) - 1
         return GeoCell(
-            column: (column &+ UInt64(bitPattern: Int64(columns))) & mask,
-            row: (row &+ UInt64(bitPattern: Int64(rows))) & mask, step: step)
+            column: columns == 0 ? column : (column &+ UInt64(bitPattern: Int64(columns))) & mask,
+            row: rows == 0 ? row : (row &+ UInt64(bitPattern: Int64(rows))) & mask, step: step)
     }
 
     private var column: UInt64 { Self.gather(bits >> 1) }

@@ -33,7 +33,7 @@ extension CommandGenerator {
     /// Near each other, or anywhere, or outside.
     private mutating func coordinates() -> Command {
         if chance(3) {
-            return words(choose(["181 0", "0 86", "x 1", "nan 1", "-180 -85.05112878", "179.9999 85.05"]))
+            return words(choose(["181 0", "0 86", "x 1", "nan 1", "-180 -85.05112878", "180 85.05112878"]))
         }
         let (longitude, latitude) =
             chance(60)
