@@ -51,6 +51,17 @@ import Testing
     }
 
     #if DEBUG
+        @Test("A remove that has come ahead of a collection still holds", arguments: [true, false])
+        func earlyRemove(hasRule: Bool) {
+            let nodes = pair(hasRule ? [] : .stagesPastClears)
+            fill(nodes[0], 0..<2, anew: true, at: 1)
+            _ = nodes[1].receive(nodes[0].sent[0], start + 2)
+            nodes[1].write(start + 3) { $0.with(Array("s".utf8)) { $0.remove([48]) } }
+            #expect(nodes[2].receive(nodes[1].sent[0], start + 4) == .applied)
+            _ = nodes[2].walk(state(of: nodes[0], for: .everything), fences: Versions()) {}
+            #expect((nodes[2].shown("s") == "{1} until -") == hasRule)
+        }
+
         @Test("A partition that settles during a snapshot counts an increment twice", arguments: [true, false])
         func settlingWhileWalked(hasRule: Bool) {
             let nodes = pair(hasRule ? [] : .settlesWhileWalked)

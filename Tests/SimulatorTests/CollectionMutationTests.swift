@@ -33,6 +33,12 @@
                 "an LTRIM waits for the pushes it saw", .noPendingClear, "0 RPUSH k a b c; 0>1; 1 LTRIM k 2 2; 1>2",
                 "LRANGE k 0 -1", "c"),
             Rule(
+                "an LSET waits for the push it changes", .noPendingClear,
+                "0 RPUSH k a b; 0>1; 1 LSET k 0 x; 1 LPOP k; 1>2", "LRANGE k 0 -1", "b"),
+            Rule(
+                "a deadline without its field stays", .dropsOrphanDeadlines,
+                "0 HSET k f v; 0>1; 1 HEXPIRE k 900 FIELDS 1 f; 1>2", "HPERSIST k FIELDS 1 f", "1"),
+            Rule(
                 "a write to one type removes the other", .keepsOtherTypes, "1 SADD k a; 0 HSET k f v; sync; 0 HDEL k f",
                 "EXISTS k", "0"),
             Rule(

@@ -107,6 +107,7 @@ extension KeyState {
         {
             deadline.insert(DeadlineRegister.Entry(dot: frame.stamp, deadline: change.deadline))
         }
+        if receiver.faults.contains(.dropsOrphanDeadlines), !cell.exists { deadline = DeadlineRegister() }
         if receiver.faults.contains(.earlyLoserDrop), let winner = cell.winnerIndex() {
             cell.bases = [cell.bases[winner]]
         }

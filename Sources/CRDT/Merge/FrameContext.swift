@@ -93,6 +93,10 @@ public struct Faults: OptionSet, Sendable {
     public static let settlesContested = Faults(rawValue: 1 << 25)
     /// A partition goes on settling while a snapshot walks it.
     public static let settlesWhileWalked = Faults(rawValue: 1 << 26)
+    /// An EXPIRE of a cell without a value is forgotten at once.
+    public static let dropsOrphanDeadlines = Faults(rawValue: 1 << 27)
+    /// A collection that was built aside goes in although a remove waits for one of its cells.
+    public static let stagesPastClears = Faults(rawValue: 1 << 28)
 }
 
 /// The receiver's side of a merge: what it has applied in the partition, and what it remembers of removes

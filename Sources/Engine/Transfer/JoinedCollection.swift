@@ -71,7 +71,8 @@ final class JoinedCollection {
 
     var isReplaceable: Bool {
         droppedCount == version.cellCount && version == Version(key, partition)
-            && !partition.pointee.receiver.pendingClears.concern(key)
+            && (!partition.pointee.receiver.pendingClears.concern(key)
+                || partition.pointee.receiver.faults.contains(.stagesPastClears))
     }
 
     func replace(_ joiner: inout StateJoiner, _ context: UnsafeMutablePointer<ExecutionContext>) {
