@@ -21,7 +21,7 @@ import Testing
     func paste() throws {
         let stage = try TerminalStage(.a2, ["--raw"])
         try stage.paste(lines + "STRLEN ")
-        try stage.terminal.wait(for: "Run the 10000 pasted lines? (yes/no) ")
+        try stage.terminal.wait(for: "  APPEND log 10,\r\n  and 9990 more\r\nRun the 10000 pasted lines? (yes/no) ")
         #expect(try stage.connect().call("EXISTS", "log") == .integer(0))
         try stage.terminal.type("yes\r")
         // The line without an end waits to be finished.
@@ -73,7 +73,7 @@ import Testing
         try stage.run("GET key", shows: #""schön\tweit""#)
         try stage.terminal.type("GET")
         try stage.paste(" key\r\nDEL key\r\nGET ")
-        try stage.terminal.wait(for: "Run the 2 pasted lines? (yes/no) ")
+        try stage.terminal.wait(for: "  GET key\r\n  DEL key\r\nRun the 2 pasted lines? (yes/no) ")
         try stage.terminal.type("no\r")
         try stage.terminal.wait(for: "Not run.\r\n")
         try stage.terminal.wait(for: stage.prompt() + "GET")

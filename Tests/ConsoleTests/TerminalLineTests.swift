@@ -37,7 +37,27 @@ import Testing
         try terminal.type("\u{1B}[C\r")
         try stage.see("prod> SET greeting 'hello' NX\n(nil)\n")
         try terminal.type("\u{12}greet")
-        try stage.see("a search alone") { $0.text.hasSuffix("prod> SET greeting 'hello' NX\nbck:greet") }
+        try stage.see("a search alone") { $0.text.hasSuffix("prod> SET greeting 'hello' NX\nsearch: greet") }
+        try terminal.type("z")
+        try stage.see("\nnot found: greetz")
+        try terminal.type("\u{7F}\r")
+        try stage.see("(nil)\nprod> SET greeting 'hello' NX\n(nil)\n")
+    }
+
+    @Test("The arrows walk the menu of a typed word, and the history past a line that has a menu")
+    func menu() throws {
+        let (stage, up, down) = (try stage(columns: 60), "\u{1B}[A", "\u{1B}[B")
+        try stage.run("GET", shows: "wrong number")
+        try stage.run("ECHO later", shows: "\"later\"")
+        try stage.run(up + up + down + "!", shows: "\"later!\"")
+        try stage.terminal.type("z" + String(repeating: down, count: 7))
+        try stage.see("a menu that has scrolled") {
+            $0.letters(in: "7").hasPrefix("ZSCAN") && !$0.text.contains("ZADD")
+        }
+        try stage.terminal.type(String(repeating: up, count: 6))
+        try stage.see("prod> z\n>ZADD ")
+        try stage.terminal.type("\rk 1 a\r")
+        try stage.see("prod> zadd k 1 a\n(integer) 1\n")
     }
 
     @Test("A line keeps its letters and its cursor where it fills a row, goes beyond, and is changed in the middle")

@@ -65,7 +65,7 @@ import Testing
         try stage.run("'x", shows: "Invalid argument(s)")
         try stage.run("PING", shows: "PONG")
         try stage.terminal.type("\u{12}need")
-        try stage.terminal.wait(for: "bck:")
+        try stage.terminal.wait(for: "search: need")
         try stage.terminal.type("\r\r")
         try stage.terminal.wait(for: "OK\r\n")
         let path = stage.home.file(".a2console_history")

@@ -55,6 +55,13 @@ struct LineDecoration {
         return text + move(from: at, to: end)
     }
 
+    /// Overwrites the row below the line. Nil where the text does not fit there.
+    func replacingRowBelow(with text: String) -> String? {
+        guard rowsBelow > 0, displayWidth(text) < style.width else { return nil }
+        let below = (end / style.width + 1) * style.width
+        return move(from: cursor, to: below) + text + "\u{1B}[K\r" + move(from: below, to: cursor)
+    }
+
     private func move(from: Int, to: Int) -> String {
         func steps(_ count: Int, _ on: String, _ back: String) -> String {
             count == 0 ? "" : "\u{1B}[\(abs(count))\(count > 0 ? on : back)"
@@ -67,27 +74,32 @@ struct LineDecoration {
 extension Completion {
     private static let menuRowsMax = 6
 
-    /// What the word under the cursor can become, each with its arguments. Only the tabulator asks the server.
-    func menu(_ catalog: Catalog, nodes: [String]) -> [ViewLine] {
+    /// What the word under the cursor can become. Only the tabulator asks the server.
+    func menuWords(_ catalog: Catalog, nodes: [String]) -> [String] {
         if word.isEmpty, subjects == [.command] { return [] }
         // A value is more likely there, and the hint names the options.
         if case .option = subjects.first, word.count < 2 { return [] }
-        var words = candidates(
+        let words = candidates(
             catalog, colonCommands: ColonCommand.names, nodes: nodes, settings: ConsoleSettings.names)
         if words.map({ $0.uppercased() }) == [word.uppercased()] { return [] }
         // The short names are the everyday commands.
-        words.sort { ($0.utf8.count, $0) < ($1.utf8.count, $1) }
-        let shown = words.prefix(words.count > Self.menuRowsMax ? Self.menuRowsMax - 1 : words.count)
+        return words.sorted { ($0.utf8.count, $0) < ($1.utf8.count, $1) }
+    }
+
+    /// Each word with its arguments. The rows scroll with the chosen one.
+    func menu(of words: [String], chosen: Int?, _ catalog: Catalog) -> [ViewLine] {
+        let height = words.count > Self.menuRowsMax ? Self.menuRowsMax - 1 : words.count
+        let shown = words.prefix(max((chosen ?? 0) + 1, height)).suffix(height)
         let width = shown.map(displayWidth).max() ?? 0
-        let rows = shown.map {
+        let rows = zip(shown.indices, shown).map { row, word in
             ViewLine([
-                ViewCell(" " + ViewText.padded($0, to: width + 2)),
-                ViewCell(ViewText.plain(note(on: $0, catalog) ?? ""), .dim),
+                ViewCell(row == chosen ? ">" : " "),
+                ViewCell(ViewText.padded(word, to: width), row == chosen ? .marked : .plain),
+                ViewCell("  " + ViewText.plain(note(on: word, catalog) ?? ""), .dim),
             ])
         }
-        return rows
-            + (words.count > shown.count
-                ? [ViewLine(" and \(words.count - shown.count) more: Tab lists them", .dim)] : [])
+        let keys = chosen == nil ? "Tab lists them, the down arrow chooses" : "Return takes the chosen one"
+        return rows + (words.count > height ? [ViewLine(" and \(words.count - height) more: \(keys)", .dim)] : [])
     }
 
     private func note(on name: String, _ catalog: Catalog) -> String? {

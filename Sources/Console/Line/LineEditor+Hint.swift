@@ -1,17 +1,20 @@
-/// When the line is decorated: while no key waits, and never while the history is searched. The grey text and the menu
-/// are gone with the next key.
+/// When the line is decorated: while no key waits. A search of the history gets only a label. The grey text, the menu and
+/// the label are gone with the next key.
 import OS
 
 extension LineEditor {
-    enum Decorated {
+    enum Decorated: Equatable {
         case not, inColour
         /// Something stands behind or below the cursor.
         case withHint
+        /// `undo` puts back the cells that libedit has drawn.
+        case withSearchLabel(undo: String)
     }
 
     func showHint() {
-        guard decorated == .not, !isDumb, !isSearching, unfinished == nil else { return }
-        guard session.settings.usesColor || !isFinishing else { return }
+        guard decorated == .not, !isDumb else { return }
+        if isSearching { return labelSearch() }
+        guard unfinished == nil, session.settings.usesColor || !isFinishing else { return }
         let (before, behind) = lineAtCursor
         // libedit loses track of the letters that it has appended in a second row, and then overwrites them.
         let (line, (columns, height)) = (shownPrompt + before + behind, ViewScreen.size)
@@ -31,15 +34,32 @@ extension LineEditor {
         if !added.isEmpty { decorated = .withHint }
     }
 
+    /// libedit has no setting for its labels.
+    private static let searchLabels = [
+        "bck:": "search: ", "fwd:": "search forward: ", "bck?": "not found: ", "fwd?": "not found: ",
+    ]
+
+    private func labelSearch() {
+        let (before, behind) = lineAtCursor
+        let (_, height) = ViewScreen.size
+        let rows = behind.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+        guard !isFinishing, rows.count == 2, let label = Self.searchLabels[String(rows[1].prefix(4))],
+            let decoration = LineDecoration(
+                prompt: shownPrompt, before: before, behind: rows[0], session.viewStyle, height: height),
+            let text = decoration.replacingRowBelow(with: label + rows[1].dropFirst(4)),
+            let undo = decoration.replacingRowBelow(with: rows[1])
+        else { return }
+        Terminal.print(text)
+        decorated = .withSearchLabel(undo: undo)
+    }
+
     private func additions(to line: String, _ decoration: LineDecoration) -> String {
         let hint = session.settings.showsHints ? ViewText.plain(Completion.hint(line, catalog: session.catalog)) : ""
-        let suggestion = suggestion
-        var menu: [ViewLine] = []
-        if session.settings.showsMenu {
-            menu =
-                Completion(line, catalog: session.catalog)?.menu(session.catalog, nodes: session.knownNodeNames) ?? []
-            // The history has taken the place of the hint.
-            if menu.isEmpty, suggestion != nil, !hint.isEmpty { menu = [ViewLine(" " + hint, .dim)] }
+        let suggestion = menuWalk.row == nil ? suggestion : nil
+        var menu = menu.map { $0.completion.menu(of: $0.words, chosen: menuWalk.row, session.catalog) } ?? []
+        // The history has taken the place of the hint.
+        if session.settings.showsMenu, menu.isEmpty, suggestion != nil, !hint.isEmpty {
+            menu = [ViewLine(" " + hint, .dim)]
         }
         let gap = line.hasSuffix(" ") || hint.isEmpty ? "" : " "
         return decoration.adding(
@@ -58,6 +78,7 @@ extension LineEditor {
     /// Before anything else is written: the cursor stands where the hint begins.
     func hideHint() {
         if decorated == .withHint { Terminal.print("\u{1B}[J") }
+        if case .withSearchLabel(let undo) = decorated { Terminal.print(undo) }
         decorated = .not
     }
 }

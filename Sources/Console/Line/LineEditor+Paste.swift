@@ -48,6 +48,13 @@ struct PastedLines {
 
     var count: Int { lines.count }
 
+    /// The first lines, a row each, for the user to read before the answer.
+    func preview(_ style: ViewStyle) -> String {
+        let shown = lines.prefix(10).map { ViewLine("  " + ViewText.plain(String($0.prefix(style.width)))) }
+        let more = count > shown.count ? [ViewLine("  and \(count - shown.count) more", .dim)] : []
+        return (shown + more).written(style)
+    }
+
     mutating func decide(_ isWanted: Bool) {
         isUndecided = false
         if isWanted { return }
@@ -94,6 +101,7 @@ extension LineEditor {
     func decide() {
         let question =
             (pasted.count == 1 ? "Run the pasted line?" : "Run the \(pasted.count) pasted lines?") + " (yes/no) "
+        if !session.settings.isSure { Terminal.print(pasted.preview(session.viewStyle)) }
         let answer = session.settings.isSure ? "yes" : session.askLine?(question)
         let isWanted = ["y", "yes"].contains(answer?.lowercased() ?? "")
         if !isWanted { Terminal.print("Not run.\n") }

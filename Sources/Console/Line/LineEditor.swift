@@ -34,7 +34,9 @@ final class LineEditor {
     /// The lines before this one, in which a quote is open.
     var unfinished: String?
     private var chord = Chord.none
-    private var heldKey: UInt8?
+    /// The rest of a key whose first byte libedit has got.
+    private var heldBytes: ArraySlice<UInt8> = []
+    var menuWalk = MenuWalk.idle
     private(set) var isFinishing = false
     var wasInterrupted = false
     var isEnding = false
@@ -43,13 +45,11 @@ final class LineEditor {
     private var nextAttempt: Int64 = 0
     private var lookup: NameLookup?
     let status: StatusLine?
-    private let colonNames: [String]
 
     init?(_ session: Session, status: StatusLine?) {
         self.session = session
         self.status = status
         isDumb = !session.settings.hasCursor
-        colonNames = ColonCommand.names
         var calls = a2_editor_calls(
             read_byte: { LineEditor.from($0).readByte() },
             prompt: { LineEditor.from($0).prompt().map { UnsafePointer($0) } },
@@ -97,7 +97,7 @@ final class LineEditor {
 
     private func edit() -> String? {
         guard let editor else { return nil }
-        (isReading, isFinishing, decorated) = (true, false, .not)
+        (isReading, isFinishing, decorated, menuWalk) = (true, false, .not, .idle)
         // Only here: a program that the console starts would be surprised by the marks.
         if !isDumb { Terminal.print("\u{1B}[?2004h") }
         defer {
@@ -122,12 +122,13 @@ final class LineEditor {
     // MARK: The loop
 
     private func readByte() -> Int32 {
-        if let byte = heldKey.take() { return Int32(byte) }
+        if let byte = heldBytes.popFirst() { return Int32(byte) }
         while true {
             // Not for each key of many: that would be three system calls.
             let isQuiet = input.hasKeys && a2_console_signals_peek() == 0
             let bits = isQuiet ? 0 : a2_console_signals_take()
-            if bits != 0 { hideHint() }
+            // A search that Ctrl-C ends stays on the screen, with its label.
+            if bits != 0, bits != Int32(A2_SIGNALLED_INTERRUPT) || !isSearching { hideHint() }
             if bits & Int32(A2_SIGNALLED_END) != 0 {
                 isEnding = true
                 return Int32(A2_EDITOR_END)
@@ -178,7 +179,7 @@ final class LineEditor {
         if exchange(&chord, with: .none) == .begun {
             guard byte == controlE else {
                 // libedit's own chords, such as Ctrl-X Ctrl-X.
-                heldKey = byte
+                heldBytes = [byte]
                 return Int32(controlX)
             }
             chord = .complete(line: line)
@@ -189,8 +190,9 @@ final class LineEditor {
             chord = .begun
             return nil
         }
-        if let rest = input.restOfForwardKey(byte), let suggestion {
-            for _ in 0..<rest { _ = input.next() }
+        let (arrow, rest) = input.takeArrow(beginning: byte)
+        if walkMenu(key: byte, arrow: arrow) { return nil }
+        if arrow == .right, let suggestion {
             insert(suggestion)
             return nil
         }
@@ -198,6 +200,7 @@ final class LineEditor {
             finish()
             showHint()
         }
+        heldBytes = rest[...]
         return Int32(byte)
     }
 
@@ -331,9 +334,11 @@ final class LineEditor {
         return true
     }
 
-    private func insert(_ text: String) {
+    func insert(_ text: String, replacing word: String = "") {
         guard let editor, !text.isEmpty else { return }
         erase()
+        menuWalk = .idle
+        a2_editor_delete(editor, Int32(word.unicodeScalars.count))
         _ = a2_editor_insert(editor, text)
         a2_editor_redraw(editor)
     }
@@ -346,47 +351,4 @@ final class LineEditor {
 
     /// While the history is searched the line has a second one below it.
     var isSearching: Bool { line.contains("\n") }
-
-    // MARK: Completion
-
-    private func complete() {
-        guard let editor else { return }
-        let before = lineAtCursor.before
-        guard let completion = Completion(before, catalog: session.catalog) else { return }
-        let nodes = completion.subjects.contains(.node) ? session.nodeNames : []
-        var words = completion.candidates(
-            session.catalog, colonCommands: colonNames, nodes: nodes,
-            settings: ConsoleSettings.names)
-        // A user who types small letters gets small ones.
-        if before.contains(where: \.isLowercase), !before.contains(where: \.isUppercase),
-            completion.subjects.allSatisfy({ $0.isWordOfServer })
-        {
-            words = words.map { $0.lowercased() }
-        }
-        if completion.subjects.contains(.key) {
-            words += session.keys(beginning: Array(completion.word.utf8)).map { Quoting.word($0) }
-        }
-        let common = Completion.commonPrefix(words)
-        if words.count == 1 || displayWidth(common) > displayWidth(completion.word) {
-            a2_editor_delete(editor, Int32(completion.word.unicodeScalars.count))
-            _ = a2_editor_insert(editor, common + (words.count == 1 ? " " : ""))
-        } else if words.count > 1 {
-            list(words)
-        }
-    }
-
-    private func list(_ words: [String]) {
-        let shown = words.prefix(200)
-        let width = (shown.map(displayWidth).max() ?? 0) + 2
-        let columns = max(session.style.width / max(width, 1), 1)
-        var text = ""
-        for (index, word) in shown.enumerated() {
-            let isLast = (index + 1) % columns == 0 || index + 1 == shown.count
-            text += word + (isLast ? "\n" : String(repeating: " ", count: width - displayWidth(word)))
-        }
-        if words.count > shown.count { text += "and \(words.count - shown.count) more\n" }
-        // Under the line as it was, which stays readable.
-        Terminal.print("\n" + text)
-        if let editor { a2_editor_redraw(editor) }
-    }
 }

@@ -61,6 +61,12 @@ struct TerminalInput {
         case paste([UInt8])
     }
 
+    /// By the last byte of its escape sequence.
+    enum Arrow: UInt8 {
+        case up = 0x41
+        case down, right
+    }
+
     private var pieces: [PasteScanner.Piece] = []
     private var keys: [UInt8] = []
     private var keyAt = 0
@@ -97,10 +103,21 @@ struct TerminalInput {
         (keys, keyAt) = ([], 0)
     }
 
-    /// Where `byte` begins the right arrow or is Ctrl-F: how many more bytes belong to the key.
-    func restOfForwardKey(_ byte: UInt8) -> Int? {
-        if byte == 0x06 { return 0 }
-        return byte == 0x1B && ["[C", "OC"].contains { keys[keyAt...].starts(with: $0.utf8) } ? 2 : nil
+    /// Where `byte` begins an arrow, takes the other bytes of that key. Ctrl-P, Ctrl-N and Ctrl-F count as arrows.
+    mutating func takeArrow(beginning byte: UInt8) -> (arrow: Arrow?, rest: [UInt8]) {
+        switch byte {
+        case 0x10: return (.up, [])
+        case 0x0E: return (.down, [])
+        case 0x06: return (.right, [])
+        case 0x1B:
+            let rest = Array(keys[keyAt...].prefix(2))
+            guard rest.count == 2, "[O".utf8.contains(rest[0]), let arrow = Arrow(rawValue: rest[1]) else {
+                return (nil, [])
+            }
+            keyAt += 2
+            return (arrow, rest)
+        default: return (nil, [])
+        }
     }
 
     /// Reads what is there; false at the end of the terminal.

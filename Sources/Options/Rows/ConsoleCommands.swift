@@ -111,6 +111,7 @@ public struct ConsoleCommand: Sendable {
         "VIEW > FILE saves a view, VIEW >> FILE appends it. A view is JSON where it goes to jq or to a file named .json.",
         "A line goes on while a quote is open. Ctrl-X Ctrl-E opens it in the editor. Grey text behind the cursor "
             + "is the syntax, or a line of the history, which the right arrow takes.",
+        "The down arrow enters the menu below the line. Return or Tab takes the chosen word.",
         "The prompt has the colour of its node: in [console.nodes] write prod = { uri = \"10.0.0.1\", color = "
             + "\"red\" }. There are red, green, yellow, blue, magenta and cyan.",
         "@NODE COMMAND runs it on another node: its name in the views or in [console.nodes], its id or its "

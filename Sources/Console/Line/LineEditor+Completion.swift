@@ -1,0 +1,86 @@
+/// Completing the word at the cursor: with the tabulator, or by walking the menu with the arrows.
+import CEdit
+import Client
+import OS
+
+enum MenuWalk: Equatable {
+    case idle
+    /// The arrows walk the history, also past a line that has a menu.
+    case inHistory
+    case at(row: Int)
+
+    var row: Int? { if case .at(let row) = self { row } else { nil } }
+}
+
+extension LineEditor {
+    /// Nil where the line has no menu.
+    var menu: (completion: Completion, words: [String])? {
+        let (before, behind) = lineAtCursor
+        guard session.settings.showsMenu, !isDumb, !isSearching, unfinished == nil, behind.isEmpty,
+            let completion = Completion(before, catalog: session.catalog)
+        else { return nil }
+        let words = completion.menuWords(session.catalog, nodes: session.knownNodeNames)
+        return words.isEmpty ? nil : (completion, words)
+    }
+
+    /// Whether the menu has used the key. Every other key ends the walk.
+    func walkMenu(key byte: UInt8, arrow: TerminalInput.Arrow?) -> Bool {
+        let former = exchange(&menuWalk, with: arrow == .up || arrow == .down ? .inHistory : .idle)
+        guard former.row != nil || former == .idle && arrow == .down, let (completion, words) = menu else {
+            return false
+        }
+        let row = former.row ?? -1
+        if arrow == .down {
+            menuWalk = .at(row: (row + 1) % words.count)
+        } else if arrow == .up {
+            menuWalk = row > 0 ? .at(row: row - 1) : .idle
+        } else {
+            guard arrow == .right || "\t\r\n ".utf8.contains(byte), row < words.count else { return false }
+            insert(spelled(words[row], for: completion) + " ", replacing: completion.word)
+        }
+        return true
+    }
+
+    /// A user who types small letters gets small ones.
+    private func spelled(_ word: String, for completion: Completion) -> String {
+        let before = lineAtCursor.before
+        let isSmall = before.contains(where: \.isLowercase) && !before.contains(where: \.isUppercase)
+        return isSmall && completion.subjects.allSatisfy(\.isWordOfServer) ? word.lowercased() : word
+    }
+
+    func complete() {
+        guard let editor else { return }
+        let before = lineAtCursor.before
+        guard let completion = Completion(before, catalog: session.catalog) else { return }
+        let nodes = completion.subjects.contains(.node) ? session.nodeNames : []
+        var words = completion.candidates(
+            session.catalog, colonCommands: ColonCommand.names, nodes: nodes,
+            settings: ConsoleSettings.names)
+        words = words.map { spelled($0, for: completion) }
+        if completion.subjects.contains(.key) {
+            words += session.keys(beginning: Array(completion.word.utf8)).map { Quoting.word($0) }
+        }
+        let common = Completion.commonPrefix(words)
+        if words.count == 1 || displayWidth(common) > displayWidth(completion.word) {
+            a2_editor_delete(editor, Int32(completion.word.unicodeScalars.count))
+            _ = a2_editor_insert(editor, common + (words.count == 1 ? " " : ""))
+        } else if words.count > 1 {
+            list(words)
+        }
+    }
+
+    private func list(_ words: [String]) {
+        let shown = words.prefix(200)
+        let width = (shown.map(displayWidth).max() ?? 0) + 2
+        let columns = max(session.style.width / max(width, 1), 1)
+        var text = ""
+        for (index, word) in shown.enumerated() {
+            let isLast = (index + 1) % columns == 0 || index + 1 == shown.count
+            text += word + (isLast ? "\n" : String(repeating: " ", count: width - displayWidth(word)))
+        }
+        if words.count > shown.count { text += "and \(words.count - shown.count) more\n" }
+        // Under the line as it was, which stays readable.
+        Terminal.print("\n" + text)
+        if let editor { a2_editor_redraw(editor) }
+    }
+}
