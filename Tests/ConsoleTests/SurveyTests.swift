@@ -98,6 +98,11 @@ import Testing
             try console(servers[0], "WATCH b", "GET a", "INCR b", "MULTI", "INCR b", "EXEC")
                 == "OK\n2\n3\nOK\nQUEUED\n\n")
         #expect(try rows(servers[0], ":memory", "prefix") == ["a", "b"])
+        for (mode, text) in [("--scan", "b\na\n"), ("--bigkeys", "2 strings with 2 bytes")] {
+            let walk = try ChildProcess.run(
+                try TestEnvironment.a2Binary(), ["console", "-p", "\(servers[0].port)", mode])
+            #expect(walk.output.contains(text))
+        }
 
         let ids = try clients.map { try $0.call("CLUSTER", "MYID").string ?? "" }
         _ = try clients[1].call("CLUSTER", "SETSLOT", "3300", "IMPORTING", ids[0])
@@ -107,6 +112,10 @@ import Testing
         try stage.terminal.wait(for: stage.prompt())
         try stage.run("GET a", shows: "\(other)> ")
         #expect(try clients[1].call("DBSIZE") == .integer(2))
+        // Only the shard that the prompt has left knows this key. Its slot is 7365.
+        _ = try clients[0].call("SET", "{c}faraway", "1")
+        try stage.terminal.type("GET {c}f")
+        try stage.terminal.press("\t", until: "away")
         for client in clients {
             #expect(try client.call("INFO", "errorstats").string?.contains("errorstat_ERR") == false)
         }

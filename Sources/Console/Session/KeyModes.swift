@@ -12,18 +12,28 @@ enum KeyModes {
 
     /// Calls `body` for every batch; a key may come twice, as SCAN has it.
     private static func walk(
-        _ session: Session, _ plan: ConsolePlan, _ body: ([[UInt8]]) throws(CallFailure) -> Void
+        _ session: Session, _ plan: ConsolePlan, _ body: ([[UInt8]], Connection) throws(CallFailure) -> Void
+    ) throws(CallFailure) {
+        let shards = try session.shardsToWalk()
+        guard let own = session.connection else { throw .client(.closed("not connected")) }
+        try walk(own, session, plan, body)
+        for shard in shards { try walk(try session.connection(to: shard), session, plan, body) }
+    }
+
+    private static func walk(
+        _ holder: Connection, _ session: Session, _ plan: ConsolePlan,
+        _ body: ([[UInt8]], Connection) throws(CallFailure) -> Void
     ) throws(CallFailure) {
         var cursor: [UInt8] = [0x30]
         repeat {
             var words = [Array("SCAN".utf8), cursor]
             if let pattern = plan.pattern { words += [Array("MATCH".utf8), pattern] }
             if plan.count > 0 { words += [Array("COUNT".utf8), Array("\(plan.count)".utf8)] }
-            let reply = try session.ask(words)
+            let reply = try session.ask(words, on: holder)
             guard let elements = reply.elements, elements.count == 2, let next = elements[0].bytes else {
                 throw .client(.refused(reply.errorText ?? "SCAN sent no cursor"))
             }
-            try body((elements[1].elements ?? []).compactMap(\.bytes))
+            try body((elements[1].elements ?? []).compactMap(\.bytes), holder)
             try session.throwOnSignal()
             cursor = next
             if plan.intervalMilliseconds > 0, cursor != [0x30], !session.pause(milliseconds: plan.intervalMilliseconds)
@@ -34,7 +44,7 @@ enum KeyModes {
     }
 
     static func scan(_ session: Session, _ plan: ConsolePlan) throws(CallFailure) -> Int32 {
-        try walk(session, plan) { keys throws(CallFailure) in
+        try walk(session, plan) { keys, _ throws(CallFailure) in
             for key in keys {
                 switch session.format {
                 case .pretty: session.output.append(ViewText.quoted(key))
@@ -79,10 +89,10 @@ enum KeyModes {
         var tallies: [String: Tally] = [:]
         var keyCount: Int64 = 0
         var nameBytes = 0
-        try walk(session, plan) { keys throws(CallFailure) in
-            let types = try ask(session, keys.map { [Array("TYPE".utf8), $0] })
+        try walk(session, plan) { keys, holder throws(CallFailure) in
+            let types = try ask(holder, keys.map { [Array("TYPE".utf8), $0] })
             let questions = zip(keys, types).map { question(measure, $0, $1.text ?? "") }
-            let answers = try ask(session, questions)
+            let answers = try ask(holder, questions)
             for (index, key) in keys.enumerated() {
                 let type = types[index].text ?? "?"
                 // A key that went away meanwhile has no type; one whose measure the server refuses ends the walk.
@@ -108,9 +118,8 @@ enum KeyModes {
         }
     }
 
-    private static func ask(_ session: Session, _ commands: [[[UInt8]]]) throws(CallFailure) -> [ReplyValue] {
+    private static func ask(_ connection: Connection, _ commands: [[[UInt8]]]) throws(CallFailure) -> [ReplyValue] {
         if commands.isEmpty { return [] }
-        guard let connection = session.connection else { throw .client(.closed("not connected")) }
         do { return try connection.pipeline(commands, timeoutMilliseconds: 60_000) } catch { throw .client(error) }
     }
 

@@ -119,14 +119,15 @@ extension Session {
         return status
     }
 
-    func connection(to node: Endpoint) throws(CallFailure) -> Connection {
+    func connection(to node: Endpoint, limitMilliseconds: Int? = nil) throws(CallFailure) -> Connection {
         if let known = others[OtherNode(node)], known.isOpen, known.repliesAwaited == 0 {
             // One that was closed meanwhile shows it when it is read.
             if (try? known.receive()) != nil || known.isOpen { return known }
         }
         do {
             let made = try Connection(
-                node, protocolVersion: version, timeoutMilliseconds: timeoutMilliseconds, clientName: Self.clientName,
+                node, protocolVersion: version, timeoutMilliseconds: limitMilliseconds ?? timeoutMilliseconds,
+                clientName: Self.clientName,
                 isGivenUp: Self.isSignalled)
             others[OtherNode(node)] = made
             return made

@@ -274,30 +274,11 @@ final class Session {
 
     func ask(_ words: String...) throws(CallFailure) -> ReplyValue { try ask(words.map { Array($0.utf8) }) }
 
-    /// The keys that begin with `prefix`, as many as are found within the budget; none where asking would disturb.
-    func keys(beginning prefix: [UInt8], budgetMilliseconds: Int64 = 50, limit: Int = 200) -> [[UInt8]] {
-        guard settings.completesKeys, let connection, prompt.isPlain, !connection.needsAuthentication
-        else { return [] }
-        let deadline = SystemClock.monotonicMilliseconds + budgetMilliseconds
-        var found: Set<[UInt8]> = []
-        var cursor: [UInt8] = [0x30]
-        repeat {
-            let words = [
-                Array("SCAN".utf8), cursor, Array("MATCH".utf8), Self.globEscaped(prefix) + [UInt8(ascii: "*")],
-            ]
-            do {
-                try connection.send(words + [Array("COUNT".utf8), Array("1000".utf8)])
-                guard let reply = try nextReply(connection, deadline: deadline) else {
-                    // It comes when the console has stopped waiting for it.
-                    background.append { _, _ in }
-                    break
-                }
-                guard let elements = reply.elements, elements.count == 2, let next = elements[0].bytes else { break }
-                for key in elements[1].elements ?? [] { if let bytes = key.bytes { found.insert(bytes) } }
-                cursor = next
-            } catch { break }
-        } while cursor != [0x30] && found.count < limit && SystemClock.monotonicMilliseconds < deadline
-        return found.sorted { $0.lexicographicallyPrecedes($1) }
+    /// The reply to a command of the console's own, if it comes in time. A late one is dropped.
+    func reply(of connection: Connection, before deadline: Int64) -> ReplyValue? {
+        if let reply = try? nextReply(connection, deadline: deadline) { return reply }
+        if connection === self.connection { background.append { _, _ in } }
+        return nil
     }
 
     static func globEscaped(_ bytes: [UInt8]) -> [UInt8] {

@@ -81,10 +81,12 @@ extension Subcommand {
         CommandFlag("latency", section: "Modes", "Measure how long PING takes, until stopped."),
         CommandFlag(
             "latency-history", section: "Modes", "The same, with a line every 15 seconds, or as --interval says."),
-        CommandFlag("memkeys", section: "Modes", "Find the key of every type that takes the most memory."),
+        CommandFlag("memkeys", section: "Modes", "Find the keys of every type that take the most memory."),
         CommandFlag("hotkeys", section: "Modes", "Find the keys used most; needs an LFU maxmemory-policy."),
-        CommandFlag("bigkeys", section: "Modes", "Find the largest key of every type."),
-        CommandFlag("scan", section: "Modes", "Print the names of all keys."),
+        CommandFlag("bigkeys", section: "Modes", "Find the largest keys of every type."),
+        CommandFlag(
+            "scan", section: "Modes",
+            "Print the names of all keys. From a master of a Redis Cluster, this and the three above walk every shard."),
         CommandFlag("pattern", value: "GLOB", section: "Modes", "With --scan and --bigkeys: only keys like this."),
         CommandFlag("count", value: "N", section: "Modes", "With --scan and --bigkeys: the COUNT of SCAN."),
         CommandFlag("pipe", section: "Modes", "Send what standard input has, RESP or inline, and count the replies."),

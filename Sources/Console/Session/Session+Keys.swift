@@ -1,0 +1,56 @@
+/// Where SCAN finds all keys: on the connected server, or on every shard of a Redis Cluster. A node of a2 has all keys.
+import Client
+import OS
+import RESP
+
+extension Session {
+    /// Besides the connected server. A replica stands for itself alone, because a user names one to spare the masters.
+    func shardsToWalk() throws(CallFailure) -> [Endpoint] {
+        var node = NodeReading(label: endpoint.label, address: endpoint.description)
+        node.take(information: ClusterReply(try ask("INFO")).informationFields)
+        return node.isShard && !node.isReplica ? otherShards(in: try askOwner(request("CLUSTER NODES"))) : []
+    }
+
+    /// The other nodes that have slots. CLUSTER NODES names the slots from the ninth field on.
+    private func otherShards(in nodes: ReplyValue) -> [Endpoint] {
+        (nodes.errorText == nil ? nodes.text ?? "" : "").split(separator: "\n").compactMap { line in
+            let fields = line.split(separator: " ")
+            guard fields.count > 8, !fields[2].contains("myself") else { return nil }
+            return ClusterEndpoint(endpoint).sibling(Redirection.bracketed(fields[1].prefix { $0 != "@" })).map {
+                Endpoint($0)
+            }
+        }
+    }
+
+    /// For the tabulator: a shard that does not answer soon is left out.
+    private func reachableShards(beside own: Connection) -> [Connection] {
+        let deadline = SystemClock.monotonicMilliseconds + 1000
+        guard server?.isShard == true, (try? own.send(request("CLUSTER NODES"))) != nil,
+            let nodes = reply(of: own, before: deadline)
+        else { return [] }
+        return otherShards(in: nodes).compactMap {
+            SystemClock.monotonicMilliseconds < deadline ? try? connection(to: $0, limitMilliseconds: 300) : nil
+        }
+    }
+
+    /// The keys that begin with `prefix`, as many as are found within the budget; none where asking would disturb.
+    func keys(beginning prefix: [UInt8], budgetMilliseconds: Int64 = 50, limit: Int = 200) -> [[UInt8]] {
+        guard settings.completesKeys, let connection, prompt.isPlain, !connection.needsAuthentication
+        else { return [] }
+        let options = request("COUNT 1000 MATCH", Self.globEscaped(prefix) + [UInt8(ascii: "*")])
+        var walks = ([connection] + reachableShards(beside: connection)).map { (holder: $0, cursor: [UInt8(0x30)]) }
+        let deadline = SystemClock.monotonicMilliseconds + budgetMilliseconds
+        var found: Set<[UInt8]> = []
+        repeat {
+            // The shards search at the same time.
+            let asked = walks.filter { (try? $0.holder.send(request("SCAN", $0.cursor) + options)) != nil }
+            walks = []
+            for (holder, _) in asked {
+                guard let parts = reply(of: holder, before: deadline)?.elements, parts.count == 2 else { continue }
+                found.formUnion((parts[1].elements ?? []).compactMap(\.bytes))
+                if let next = parts[0].bytes, next != [0x30] { walks.append((holder, next)) }
+            }
+        } while !walks.isEmpty && found.count < limit && SystemClock.monotonicMilliseconds < deadline
+        return found.sorted { $0.lexicographicallyPrecedes($1) }
+    }
+}
