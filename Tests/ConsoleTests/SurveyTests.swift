@@ -71,6 +71,14 @@ import Testing
         #expect(try poll(forSeconds: 60) { try rows(server, ":hot --monitor 200ms", "key") == ["needle"] })
     }
 
+    @Test("A key that a bulk load writes once is not hot")
+    func bulkLoad() throws {
+        let server = try ServerProcess.start(.a2)
+        let client = try server.connect()
+        for batch in 0..<10 { _ = try client.call(["MSET"] + (0..<200).flatMap { ["cold:\(batch):\($0)", "x"] }) }
+        #expect(try rows(server, ":hot", "key") == [])
+    }
+
     @Test("A Redis Cluster: MOVED and ASK are followed, a MULTI is never torn, the views find the shards")
     func cluster() throws {
         var (servers, busPort) = ([ServerProcess](), 0)

@@ -13,7 +13,7 @@ public struct SamplePace {
     /// Gaps are random, because a fixed one would always meet the same command of a client that repeats itself.
     private var random = SeededRandom(seed: 1)
 
-    private static let samplesPerTickMax = 128
+    fileprivate static let samplesPerTickMax = 128
 
     public init() {}
 
@@ -53,6 +53,7 @@ public final class HotKeys: Sendable {
         let name: [UInt8]
         var uses: Int
         var writes: Int
+        var samples: Int
     }
 
     private struct Slot {
@@ -61,6 +62,7 @@ public final class HotKeys: Sendable {
         var nameBytes = 0
         var uses = 0
         var writes = 0
+        var samples = 1
         /// Uses, less those of other keys that wanted the slot. The key leaves at zero.
         var lead = 0
     }
@@ -80,6 +82,7 @@ public final class HotKeys: Sendable {
                 if slots[index].hash == sample.hash, slots[index].database == sample.database {
                     slots[index].uses += sample.uses
                     slots[index].writes += sample.writes
+                    slots[index].samples += 1
                     slots[index].lead += sample.uses
                     return
                 }
@@ -93,6 +96,8 @@ public final class HotKeys: Sendable {
     }
 
     private static let slotCount = 256
+    /// One sample can stand for thousands of commands. Of a key with fewer samples than this, the rate is chance.
+    private static let samplesMin = 3
     private static let choices = 4
     private static let nameBytesMax = 200
     private static let periodMilliseconds: Int64 = 5000
@@ -146,11 +151,15 @@ public final class HotKeys: Sendable {
                 keys[identity] = Key(
                     database: slot.database,
                     name: Array(tally.names[(index * Self.nameBytesMax)...].prefix(slot.nameBytes)),
-                    uses: slot.uses + (keys[identity]?.uses ?? 0), writes: slot.writes + (keys[identity]?.writes ?? 0))
+                    uses: slot.uses + (keys[identity]?.uses ?? 0), writes: slot.writes + (keys[identity]?.writes ?? 0),
+                    samples: slot.samples + (keys[identity]?.samples ?? 0))
             }
         }
         let start = former.startMilliseconds ?? current.startMilliseconds ?? now
+        let uses = current.uses + former.uses
+        // A quiet node samples every command.
+        if uses > SamplePace.samplesPerTickMax { keys = keys.filter { $0.value.samples >= Self.samplesMin } }
         let sorted = keys.sorted { ($0.value.uses, $0.key) > ($1.value.uses, $1.key) }
-        return (sorted.map(\.value), current.uses + former.uses, max(now - start, 1))
+        return (sorted.map(\.value), uses, max(now - start, 1))
     }
 }

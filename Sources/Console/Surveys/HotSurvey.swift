@@ -119,7 +119,9 @@ final class HotSurvey: Survey {
         return ViewList(
             name: "hot",
             summary: found.isEmpty
-                ? "no hot keys are known" : "\(rate(total)) uses of keys a second, sampled over \(length)",
+                ? "no hot keys are known"
+                : "\(rate(total)) uses of keys a second, sampled over \(length)"
+                    + (rows.isEmpty && total > 0 ? "; no key stands out" : ""),
             columns: Self.columns, rows: rows, facts: ["uses_per_second": .number(total)],
             notes: refusals.isEmpty ? advice ?? [] : refusals,
             isMissing: unheard != nil)
