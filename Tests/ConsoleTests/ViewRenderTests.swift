@@ -277,6 +277,14 @@ import Testing
             """#)
     }
 
+    @Test("A key is stacked where columns would cut off the difference") func sidesUncut() {
+        var sides = ViewFixtures.sides(.diverged)
+        sides.rows = [
+            SideRow(name: "written", cells: ["647", "647", "912"].map { SideCell("2026-03-01 07:27:35.\($0) UTC") })
+        ]
+        #expect(shown(sides, width: 80).contains("node-3  !2026-03-01 07:27:35.912 UTC"))
+    }
+
     @Test("A key stacked") func sides40() {
         let text = shown(ViewFixtures.sides(.inFlight), width: 40)
         expect(

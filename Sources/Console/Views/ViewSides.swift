@@ -63,7 +63,10 @@ struct ViewSides: ClusterView {
     }
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
-        let wide = wideLines(style)
+        // Stamps and values often differ at their ends, which a narrow column would cut off.
+        var unlimited = style
+        unlimited.width = .max
+        let wide = wideLines(unlimited)
         let isTight = wide.contains { $0.width > style.width } || columnWidth(style) < Self.stackedWidth
         return [ViewLine([ViewCell("key ", .dim), ViewCell(ViewText.key(key), .strong)])]
             + (nodes.count > 1 && isTight ? stackedLines(style) : wide)
