@@ -19,10 +19,10 @@ enum Caution {
         case "A2.LINK" where words.count > 2 && upper(words[2]) != "UP": return "cuts or delays links, for tests"
         case "A2.DEBUG" where second != "HELP": return "damages data, for tests"
         case "SWAPDB": return "exchanges two databases under their clients"
-        case "REPLICAOF", "SLAVEOF", "FAILOVER": return "changes who replicates from whom"
+        case "REPLICAOF", "SLAVEOF", "FAILOVER": return "changes which server is the master"
         case "SCRIPT" where second == "FLUSH", "FUNCTION" where second == "FLUSH": return "deletes all scripts"
         case "CLIENT" where second == "PAUSE": return "stops all clients for a while"
-        case "ACL" where second == "DELUSER" || second == "LOAD": return "changes who may do what"
+        case "ACL" where second == "DELUSER" || second == "LOAD": return "changes the rights of users"
         default: return nil
         }
     }

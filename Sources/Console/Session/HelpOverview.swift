@@ -3,7 +3,7 @@ enum HelpOverview {
     private static let groups: KeyValuePairs<String, KeyValuePairs<String, String>> = [
         "Ask": [
             ":show KEY": "any type, size, TTL", ":edit KEY": "change it in $EDITOR",
-            ":groups KEY": "what is pending where", ":quota KEY": "who holds how much",
+            ":groups KEY": "what is pending where", ":quota KEY": "each node's share",
             ":watch 1s CMD": "again, changes marked", "@NODE CMD": "on another node, or @all",
             "CMD | SHELL": "pipe; also :VIEW > FILE",
             ":more": "the rest of a long reply", ":function": "edit or load libraries",

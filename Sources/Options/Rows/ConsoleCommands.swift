@@ -30,7 +30,7 @@ public struct ConsoleCommand: Sendable {
         ),
         ConsoleCommand(
             "connect", "NODE | HOST PORT | URI",
-            "Connects to another server; where that fails, the connection there is stays."),
+            "Connects to another server; where that fails, the current connection stays."),
         ConsoleCommand(
             "node", "NODE", "The same: a node by its name in the views or in [console.nodes], its id or its address."),
         ConsoleCommand(
@@ -59,7 +59,7 @@ public struct ConsoleCommand: Sendable {
             "top", "[--interval TIME]",
             "Shows all nodes at once, live: what is wrong, since when and why, then rates, lag and events. The keys 1 to "
                 + "7 choose a pane, r repairs, w saves the screen, ? lists the others. In a script it prints once."),
-        ConsoleCommand("nodes", "Shows who is there and how each does."),
+        ConsoleCommand("nodes", "Lists the nodes with their state, keys, load and memory."),
         ConsoleCommand(
             "lag", "[--watch TIME]", "Shows how far each node is behind each other, in time and frames."),
         ConsoleCommand(
@@ -67,7 +67,7 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand("diff", "KEY", "Shows a key as the nodes have it, side by side."),
         ConsoleCommand(
             "meta", "KEY [--all]", "Shows what is remembered of a key: stamps, parts by replica, deadline, size."),
-        ConsoleCommand("map", "[--dot]", "Shows who sends to whom, a line for each direction."),
+        ConsoleCommand("map", "[--dot]", "Shows the links between the nodes, a line for each direction."),
         ConsoleCommand(
             "probe", "[--from NODE] [--limit TIME]",
             "Writes a marker on each node and measures when the others show it."),
