@@ -111,6 +111,11 @@ import Testing
                 try TestEnvironment.a2Binary(), ["console", "-p", "\(servers[0].port)", mode])
             #expect(walk.output.contains(text))
         }
+        for columns in TerminalWidthTests.widths {
+            let lines = [":nodes --timeout 60s", ":memory --timeout 60s", "GET a"].flatMap { ["-c", $0] }
+            let text = try TerminalWidthTests.shown(["console", "-p", "\(servers[0].port)"] + lines, columns: columns)
+            #expect(text.contains(":\(servers[1].port)") && text.contains("2 shards") && text.contains("\"2\""))
+        }
 
         let ids = try clients.map { try $0.call("CLUSTER", "MYID").string ?? "" }
         _ = try clients[1].call("CLUSTER", "SETSLOT", "3300", "IMPORTING", ids[0])

@@ -6,7 +6,7 @@ import Testing
 @Suite(.serialized) struct TerminalValueTests {
     @Test(
         "Values are tables that fit, in both protocols",
-        arguments: [(ServerProcess.Kind.redis, "-2", 60), (.a2, "-3", 200)])
+        arguments: [(ServerProcess.Kind.redis, "-2", 60), (.a2, "-2", 80), (.redis, "-3", 120), (.a2, "-3", 200)])
     func tables(_ kind: ServerProcess.Kind, _ version: String, _ columns: Int) throws {
         let stage = try TerminalStage(kind, [version], columns: columns)
         let (client, long) = (try stage.connect(), String(repeating: "x", count: 30))
