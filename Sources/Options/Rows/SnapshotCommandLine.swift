@@ -155,5 +155,8 @@ extension Subcommand {
             CommandFlag("rdb-version", words: ["9", "10", "11", "12"], "Version of the format. Default: 10."),
         ] + SharedFlags.credentials,
         description: "What a dump cannot hold is told on standard error.",
-        examples: [("a2 snapshot export-rdb today.a2s -o dump.rdb", "take data to Redis")])
+        examples: [
+            ("a2 snapshot export-rdb today.a2s -o dump.rdb", "take data to Redis"),
+            ("a2 snapshot export-rdb localhost:6379 -o dump.rdb", "in place of redis-cli --rdb"),
+        ])
 }
