@@ -152,7 +152,7 @@ extension Cell {
         folded.patches.removeAll { $0.stamp > last }
         folded.runs.removeAll { $0.start > last }
         var base = bases.first ?? CellBase(dot: .zero, value: [])
-        base.value = folded.visible ?? []
+        base.value = folded.shown.spelled ?? []
         base.rank = max(base.rank, last, folded.runs.last?.last ?? .zero)
         bases = [base]
         settledSum = nil
