@@ -92,6 +92,7 @@ private func environment(_ name: String) -> UInt64? {
         (.names, 800_061, "a node that came back empty did not hear up to where the others had all of its former life"),
         (.names, 900_068, "a node that had heard nothing wrote over what the others had settled"),
         (.crashes, 800_024, "one had asked another who then learned of his past from a life that ended"),
+        (.copies, 9107, "a second run on one copy sent its window from the middle of an entry"),
     ]
 
     @Test("Schedules that have gone wrong once do not again", arguments: known.indices)
