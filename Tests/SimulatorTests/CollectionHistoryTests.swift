@@ -62,14 +62,15 @@ import Testing
         #expect(regions.run(0, "ZCARD l") == .integer(1))
     }
 
-    @Test("A key that an expired collection had hidden is counted again")
-    func sweepOfWinner() {
+    @Test(
+        "A key that an expired value had hidden is counted again", arguments: ["HSET k a 1", "SET k v"], [true, false])
+    func sweepOfWinner(winner: String, settles: Bool) {
         var regions = Regions(2)
         regions.run(1, "SADD k a")
-        for command in ["HSET k a 1", "PEXPIRE k 50"] { regions.run(0, command) }
+        for command in [winner, "PEXPIRE k 50"] { regions.run(0, command) }
         regions.synchronize()
         regions.run(0, "PING", later: 100)
-        regions.settle()
+        if settles { regions.settle() }
         sweep(regions, 0)
         #expect(regions.run(0, "DBSIZE") == .integer(1))
     }
@@ -128,6 +129,20 @@ import Testing
             separator: " ")
     }
 
+    private func strings(_ regions: Regions) -> [String] {
+        [Regions.key, "{a}d"].flatMap { key in
+            regions.simulation.nodes.map { node in
+                let partition = node.partition(Slots.partition(key))
+                return Array(key.utf8).withView { name in
+                    let handle = KeyHandle(
+                        partition: partition, context: node.executor.context, database: 0,
+                        hash: partition.pointee.hash(of: name), name: name)
+                    return "\(key): \(handle.state)"
+                }
+            }
+        }
+    }
+
     /// What went on, if the nodes disagree.
     private func disagreement(seed: Int) -> String? {
         var random = SeededRandom(seed: UInt64(seed))
@@ -157,14 +172,18 @@ import Testing
                     "\(digest(regions, node, at: regions.now + 100) % 1_000_000)"
                 ]
             }
-            if Set(views).count > 1 { return (trace + views.map { "\($0)" }).joined(separator: "\n") }
+            if Set(views).count > 1 {
+                return (trace + views.map { "\($0)" } + strings(regions)).joined(separator: "\n")
+            }
         }
         return nil
     }
 
     @Test("Three nodes agree on random commands of every collection; A2_SIM_RUNS sets how many seeds")
     func agreement() {
-        for seed in 0..<(getenv("A2_SIM_RUNS").flatMap { Int(String(cString: $0)) } ?? 25) {
+        // In these a counter keeps PFADDs alive that a DEL has overtaken.
+        let found = [569, 1319, 1624]
+        for seed in found + (0..<(getenv("A2_SIM_RUNS").flatMap { Int(String(cString: $0)) } ?? 25)) {
             if let trace = disagreement(seed: seed) { Issue.record("seed \(seed):\n\(trace)") }
         }
     }

@@ -27,7 +27,8 @@ import Testing
 
     @Test("What a client has removed does not come back")
     func agreement() {
-        for seed in 0..<ClusterTests.seeds / 3 {
+        // In the first the deadline of a contested hash waits to settle.
+        for seed in [9047] + (0..<ClusterTests.seeds / 3) {
             for failure in failures(seed).prefix(5) { Issue.record("seed \(seed): \(failure)") }
         }
     }

@@ -65,6 +65,17 @@ import Testing
         #expect(parts.shown == outcome(command, size: size, before: before, inParts: false).shown)
     }
 
+    @Test("A source that expires during the parts leaves the type behind it to the command")
+    func contestedSource() {
+        var regions = Regions(2)
+        regions.run(1, "SADD l a")
+        for command in ["ZADD l 1 a", "PEXPIRE l 500"] { regions.run(0, command) }
+        regions.synchronize()
+        regions.simulation.nodes[0].afterParts = { $0.context.pointee.nowMilliseconds += 1000 }
+        regions.run(0, "RENAME l k")
+        #expect(regions.run(0, "TYPE k").leaves == ["set"])
+    }
+
     @Test(
         "Prepared cells that no longer hold, or that no key wants, are dropped",
         arguments: [

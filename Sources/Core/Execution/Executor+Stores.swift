@@ -54,7 +54,8 @@ extension Executor {
         var position: UInt64? = 0
         while let start = position {
             let isRead = lend(source) {
-                guard case .found(let cells) = source.peekCollection(type),
+                // A watch does not see one type expire where another stands behind it.
+                guard case .found(let cells) = source.peekCollection(type), !cells.isContested,
                     !source.partition.pointee.watchFailed(client: PreparedStore.watcher, &source.context.pointee)
                 else { return false }
                 position = prepared.read(cells, from: start, cellsMax: Self.sliceCellsMax)

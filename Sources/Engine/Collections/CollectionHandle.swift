@@ -69,6 +69,8 @@ public struct CollectionHandle {
     public var count: Int { collection.count }
 
     public var type: ValueType { collection.pointee.type }
+    /// Whether the key has an entry of another type too.
+    public var isContested: Bool { collection.pointee.isContested }
 
     @inline(__always)
     public func element(_ name: ByteView) -> KeyHandle {

@@ -42,14 +42,14 @@ extension Partition {
     }
 
     /// Of several values under one key readers see one, and the table counts one.
-    mutating func showWinner(_ database: Int, _ key: ByteView, _ hash: UInt64) {
+    mutating func showWinner(_ database: Int, _ key: ByteView, _ hash: UInt64, at unixMilliseconds: Int64 = .min) {
         let table = changeableTable(database)
         var entries: [Entry] = []
         _ = table.pointee.find(hash) {
             if $0.matches(key) { entries.append($0) }
             return false
         }
-        let winner = winner(database, key, hash, at: .min)
+        let winner = winner(database, key, hash, at: unixMilliseconds)
         for entry in entries {
             if entry.kind == .collection { entry.collection.pointee.isContested = entries.count > 1 }
             if !entry.isDrafted { table.pointee.setGone(entry, entry.address != winner?.address) }
@@ -58,7 +58,7 @@ extension Partition {
 
     /// Now and then the cells that a contest keeps unsettled get in line again: the contest may have ended.
     mutating func retryContestedCells() {
-        guard !collections.contestedCells.isEmpty,
+        guard !collections.contestedCells.isEmpty, settleCut > unsettled.cut,
             settleCut.unixMilliseconds > collections.contestedCells.cut.unixMilliseconds + Self.contestRetryMilliseconds
         else { return }
         for key in collections.contestedCells.take(at: settleCut) { unsettled.insert(key) }

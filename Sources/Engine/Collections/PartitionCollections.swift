@@ -153,9 +153,7 @@ extension Partition {
         guard let position = tables[database].find(hash, where: { $0.address == owner.address }) else {
             preconditionFailure("a collection without a slot")
         }
-        let name = collection.pointee.isContested ? owner.key.array : nil
         forget(position, changeableTable(database), hash)
-        name?.withView { showWinner(database, $0, hash) }
     }
 
     private mutating func update(_ collection: UnsafeMutablePointer<Collection>) {

@@ -144,6 +144,8 @@ extension Partition {
         var visited = 0
         var newlyGone = 0
         var ended: [Entry] = []
+        let mayBeContested = collections.mayBeContested
+        var lingering: [Entry] = []
         let isHeard = isExpiryHeard(&context)
         let hasExpiringHashes = collections.expiringHashes > 0
         var hashes: [UnsafeMutablePointer<Collection>] = []
@@ -164,6 +166,7 @@ extension Partition {
                 return
             }
             earliest = min(earliest, deadline)
+            if mayBeContested, deadline <= now { lingering.append(entry) }
             // What is gone for another reason stays so.
             if deadline <= now, !entry.isGone, entry.isExpired(at: now) {
                 entry.isGone = true
@@ -173,17 +176,14 @@ extension Partition {
         changeableTable(sweep.database).pointee.goneCount += newlyGone
         changeableTable(sweep.database).pointee.goneVolatileCount += newlyGone
         for entry in ended { announceExpiry(sweep.database, entry.key, &context) }
+        for entry in lingering { showWinner(sweep.database, entry.key, hash(of: entry.key), at: now) }
         for index in 0..<count {
             guard let address = UnsafeMutableRawPointer(bitPattern: expired[index]) else { continue }
             let hash = hash(of: Entry(address: address).key)
             guard let position = tables[sweep.database].find(hash, where: { $0.address == address }) else { continue }
             context.expiredKeys &+= 1
             // A client that watched it alive sees that it is gone; one that watched it expired has missed nothing.
-            if position.entry.kind == .collection {
-                forget(position.entry.collection)
-            } else {
-                forget(position, changeableTable(sweep.database), hash)
-            }
+            forget(position, changeableTable(sweep.database), hash)
         }
         for collection in hashes {
             let fields = reclaimFields(of: collection, at: now)

@@ -267,6 +267,8 @@ public struct Partition: ~Copyable {
         if entry.isGone { table.pointee.countGone(entry, -1) }
         if entry.hasDeadline { table.pointee.volatileCount -= 1 }
         table.pointee.remove(position, hash, &arena)
+        // Another type may have stood behind it.
+        if collections.mayBeContested, collection(of: table) == nil { showWinner(table - tables, entry.key, hash) }
         free(entry)
         if table.pointee.count == 0, let collection = collection(of: table) { touch(collection) }
     }

@@ -143,6 +143,8 @@ extension Partition {
         context.text.removeAll()
         context.text.append(entry.key)
         let name = context.text.view
+        // The search for another cell's hash may have found the cell of a collection's deadline.
+        let hash = name.isEmpty && place.type != .string ? table.pointee.hash(of: position) : place.hash
         if let collection = collection(of: table) {
             touch(collection)
             leaveOrder(of: collection, name, place.hash)
@@ -153,7 +155,7 @@ extension Partition {
             withUnsafeMutablePointer(to: &context) { context in
                 let handle = KeyHandle(
                     partition: partition, context: context, database: Int(place.database),
-                    collection: partition.pointee.collection(of: table), hash: place.hash, name: name)
+                    collection: partition.pointee.collection(of: table), hash: hash, name: name)
                 if !handle.hasRival, counter.settle(cut), let shown = counter.shown {
                     partition.pointee.store(counter, shown: shown, at: position, for: handle)
                 } else {
