@@ -78,6 +78,11 @@ extension Cluster {
 
     /// Keys that are only ever written together are the same wherever one looks.
     func checkPair(_ index: Int, _ node: ClusterNode) {
+        // The slices of a state are of different moments: the two agree again when the frames behind it have come.
+        let partition = Workload.pair[0].withView { Slots.partition(of: $0) }
+        let versions = node.versions(partition)
+        let isBehind = slots.contains { $0.node.map { !versions.covers($0.versions(partition)) } ?? false }
+        if isBehind, plan.stateMessageBytesMax <= 1024 { return }
         let time = node.core.moment(Workload.partitions)
         let values = Workload.pair.map { node.core.view($0, at: time) }
         if values[0] != values[1] { fail("\(slots[index].number) shows half a MULTI: \(values.map { text($0) })") }
@@ -175,8 +180,14 @@ extension Cluster {
         }
         readOwnFrames(index, node, author: node.formerReplica)
         if isRestamped { node.framesRestamped = node.framesRead }
+        node.core.drainWindow()
         for partition in 0..<Slots.partitionCount {
-            let latest = node.core.partition(partition).pointee.latestOwnStamp
+            var latest = node.core.partition(partition).pointee.latestOwnStamp
+            // An amendment may have followed in the same turn.
+            for frame in node.core.sent[node.framesRead...].reversed()
+            where frame.header.partition == partition && frame.header.stamp == latest {
+                latest = frame.header.prev
+            }
             guard latest.replica == node.replica, !latest.isZero, chains[node.replica, partition]?.latest != latest
             else { continue }
             // A name that had been used before and is free again: its next frame tells what was lost of it.

@@ -62,7 +62,8 @@ extension ReplicationPage {
         (
             "MULTI",
             "Whole for every client on the node that ran it. A peer takes in the part of each partition whole; keys "
-                + "with the same {tag} stand in one partition."
+                + "with the same {tag} stand in one partition. One exception: a peer that repairs a large partition from "
+                + "state can show a part of a MULTI that ran during the repair, until its frame has come."
         ),
         (
             "maxmemory",
