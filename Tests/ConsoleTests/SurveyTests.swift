@@ -20,6 +20,21 @@ import Testing
         }
     }
 
+    @Test("Servers without digests are compared key by key, whatever order their elements have")
+    func replicas() throws {
+        let servers = [try ServerProcess.start(.redis), try ServerProcess.start(.redis)]
+        _ = try console(servers[0], "HSET h a 1 b 2", "SADD s a b c", "RPUSH l a b", "ZADD z 1 a", "SET only v")
+        _ = try console(servers[1], "HSET h b 2 a 1", "SADD s c b a", "RPUSH l b a", "ZADD z 2 a")
+        for server in servers { _ = try server.connect().call(["MSET"] + (0..<500).flatMap { ["k\($0)", "x"] }) }
+        let nodes = servers.flatMap { ["--node", "127.0.0.1:\($0.port)"] }
+        let result = try ChildProcess.run(try TestEnvironment.a2Binary(), ["console"] + nodes + ["-c", ":digest"])
+        #expect(result.exit == .exited(1))
+        for part in [": 3 keys\n", "\nl ", "\nonly ", "\nz "] {
+            #expect(result.output.contains(part), "\(result.output)")
+        }
+        withExtendedLifetime(servers) {}
+    }
+
     @Test(
         "Memory, groups, clients, slow commands and events; a view is saved",
         arguments: [ServerProcess.Kind.redis, .a2])

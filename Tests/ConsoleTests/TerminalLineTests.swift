@@ -48,7 +48,7 @@ import Testing
     func menu() throws {
         let (stage, up, down) = (try stage(columns: 60), "\u{1B}[A", "\u{1B}[B")
         try stage.run("GET", shows: "wrong number")
-        try stage.run("ECHO later", shows: "\"later\"")
+        try stage.run("ECHO la" + down + down + "ter", shows: "\"later\"")
         try stage.run(up + up + down + "!", shows: "\"later!\"")
         try stage.terminal.type("z" + String(repeating: down, count: 7))
         try stage.see("a menu that has scrolled") {

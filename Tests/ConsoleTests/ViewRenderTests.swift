@@ -301,7 +301,7 @@ import Testing
               node-1   bytes
               node-2   history
               node-3   bytes
-            in flight: a write is on its way
+            in flight: a node has yet to get a write
 
             """#)
     }

@@ -13,8 +13,9 @@ struct ClusterQuestions {
 
     func map(isDot: Bool = false) -> ViewMap { ViewMap(reading: gatherer.read(), isDot: isDot) }
 
-    func digest(showsPartitions: Bool = false, all: Bool = false) -> ViewDigest {
-        let comparison = ClusterComparison(gatherer, gatherer.read(), bounds: all ? .all : ClusterComparison.Bounds())
+    func digest(of reading: ClusterReading? = nil, showsPartitions: Bool = false, all: Bool = false) -> ViewDigest {
+        let comparison = ClusterComparison(
+            gatherer, reading ?? gatherer.read(), bounds: all ? .all : ClusterComparison.Bounds())
         return ViewDigest(reading: comparison.run(), showsPartitions: showsPartitions, showsAll: all)
     }
 

@@ -26,6 +26,12 @@ extension LineEditor {
     /// Whether the menu has used the key. Every other key ends the walk.
     func walkMenu(key byte: UInt8, arrow: TerminalInput.Arrow?) -> Bool {
         let former = exchange(&menuWalk, with: arrow == .up || arrow == .down ? .inHistory : .idle)
+        // libedit would replace the typed line with the empty one behind the history.
+        if former == .idle, arrow == .down, menu == nil, !hasWalkedHistory {
+            menuWalk = .idle
+            return true
+        }
+        if former.row == nil, arrow == .up { hasWalkedHistory = true }
         guard former.row != nil || former == .idle && arrow == .down, let (completion, words) = menu else {
             return false
         }

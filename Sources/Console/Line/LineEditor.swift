@@ -37,6 +37,8 @@ final class LineEditor {
     /// The rest of a key whose first byte libedit has got.
     private var heldBytes: ArraySlice<UInt8> = []
     var menuWalk = MenuWalk.idle
+    /// Since this line began.
+    var hasWalkedHistory = false
     private(set) var isFinishing = false
     var wasInterrupted = false
     var isEnding = false
@@ -98,6 +100,7 @@ final class LineEditor {
     private func edit() -> String? {
         guard let editor else { return nil }
         (isReading, isFinishing, decorated, menuWalk) = (true, false, .not, .idle)
+        hasWalkedHistory = false
         // Only here: a program that the console starts would be surprised by the marks.
         if !isDumb { Terminal.print("\u{1B}[?2004h") }
         defer {

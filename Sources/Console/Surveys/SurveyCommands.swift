@@ -20,6 +20,23 @@ enum SurveyCommands {
         invocation.run(SlowSurvey(sinceMilliseconds: try since(invocation)))
     }
 
+    @Sendable
+    static func digest(_ invocation: ViewInvocation) -> Int32 {
+        let reading = invocation.questions.gatherer.read()
+        guard ReplicaSurvey.suits(reading) else {
+            return invocation.show(
+                invocation.questions.digest(
+                    of: reading, showsPartitions: invocation.has("partitions"), all: invocation.has("all")))
+        }
+        let (first, database) = (ReplicaSurvey(), invocation.context.database)
+        let list = invocation.gather(first, database: database) { _ in true }
+        // The second look is one request to each server, so it is for few keys.
+        guard (1...1000).contains(list.rows.count), list.failures.isEmpty, !invocation.context.isStopped() else {
+            return invocation.show(list)
+        }
+        return invocation.run(ReplicaSurvey(suspects: first.differingKeys), database: database)
+    }
+
     private static func since(_ invocation: ViewInvocation) throws(ViewUsage) -> Int64 {
         try invocation.milliseconds("since", hoursMax: 1000).map { SystemClock.wallMilliseconds - $0 } ?? 0
     }

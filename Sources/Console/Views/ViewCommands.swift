@@ -51,13 +51,7 @@ struct ViewCommand: Sendable {
         ViewCommand("top", valued: ["interval"], run: top),
         ViewCommand("nodes", run: { $0.show($0.questions.nodes()) }),
         ViewCommand("lag", valued: ["watch"], run: lag),
-        ViewCommand(
-            "digest", flags: ["partitions", "all"],
-            run: { invocation in
-                invocation.show(
-                    invocation.questions.digest(
-                        showsPartitions: invocation.has("partitions"), all: invocation.has("all")))
-            }),
+        ViewCommand("digest", flags: ["partitions", "all"], run: SurveyCommands.digest),
         ViewCommand("diff", takesKey: true, run: { $0.show($0.questions.diff($0.key)) }),
         ViewCommand(
             "meta", flags: ["all"], takesKey: true,

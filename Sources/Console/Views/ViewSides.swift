@@ -117,7 +117,7 @@ struct ViewSides: ClusterView {
         }
         switch agreement {
         case .diverged: return ViewLine("DIVERGED: still different\(waited), and no write is on its way", .bad)
-        case .inFlight: return ViewLine("in flight: a write is on its way", .warning)
+        case .inFlight: return ViewLine("in flight: a node has yet to get a write", .warning)
         case .equal: return ViewLine("equal\(waited): the difference was in flight", .good)
         case nil: return ViewLine("differs (marked !)", .bad)
         }

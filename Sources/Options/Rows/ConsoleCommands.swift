@@ -63,7 +63,9 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand(
             "lag", "[--watch TIME]", "Shows how far each node is behind each other, in time and frames."),
         ConsoleCommand(
-            "digest", "[--partitions] [--all]", "Compares what the nodes show, down to the keys that differ."),
+            "digest", "[--partitions] [--all]",
+            "Compares what the nodes show, down to the keys that differ. Of Redis and Valkey it reads every key: "
+                + "name the primary and each replica with --node."),
         ConsoleCommand("diff", "KEY", "Shows a key as the nodes have it, side by side."),
         ConsoleCommand(
             "meta", "KEY [--all]", "Shows what is remembered of a key: stamps, parts by replica, deadline, size."),
