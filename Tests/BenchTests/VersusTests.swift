@@ -13,7 +13,7 @@ import Testing
                 name: "", rounds: rates.map { $0.map { .init(requestsPerSecond: $0, p99Microseconds: 100) } }
             ).sentence(threshold: 0.02)
         }
-        #expect(sentence([[100, 108], [50, 56], [200, 216], [25, 28]]) == "B is 10% faster (±4%), p99 the same.")
+        #expect(sentence([[100, 108], [50, 56], [200, 216], [25, 28]]) == "B is 10% faster (±4%), p99 undecided.")
         #expect(sentence([[100, 50], [200, 100]]).hasPrefix("B is 50% slower"))
         #expect(sentence([[100, 130], [100, 95], [100, 120]]).hasPrefix("Neither"))
     }

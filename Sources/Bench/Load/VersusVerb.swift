@@ -24,7 +24,7 @@ struct VersusVerb {
             let speed = rate.phrase(more: "faster", less: "slower", threshold: threshold)
             let tail = change(\.p99Microseconds)?.phrase(more: "higher", less: "lower", threshold: threshold)
             return (speed.map { "B is " + $0 } ?? "Neither is clearly faster (B \(rate.text))")
-                + ", p99 \(tail ?? "the same")."
+                + ", p99 \(tail ?? "undecided")."
         }
     }
 
