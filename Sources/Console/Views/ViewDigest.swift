@@ -53,7 +53,9 @@ struct ViewDigest: ClusterView {
         let count = reading.compared.count
         guard let agreement = reading.agreement else {
             return ViewLine(
-                count == 0 ? "no a2 node to ask for a digest" : "one a2 node: nothing to compare it with", .dim)
+                count == 0
+                    ? "no a2 node to ask for a digest; to compare Redis or Valkey servers, name each with --node"
+                    : "one a2 node: nothing to compare it with", .dim)
         }
         let waited =
             reading.waitedMilliseconds > 0
