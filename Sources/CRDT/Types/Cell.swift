@@ -180,10 +180,10 @@ public struct Cell: Equatable, Sendable {
         settledSum = nil
     }
 
-    /// The parts written up to `cut`.
+    /// The parts written up to `cut`. A base counts by its dot: settling in part may have put later patches into it.
     func restricted(to cut: Stamp) -> Cell {
         var part = self
-        part.bases.removeAll { $0.rank > cut && !$0.isSettled }
+        part.bases.removeAll { $0.dot > cut && !$0.isSettled }
         part.patches.removeAll { $0.stamp > cut }
         part.runs.removeAll { $0.last > cut }
         return part
@@ -191,7 +191,7 @@ public struct Cell: Equatable, Sendable {
 
     /// Removes the parts written up to `cut`.
     mutating func removeAll(upTo cut: Stamp) {
-        bases.removeAll { $0.isSettled || $0.rank <= cut }
+        bases.removeAll { $0.isSettled || $0.dot <= cut }
         patches.removeAll { $0.stamp <= cut }
         runs.removeAll { $0.last <= cut }
         settledSum = nil

@@ -132,6 +132,8 @@ public struct KeyState: Equatable, Sendable {
         cell.removeAll(upTo: stamp)
         deadline.clear { $0 <= stamp }
         guard let value = old.cell.visible else { return }
-        cell.insert(CellBase(dot: stamp, value: value, deadline: old.effectiveDeadline, isSettled: true))
+        var base = CellBase(dot: stamp, value: value, deadline: old.effectiveDeadline, isSettled: true)
+        base.rank = max(stamp, old.cell.written)
+        cell.insert(base)
     }
 }
