@@ -380,6 +380,8 @@ extension Cluster {
         // life that its log remembers.
         let wasTold = !node.settings.seeds.isEmpty || !node.core.partition(0).pointee.isSole
         if wasTold, node.report.peers.allSatisfy({ $0.replica.node == slots[index].number }) { return nil }
+        // Links over which nothing came are no meeting.
+        if wasTold, members.count == 1, !node.replicator.hasEverMet { return nil }
         if counts.crashes > 0 {
             history.deferredKeys = 0
             history.pendingClears = 0

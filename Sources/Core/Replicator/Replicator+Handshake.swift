@@ -66,7 +66,9 @@ extension Replicator {
 
     var companions: [UInt128] {
         let met = peers.map(\.identity.incarnation) + onDisk.resumePoints.map(\.incarnation)
-        return Set(members.present.map(\.incarnation) + met).subtracting([incarnation]).sorted()
+        // A node that has left hands out its old member table, and no data.
+        let hasHeard = fences.stamps.contains { $0.replica.node != replica.node }
+        return Set((hasHeard ? members.present.map(\.incarnation) : []) + met).subtracting([incarnation]).sorted()
     }
 
     /// What the handshake has to know of the other peers.

@@ -27,6 +27,8 @@ extension Replicator {
     /// A cluster has let this node in, and the node says nothing before it has heard what the cluster has.
     public var isListening: Bool { acquaintance.isListening }
 
+    public var hasEverMet: Bool { acquaintance.hasEverMet }
+
     /// Whether what was renamed when the first was met is on the disk under its new stamps. Until then no peer gets any
     /// of it, and the disk does not remember that we have met: a crash brings the old stamps back, and a node that has a
     /// cluster does not rename. Its members would take them for settled and removed.
