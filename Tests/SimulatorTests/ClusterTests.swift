@@ -93,6 +93,7 @@ private func environment(_ name: String) -> UInt64? {
         (.names, 900_068, "a node that had heard nothing wrote over what the others had settled"),
         (.crashes, 800_024, "one had asked another who then learned of his past from a life that ended"),
         (.copies, 9107, "a second run on one copy sent its window from the middle of an entry"),
+        (.names, 9331, "a newcomer heard only a member that had lost its memory too"),
         (.churn, 9319, "members refused a newcomer for the old table of a node that had left"),
         (.calm, 9289, "a patch named a settled value that this node had settled further"),
         (.slow, 9331, "likewise"),

@@ -34,6 +34,14 @@ extension Replicator {
     /// cluster does not rename. Its members would take them for settled and removed.
     var hasKeptNames: Bool { node.window.log.map { $0.durablePosition >= acquaintance.restampedPosition } ?? true }
 
+    /// A member has told all it has. Without a fence it knows nothing of what the others have settled, and a write here would
+    /// remove that unseen.
+    func noteHeard(_ peer: Replica, fences: Versions) {
+        guard isListening, fences.stamps.isEmpty, !executor.knowsOthers() else { return stopListening() }
+        acquaintance.emptyPeers.insert(peer.node)
+        speakIfLastMember()
+    }
+
     /// All that one member of the cluster has is here: now the others may hear what we have.
     func stopListening() {
         guard isListening else { return }
@@ -45,9 +53,11 @@ extension Replicator {
         }
     }
 
-    /// The members that let this node in are all gone: it has nothing more to hear, and speaks to the next peer.
+    /// The members that let this node in are all gone, or have nothing: it has nothing more to hear, and speaks to the next peer.
     func speakIfLastMember() {
-        if members.present.allSatisfy({ $0.replica == replica }) { stopListening() }
+        if members.present.allSatisfy({ $0.replica == replica || acquaintance.emptyPeers.contains($0.replica.node) }) {
+            stopListening()
+        }
     }
 
     /// What the others have of ours may differ, or be nothing: they are to know all of it before our next fence, also

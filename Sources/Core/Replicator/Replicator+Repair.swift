@@ -178,8 +178,10 @@ extension Replicator {
             return
         }
         link.receiving.comparison = nil
-        stopListening()
-        if let peer = link.peer { finishDepartures(with: peer.replica) }
+        if let peer = link.peer {
+            noteHeard(peer.replica, fences: known)
+            finishDepartures(with: peer.replica)
+        }
         for stamp in known.stamps where stamp.replica != replica {
             // Of its own it may be ahead of what it has sent so far; its heartbeats come behind that.
             if link.receiving.isResumed, stamp.replica == link.peer?.replica { continue }

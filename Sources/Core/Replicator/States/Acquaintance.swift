@@ -34,6 +34,8 @@ struct Acquaintance {
     private var voice = Voice.speaking
     /// A peer that had a cluster has linked with this node in this run.
     private var wasLetIn = false
+    /// Node ids of members that had nothing to tell while this node listened: they have lost their memory too.
+    var emptyPeers: Set<UInt8> = []
     /// Where the window ended behind the keys that got new stamps. Peers get none of them before the disk has them.
     private(set) var restampedPosition: UInt64 = 0
 
