@@ -70,8 +70,27 @@ import Testing
         private static let rules: [(name: String, faults: Faults, seeds: Range<UInt64>)] = [
             ("versions rise after the keys", .joinRaisesEarly, 0..<40),
             ("what the sender does not have goes", .joinKeepsAbsent, 0..<150),
-            ("what the sender removed ahead of its coming is remembered", .joinForgetsPending, 1400..<1500),
         ]
+
+        @Test("What the sender removed ahead of its coming is remembered", arguments: [true, false])
+        func earlyRemove(hasRule: Bool) {
+            let members = (1...4).map { Replica(node: $0, generation: 0) }
+            let nodes = members.map {
+                FleetNode(replica: $0, members: members, seed: 1, faults: hasRule ? [] : .joinForgetsPending)
+            }
+            let later = PartitionBench.start + 5
+            nodes[0].set("k", "v", 1)
+            #expect(nodes[1].receive(nodes[0].sent[0], later) == .applied)
+            nodes[1].delete("k", 5)
+            #expect(nodes[2].receive(nodes[1].sent[0], later) == .applied)
+            var export = StateExport(.everything)
+            var state = ByteBuffer()
+            export.writeHead(nodes[2].partition, into: &state)
+            _ = export.writeSlice(nodes[2].partition, bucketsMax: .max, into: &state)
+            _ = nodes[3].join(state.array, fences: Versions())
+            #expect(nodes[3].receive(nodes[0].sent[0], later) == .applied)
+            #expect(nodes[3].shown("k") == (hasRule ? "nil until -" : "'v' until -"))
+        }
 
         @Test("A rule left out is caught", arguments: rules.indices)
         func leftOutRule(index: Int) {
