@@ -52,6 +52,7 @@ private struct Generator {
     mutating func delta() -> Delta {
         var delta = Delta()
         delta.clears = coin()
+        delta.beginsEpoch = delta.clears && random.below(8) == 0
         if delta.clears, random.below(4) == 0 { delta.seenAhead = Versions(stamps()) }
         if coin() { delta.resets = (0..<random.below(3)).map { _ in Reset(dot: stamp(), sum: amount()) } }
         if coin() { delta.base = Delta.NewBase(value: bytes(), deadline: coin() ? nil : deadline()) }
@@ -66,6 +67,7 @@ private struct Generator {
         if coin() {
             let target: PatchTarget = [.empty, .base(stamp()), .settled(stamp())][random.below(3)]
             delta.patches = Delta.NewPatches(target: target, operations: (0...random.below(3)).map { _ in operation() })
+            if coin() { delta.patches?.epoch = stamp() }
         }
         return delta
     }

@@ -58,7 +58,9 @@ struct RandomStates {
                 .raise([UInt8(random.below(64)), UInt8(random.below(256)), 1 + UInt8(random.below(63))]),
             ]
             patches.append(
-                Patch(stamp: stamp(), target: bases.first?.dot ?? .zero, operations: [operations[random.below(4)]]))
+                Patch(
+                    stamp: stamp(), target: bases.first?.dot ?? .zero, operations: [operations[random.below(4)]],
+                    epoch: random.below(3) == 0 ? stamp() : .zero))
         }
         let resets = (0..<random.below(2)).map { _ in Reset(dot: stamp(), sum: amount()) }
         let runs = (0..<random.below(3)).map { _ -> Run in
@@ -71,7 +73,7 @@ struct RandomStates {
         }
         let cell = Cell(
             bases: bases, patches: patches, runs: runs, resets: resets,
-            settledSum: random.below(3) == 0 ? amount() : nil)
+            settledSum: random.below(3) == 0 ? amount() : nil, epoch: random.below(3) == 0 ? stamp() : .zero)
         return KeyState(modified: stamp(), cell: cell, deadline: DeadlineRegister(entries: deadlines))
     }
 

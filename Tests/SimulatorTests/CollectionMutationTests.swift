@@ -8,7 +8,7 @@
     @testable import Simulator
 
     @Suite struct CollectionMutationTests {
-        /// A step is "node command", "0>1" for the frames of one node to another, "sync", "settle", or "sweep" for node 0 a second later.
+        /// A step is "node command", "0>1" for the frames of one node to another, "sync", "beat", "settle", or "sweep" for node 0 a second later.
         struct Rule: Sendable, CustomStringConvertible {
             let description: String
             let faults: Faults
@@ -45,8 +45,11 @@
                 "settling does not change which type shows", .settlesContested,
                 "0 SET k v; 1 SADD k a; 0 EXPIRE k 9000; sync; settle", "TYPE k", "set"),
             Rule(
-                "a PFADD that comes early still counts", .dropsEarlyRaises,
-                "0 PFADD k a; 0>1; 1 PFADD k b; 1>2; 2 PFADD k c", "PFCOUNT k", "3"),
+                "a deleted HyperLogLog keeps its epoch", .noEpoch,
+                "0 PFADD k a; sync; settle; 0 DEL k; 0 PFADD k b; 1 PFADD k c d", "PFCOUNT k", "1"),
+            Rule(
+                "an epoch that the author has forgotten ends no PFADD", .comparesForgottenEpochs,
+                "0 PFADD k a; 0 DEL k; beat; sync; beat; sync; beat; 1>0; 2>0; sweep; 0 PFADD k b", "PFCOUNT k", "1"),
             Rule(
                 "an expired field stays until the settle cut has passed", .reclaimsByClock,
                 "0 HSET k g v; 0 HSETEX k PX 500 FIELDS 1 f v; sync; 1 HPERSIST k FIELDS 1 f; sweep", "HLEN k", "2"),
@@ -70,6 +73,8 @@
                 let digits = step.prefix(3).compactMap(\.wholeNumberValue)
                 if step == "sync" {
                     regions.deliverAmongMembers()
+                } else if step == "beat" {
+                    regions.beat()
                 } else if step == "settle" {
                     regions.settle()
                 } else if step == "sweep" {

@@ -70,6 +70,15 @@ extension Conflict {
             "P2, dense", before: ["PFADD k e1", "PFDEBUG TODENSE k"], ["1 DEL k", "2 PFADD k e2"],
             shows: ["PFCOUNT k": "0", "EXISTS k": "0"]),
         Conflict(
+            "P2, with the key created anew", before: ["PFADD k e1"],
+            ["1 PFADD k e2", "2 DEL k", "2 PFADD k x", "1 PFADD k e3"], shows: ["PFCOUNT k": "1"]),
+        Conflict(
+            "P2, where both regions create the key", ["2 PFADD k x", "2 DEL k", "1 PFADD k y"],
+            shows: ["EXISTS k": "0"]),
+        Conflict(
+            "P1, after a DEL that both have seen", before: ["PFADD k e1", "DEL k"], ["1 PFADD k x", "2 PFADD k y"],
+            shows: ["PFCOUNT k": "2"]),
+        Conflict(
             "P1, dense", before: ["PFADD k", "PFDEBUG TODENSE k"], ["1 PFADD k x", "2 PFADD k y"],
             shows: ["PFCOUNT k": "2"]),
     ]

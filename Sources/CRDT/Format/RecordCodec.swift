@@ -3,7 +3,7 @@
 ///     record   = flags(1) place fields, or 128 database(1)     place: see `CellPlace`
 ///     flags    = 1 clear · 2 base · 4 base has a deadline · 8 increment · 16 deadline · 32 patches
 ///                · 64 an extra byte follows the key · 128 the whole database (alone, and nothing follows it)
-///     extra    = 1 resets · 2 seen ahead · 4 the base yields
+///     extra    = 1 resets · 2 seen ahead · 4 the base yields · 8 the clear begins an epoch · 16 the patches name one
 ///     fields, in this order and only when flagged:
 ///       seen ahead count, stamps(8 each), one of a replica, in the order of replicas
 ///       resets     count, then dot(8) amount
@@ -12,6 +12,7 @@
 ///                  bytes of 10⁻¹⁷ units with `exact`, which not all of them fit without
 ///       deadline   count of removed dots, dots(8 each), deadline
 ///       patches    target(1: 0 empty, 1 base, 2 settled) [stamp(8)] count, then operation(1) …
+///       epoch      stamp(8)
 ///     deadline = varint, 0 for none, else Unix milliseconds + 1
 ///     amount   = 0 and a zigzag integer, or 1 and sixteen bytes of 10⁻¹⁷ units
 ///
@@ -42,7 +43,9 @@ public enum RecordCodec {
         static let resets = Extra(rawValue: 1)
         static let seenAhead = Extra(rawValue: 2)
         static let yields = Extra(rawValue: 4)
-        static let known: UInt8 = 7
+        static let beginsEpoch = Extra(rawValue: 8)
+        static let namesEpoch = Extra(rawValue: 16)
+        static let known: UInt8 = 31
     }
 
     // MARK: shapes without a delta
@@ -105,6 +108,8 @@ public enum RecordCodec {
         if !delta.resets.isEmpty { extra.insert(.resets) }
         if !delta.seenAhead.stamps.isEmpty { extra.insert(.seenAhead) }
         if delta.base?.yields == true { extra.insert(.yields) }
+        if delta.beginsEpoch { extra.insert(.beginsEpoch) }
+        if delta.patches?.epoch.isZero == false { extra.insert(.namesEpoch) }
         if !extra.isEmpty { flags.insert(.extra) }
         if delta.base != nil { flags.insert(.base) }
         if delta.base?.deadline != nil { flags.insert(.baseDeadline) }
@@ -139,6 +144,7 @@ public enum RecordCodec {
         if let patches = delta.patches {
             append(patches.target, to: &out)
             append(operations: patches.operations, to: &out)
+            if !patches.epoch.isZero { out.append(littleEndian: patches.epoch.rawValue) }
         }
     }
 

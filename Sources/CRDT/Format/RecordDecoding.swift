@@ -33,6 +33,8 @@ extension RecordCodec {
         }
         if flags.contains(.baseDeadline) || extra.contains(.yields), !flags.contains(.base) { return nil }
         delta.clears = flags.contains(.clear)
+        delta.beginsEpoch = extra.contains(.beginsEpoch)
+        if delta.beginsEpoch, !delta.clears { return nil }
         if extra.contains(.seenAhead) {
             let stamps = decodeStamps(reader.count(), &reader)
             delta.seenAhead = Versions(stamps)
@@ -61,6 +63,10 @@ extension RecordCodec {
         if flags.contains(.patches) {
             guard let patches = decodePatches(&reader) else { return nil }
             delta.patches = patches
+        }
+        if extra.contains(.namesEpoch) {
+            delta.patches?.epoch = reader.stamp()
+            guard delta.patches?.epoch.isZero == false else { return nil }
         }
         return delta
     }

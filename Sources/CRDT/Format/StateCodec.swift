@@ -1,7 +1,8 @@
 /// The general state of one key as bytes, for a snapshot's section and for moving a key whole.
 ///
 ///     state    = modified(8) parts(1) [cell] [deadline]     parts: 1 cell · 2 deadline
-///     cell     = bases patches runs resets sum(1) [amount]
+///     cell     = bases patches runs resets more(1) [amount] [epochs]     more: 1 a settled sum · 2 epochs
+///     epochs   = the cell's(8), then each patch's(8)
 ///     bases    = count, then dot(8) rank(8) flags(1: 1 settled, 2 deadline, 4 yields) bytes [deadline(8)]
 ///     patches  = count, then stamp(8) target(8) operations
 ///     runs     = count, then start(8) last(8) amount      resets = count, then dot(8) amount
@@ -43,6 +44,8 @@ extension KeyState {
 }
 
 extension Cell {
+    private var hasEpochs: Bool { !epoch.isZero || patches.contains { !$0.epoch.isZero } }
+
     fileprivate func encode(to out: inout ByteBuffer) {
         out.append(varint: bases.count)
         for base in bases {
@@ -69,8 +72,11 @@ extension Cell {
             out.append(littleEndian: reset.dot.rawValue)
             RecordCodec.append(reset.sum, to: &out)
         }
-        out.append(settledSum == nil ? 0 : 1 as UInt8)
+        out.append((settledSum == nil ? 0 : 1) | (hasEpochs ? 2 : 0) as UInt8)
         if let settledSum { RecordCodec.append(settledSum, to: &out) }
+        guard hasEpochs else { return }
+        out.append(littleEndian: epoch.rawValue)
+        for patch in patches { out.append(littleEndian: patch.epoch.rawValue) }
     }
 
     fileprivate static func decode(_ reader: inout ByteReader) -> Cell? {
@@ -96,7 +102,7 @@ extension Cell {
             else { return nil }
             cell.patches.append(patch)
         }
-        return cell.decodeCounters(&reader) ? cell : nil
+        return cell.decodeCounters(&reader) && cell.decodeSumAndEpochs(&reader) ? cell : nil
     }
 
     private mutating func decodeCounters(_ reader: inout ByteReader) -> Bool {
@@ -115,14 +121,22 @@ extension Cell {
             else { return false }
             resets.append(Reset(dot: dot, sum: sum))
         }
-        let hasSum = reader.byte()
-        if hasSum == 1 {
+        // Only live runs are kept.
+        return runs.allSatisfy { run in reset(of: run.last.replica).map { run.last > $0.dot } ?? true }
+    }
+
+    private mutating func decodeSumAndEpochs(_ reader: inout ByteReader) -> Bool {
+        let more = reader.byte()
+        if more & 1 != 0 {
             guard let sum = RecordCodec.decodeAmount(&reader) else { return false }
             settledSum = sum
         }
-        // Only live runs are kept.
-        return reader.isValid && hasSum <= 1
-            && runs.allSatisfy { run in reset(of: run.last.replica).map { run.last > $0.dot } ?? true }
+        if more & 2 != 0 {
+            epoch = reader.stamp()
+            for index in patches.indices { patches[index].epoch = reader.stamp() }
+            guard hasEpochs else { return false }
+        }
+        return reader.isValid && more < 4
     }
 }
 

@@ -13,7 +13,10 @@ extension KeyState {
 }
 
 extension Cell {
-    public init(bases: [CellBase], patches: [Patch], runs: [Run], resets: [Reset], settledSum: Amount?) {
+    public init(
+        bases: [CellBase], patches: [Patch], runs: [Run], resets: [Reset], settledSum: Amount?, epoch: Stamp = .zero
+    ) {
+        self.epoch = epoch
         self.bases = bases
         self.patches = patches
         self.runs = runs

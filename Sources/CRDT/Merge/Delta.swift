@@ -20,10 +20,16 @@ public struct Delta: Equatable, Sendable {
     public struct NewPatches: Equatable, Sendable {
         public var target: PatchTarget
         public var operations: [PatchOperation]
+        /// Of PFADDs: see `Epochs`.
+        public var epoch = Stamp.zero
 
         public init(target: PatchTarget, operations: [PatchOperation]) {
             self.target = target
             self.operations = operations
+        }
+
+        func stamped(_ stamp: Stamp) -> Patch {
+            Patch(stamp: stamp, target: target.stamp, operations: operations, epoch: epoch)
         }
     }
 
@@ -56,6 +62,8 @@ public struct Delta: Equatable, Sendable {
 
     /// Everything observed is removed.
     public var clears = false
+    /// The clear is the DEL of a HyperLogLog: see `Epochs`.
+    public var beginsEpoch = false
     /// What the author had seen of it beyond the frame's dependencies, of each replica the latest. A peer's state shows
     /// writes whose frames are still on their way: the versions rise only with these.
     public var seenAhead = Versions()
@@ -68,13 +76,6 @@ public struct Delta: Equatable, Sendable {
     public var deadline: NewDeadline?
 
     public init() {}
-
-    /// As a cell keeps them: a PFADD behind a clear creates the key.
-    var keptPatches: NewPatches? {
-        guard clears, var patches, patches.operations.allSatisfy(\.needsValue) else { return patches }
-        patches.operations.insert(.raise([]), at: 0)
-        return patches
-    }
 
     /// It removes, and does nothing else: all that can be said of a whole collection.
     public var isClear: Bool {
@@ -148,6 +149,7 @@ extension KeyState {
             if receiver.faults.contains(.clearCoversOwnFrame) { context.prev = frame.stamp }
             clear { context.covers($0) }
         }
+        if delta.beginsEpoch, !receiver.faults.contains(.noEpoch) { cell.begin(epoch: frame.stamp) }
         receiver.rememberUnseen(delta, of: key, in: frame)
         for reset in delta.resets { cell.raise(reset) }
         guard let change = delta.deadline else { return }
@@ -165,9 +167,8 @@ extension KeyState {
             new.yields = base.yields
             cell.insert(new)
         }
-        if admitted, let patches = delta.keptPatches {
-            cell.insert(
-                Patch(stamp: frame.stamp, target: patches.target.stamp, operations: patches.operations))
+        if admitted, let patches = delta.patches, !cell.hasEnded(patches, in: frame, faults: receiver.faults) {
+            cell.insert(patches.stamped(frame.stamp))
         }
         // A run that goes on beyond what a clear covers is judged by the resets, which say how much of it was seen.
         if admitted, let increment = delta.increment {
@@ -200,11 +201,12 @@ extension KeyState {
         var rest = delta
         rest.patches = nil
         guard let new = delta.patches, rest.isEmpty, new.operations.count == 1, case .raise = new.operations[0],
-            cell.bases.count < 2, !cell.hasIncrements, new.target == cell.patchTarget, !hasSettled(stamp)
+            cell.bases.count < 2, !cell.hasIncrements, new.target == cell.patchTarget, !hasSettled(stamp),
+            new.epoch >= cell.epoch
         else { return nil }
         let before = cell.patches.lastIndex { $0.stamp <= stamp }
         if let before, cell.patches[before].stamp == stamp { return nil }
-        let patch = Patch(stamp: stamp, target: new.target.stamp, operations: new.operations)
+        let patch = new.stamped(stamp)
         cell.patches.insert(patch, at: before.map { $0 + 1 } ?? 0)
         modified = max(modified, stamp)
         return patch

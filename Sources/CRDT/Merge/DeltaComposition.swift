@@ -71,7 +71,6 @@ extension KeyState {
         if delta.clears { state.clear { _ in true } }
         var rest = delta
         rest.clears = false
-        rest.patches = delta.keptPatches
         let frame = FrameContext(
             stamp: author.stamp, dependencies: Versions(), prev: .zero, cut: author.announcedCut)
         var receiver = MergeContext()
@@ -113,8 +112,10 @@ private struct Composer {
 
     /// What the frame did so far is forgotten, and what it does next creates the key: everything that was there goes.
     mutating func startOver() {
+        let beginsEpoch = delta.beginsEpoch
         delta = Delta()
         delta.clears = true
+        delta.beginsEpoch = beginsEpoch
         if let dependencies = author.dependencies {
             delta.seenAhead = before.latestParts { $0 > author.announcedCut && !dependencies.covers($0) }
         }
@@ -124,6 +125,7 @@ private struct Composer {
     mutating func clear() {
         startOver()
         delta.clears = !before.isBlank
+        delta.beginsEpoch = before.living(at: now).cell.holdsHyperLogLog
     }
 
     /// Before a write that keeps what is there: a write that creates the key clears, and what partly outlived its
@@ -218,6 +220,7 @@ private struct Composer {
         } else {
             let target = delta.clears ? .empty : before.cell.patchTarget
             delta.patches = Delta.NewPatches(target: target, operations: operations)
+            if operations.areRaises { delta.patches?.epoch = cell.epoch }
         }
     }
 

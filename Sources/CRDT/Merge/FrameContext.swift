@@ -87,8 +87,8 @@ public struct Faults: OptionSet, Sendable {
     public static let keepsOvertakenGroups = Faults(rawValue: 1 << 22)
     /// No rule is left out, but every collection is walked and freed in slices, as large ones are.
     public static let takesLargePaths = Faults(rawValue: 1 << 23)
-    /// A PFADD that creates a key removes the PFADDs that have overtaken the key's first one.
-    public static let dropsEarlyRaises = Faults(rawValue: 1 << 24)
+    /// The DEL of a HyperLogLog begins no epoch.
+    public static let noEpoch = Faults(rawValue: 1 << 24)
     /// A cell settles although the stamp of its write decides between two types.
     public static let settlesContested = Faults(rawValue: 1 << 25)
     /// A partition goes on settling while a snapshot walks it.
@@ -97,6 +97,10 @@ public struct Faults: OptionSet, Sendable {
     public static let dropsOrphanDeadlines = Faults(rawValue: 1 << 27)
     /// A collection that was built aside goes in although a remove waits for one of its cells.
     public static let stagesPastClears = Faults(rawValue: 1 << 28)
+    /// A PFADD whose author has forgotten the epoch passes for one that had not seen the DEL.
+    public static let comparesForgottenEpochs = Faults(rawValue: 1 << 29)
+    /// A node forgets an expired value although another type stands behind it.
+    public static let reclaimsContested = Faults(rawValue: 1 << 30)
 }
 
 /// The receiver's side of a merge: what it has applied in the partition, and what it remembers of removes

@@ -35,10 +35,15 @@ public struct StateJoin: Sendable {
             mine = theirs
             return
         }
+        var theirs = theirs
+        let epoch = max(mine.cell.epoch, theirs.cell.epoch)
+        mine.cell.join(epoch: epoch, in: here)
+        theirs.cell.join(epoch: epoch, in: there)
         let sides = Sides(self, mine, theirs, key)
         var joined = KeyState()
         joined.modified = max(mine.modified, theirs.modified)
         joined.cell = sides.joinedCell()
+        joined.cell.epoch = epoch
         joined.deadline = sides.joinedDeadline()
         mine = joined
     }
@@ -220,5 +225,6 @@ extension KeyState {
     public func hasPart(_ matches: (Stamp) -> Bool) -> Bool {
         cell.bases.contains { matches($0.name) } || cell.patches.contains { matches($0.stamp) }
             || cell.runs.contains { matches($0.last) } || deadline.entries.contains { matches($0.dot) }
+            || !cell.epoch.isZero && matches(cell.epoch)
     }
 }

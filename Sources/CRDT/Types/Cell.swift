@@ -65,6 +65,8 @@ public struct Cell: Equatable, Sendable {
     public internal(set) var resets: [Reset] = []
     /// Increments folded out of settled runs while the key itself is too busy to settle.
     public internal(set) var settledSum: Amount?
+    /// The latest DEL of a HyperLogLog here, until it has settled; else zero. See `Epochs`.
+    public internal(set) var epoch = Stamp.zero
 
     public init() {}
 
@@ -73,18 +75,10 @@ public struct Cell: Equatable, Sendable {
     }
 
     public var isBlank: Bool {
-        bases.isEmpty && patches.isEmpty && runs.isEmpty && resets.isEmpty && settledSum == nil
+        bases.isEmpty && patches.isEmpty && runs.isEmpty && resets.isEmpty && settledSum == nil && epoch.isZero
     }
 
-    public var exists: Bool { !bases.isEmpty || hasIncrements || patches.contains { !$0.needsValue } }
-
-    /// What PFADDs have raised of a HyperLogLog that is not here.
-    public var strayRegisters: [UInt8] {
-        if exists { return [] }
-        var stray: [UInt8] = []
-        for case .raise(let registers) in patches.lazy.flatMap(\.operations) { stray += registers }
-        return stray
-    }
+    public var exists: Bool { !bases.isEmpty || hasIncrements || !patches.isEmpty }
 
     public var hasIncrements: Bool { !runs.isEmpty || settledSum != nil }
 

@@ -58,7 +58,7 @@ public struct KeyState: Equatable, Sendable {
     /// The plain form, when it says everything: one base whose dot is also the key's last stamp.
     public var compact: (value: [UInt8], dot: Stamp, deadline: Int64?)? {
         guard cell.bases.count == 1, cell.patches.isEmpty, !cell.hasIncrements, cell.resets.isEmpty,
-            deadline.isBlank
+            cell.epoch.isZero, deadline.isBlank
         else { return nil }
         let base = cell.bases[0]
         guard base.dot == modified, base.rank == base.dot, !base.yields else { return nil }
@@ -105,6 +105,7 @@ public struct KeyState: Equatable, Sendable {
     /// What had expired by the time of the cut goes too: the clocks of all members have passed it. A node that counts
     /// only itself has no such cut, and says `.min`.
     public mutating func settle(_ cut: Stamp, expiredBy unixMilliseconds: Int64? = nil) {
+        if cell.epoch <= cut { cell.epoch = .zero }
         let time = unixMilliseconds ?? cut.unixMilliseconds
         let seen = living(at: time)
         // Content that outlived a deadline stands beside what the deadline hides. The next write tells all nodes which
@@ -115,7 +116,6 @@ public struct KeyState: Equatable, Sendable {
                 cell.settlePartly(cut)
             } else {
                 fold(upTo: modified, unixMilliseconds: time)
-                cell.patches = []
             }
             cell.resets = []
         } else if seen == self {

@@ -30,10 +30,6 @@ public enum PatchOperation: Equatable, Sendable {
             }
     }
 
-    /// A PFADD to a HyperLogLog that was there makes no value by itself: so a concurrent DEL wins. The PFADD that creates
-    /// the key begins with a raise of no registers.
-    var needsValue: Bool { if case .raise(let registers) = self { !registers.isEmpty } else { false } }
-
     /// How long a value of `count` bytes is afterwards.
     private func length(from count: Int) -> Int {
         switch self {
@@ -99,12 +95,13 @@ public struct Patch: Equatable, Sendable {
     /// The dot of the base it belongs to; zero for none. When that base is gone the patch stands alone.
     public var target: Stamp
     public var operations: [PatchOperation]
+    /// Of PFADDs: see `Epochs`.
+    public var epoch: Stamp
 
-    var needsValue: Bool { operations.allSatisfy(\.needsValue) }
-
-    public init(stamp: Stamp, target: Stamp, operations: [PatchOperation]) {
+    public init(stamp: Stamp, target: Stamp, operations: [PatchOperation], epoch: Stamp = .zero) {
         self.stamp = stamp
         self.target = target
         self.operations = operations
+        self.epoch = epoch
     }
 }

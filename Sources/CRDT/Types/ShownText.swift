@@ -116,7 +116,7 @@ extension Cell {
         if bases.count == 1, bases[0].yields, bases[0].dot <= cut, patches.isEmpty { bases[0].yields = false }
         if patches.isEmpty { return settleRuns(cut) }
         if hasIncrements { return settleInOrder(cut) }
-        guard let first = patches.first, first.stamp <= cut, exists else { return }
+        guard let first = patches.first, first.stamp <= cut else { return }
         if bases.isEmpty { bases = [CellBase(dot: .zero, value: [])] }
         for index in patches.indices where patches[index].stamp <= cut {
             let patch = patches[index]

@@ -12,7 +12,7 @@ let hyperLogLogCommands: [Command] = [
         arguments: "key [element [element ...]]",
         summary: "Adds elements to a HyperLogLog key. Creates the key if it doesn't exist.", since: "2.8.9",
         group: "hyperloglog", complexity: "O(1) to add every element.",
-        conflict: "the elements of both count; a concurrent DEL wins, unless a client creates the key anew meanwhile",
+        conflict: "the elements of both count; a concurrent DEL wins",
         handler: add),
     Command(
         name: "PFCOUNT", arity: -2, flags: [.readOnly], keys: [KeySpec(1, -1, "RW ACCESS")],
@@ -28,7 +28,7 @@ let hyperLogLogCommands: [Command] = [
         arguments: "destkey [sourcekey [sourcekey ...]]",
         summary: "Merges one or more HyperLogLog values into a single key.", since: "2.8.9", group: "hyperloglog",
         complexity: "O(N) to merge N HyperLogLogs, but with high constant times.",
-        conflict: "the elements of both count; a concurrent DEL wins, unless a client creates the key anew meanwhile",
+        conflict: "the elements of both count; a concurrent DEL wins",
         handler: merge),
     Command(
         name: "PFDEBUG", arity: 3, flags: [.write, .denyOutOfMemory, .admin], keys: [.one("RW ACCESS", at: 2)],

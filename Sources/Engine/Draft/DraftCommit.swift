@@ -240,6 +240,7 @@ extension KeyHandle {
             guard addIncrement(key.sum, to: &record, position?.entry) else { return false }
             return write(record, position)
         }
+        if let entry = position?.entry, !key.effect.contains(.sets), beginsEpoch(deleting: entry) { return false }
         if let entry = position?.entry, !clearsPlainly(entry, &record) { return false }
         record.clears = true
         if key.effect.contains(.adds) { record.increment(by: key.sum) }

@@ -102,22 +102,6 @@ extension KeyHandle {
     /// `HyperLogLog` has them.
     public func raise(_ registers: ByteView) {
         deleteLosers()
-        let early = earlyRegisters
-        if early.isEmpty { return writeRaise(registers) }
-        (early + registers.array).withView { writeRaise($0) }
-    }
-
-    /// Of PFADDs that may have overtaken the one that created the key. Creating it here removes them, so it repeats them.
-    private var earlyRegisters: [UInt8] {
-        guard let entry = slot?.entry, entry.isGone, entry.kind == .general,
-            !partition.pointee.receiver.faults.contains(.dropsEarlyRaises)
-        else { return [] }
-        let versions = partition.pointee.versions
-        let lacksFrames = partition.pointee.dependencyChain.origins.contains { !versions.covers($0.versions) }
-        return lacksFrames || partition.pointee.showsMore ? state.cell.strayRegisters : []
-    }
-
-    private func writeRaise(_ registers: ByteView) {
         if drafts { return draftRaise(registers) }
         let operation = PatchOperation.raise(registers.array)
         let position = liveEntry()

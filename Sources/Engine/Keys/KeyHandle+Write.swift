@@ -104,6 +104,17 @@ extension KeyHandle {
         return entry.stamp <= partition.pointee.settleCut || addResets(of: CompactCounter(entry), to: &record)
     }
 
+    /// Whether this plain value is a HyperLogLog to which a peer may be adding: see `CRDT/Merge/Epochs`.
+    @inline(__always)
+    func beginsEpoch(deleting entry: Entry) -> Bool {
+        guard !partition.pointee.isSole, collection == nil else { return false }
+        switch entry.kind {
+        case .bytes: return HyperLogLog.form(of: entry.inlineBytes) != nil
+        case .shared: return HyperLogLog.form(of: entry.block.view) != nil
+        case .integer, .counter, .general, .collection: return false
+        }
+    }
+
     /// SET: everything observed of the key goes, the new value stands alone.
     @inline(__always)
     public func set(_ value: NewValue, deadline change: DeadlineChange = .none) {
@@ -133,7 +144,10 @@ extension KeyHandle {
         }
         var record = PlainRecord(place)
         record.clears = true
-        if !clearsPlainly(position.entry, &record) || !write(record, position) { compose([.clear]) }
+        if beginsEpoch(deleting: position.entry) || !clearsPlainly(position.entry, &record) || !write(record, position)
+        {
+            compose([.clear])
+        }
         return true
     }
 

@@ -202,7 +202,7 @@ struct CompactCounter {
 
 extension CompactCounter {
     init?(_ state: KeyState) {
-        guard state.deadline.isBlank, state.cell.patches.isEmpty,
+        guard state.deadline.isBlank, state.cell.patches.isEmpty, state.cell.epoch.isZero,
             state.cell.bases.count <= 1, state.cell.runs.count + state.cell.resets.count <= Self.partsMax
         else { return nil }
         modified = state.modified

@@ -85,6 +85,7 @@ enum KeyPage {
         for run in state.cell.runs {
             rows.append(("replica \(run.last.replica)", "+ \(StampText.amount(run.sum))  \(run.start) to \(run.last)"))
         }
+        if !state.cell.epoch.isZero { rows.append(("epoch", "since the DEL at \(state.cell.epoch)")) }
         for reset in state.cell.resets { rows.append(("reset", "\(StampText.amount(reset.sum))  up to \(reset.dot)")) }
         for entry in state.deadline.entries {
             let what = entry.deadline == DeadlineRegister.persist ? "persist" : TimeText.utc(entry.deadline)

@@ -60,6 +60,7 @@ extension Record {
         }
         var parts: [String] = []
         if delta.clears, delta.base == nil { parts.append("clear") }
+        if delta.beginsEpoch { parts.append("new epoch") }
         if let base = delta.base { parts.append("= " + LogText.shown(base.value) + LogText.until(base.deadline)) }
         if let increment = delta.increment {
             parts.append("+ \(StampText.amount(increment.amount)) (run \(StampText.amount(increment.sum)))")
@@ -84,6 +85,8 @@ extension Record {
         }
         json.place(name)
         if delta.clears { json.field("clears", true) }
+        if delta.beginsEpoch { json.field("begins-epoch", true) }
+        if let epoch = delta.patches?.epoch, !epoch.isZero { json.field("epoch", epoch) }
         if !delta.seenAhead.stamps.isEmpty { json.field("seen", delta.seenAhead) }
         if let base = delta.base {
             json.field("value", base.value)

@@ -203,7 +203,9 @@ extension JSONObject {
             var operations: [PatchOperation] = []
             for operation in try patch.objects("operations") { operations.append(try operation.operation()) }
             patches.append(
-                Patch(stamp: try patch.stamp("stamp"), target: try patch.stamp("target"), operations: operations))
+                Patch(
+                    stamp: try patch.stamp("stamp"), target: try patch.stamp("target"), operations: operations,
+                    epoch: try patch.epoch()))
         }
         var runs: [Run] = []
         for run in try objects("increments") {
@@ -215,8 +217,10 @@ extension JSONObject {
         }
         return Cell(
             bases: bases, patches: patches, runs: runs, resets: resets,
-            settledSum: has("settled-sum") ? try amount("settled-sum") : nil)
+            settledSum: has("settled-sum") ? try amount("settled-sum") : nil, epoch: try epoch())
     }
+
+    private func epoch() throws(ToolFailure) -> Stamp { has("epoch") ? try stamp("epoch") : .zero }
 
     private func operation() throws(ToolFailure) -> PatchOperation {
         if has("append") { return .append(try bytes("append")) }

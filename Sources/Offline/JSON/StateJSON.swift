@@ -180,6 +180,7 @@ extension JSONOutput {
                 json.object { json in
                     json.field("stamp", patch.stamp)
                     json.field("target", patch.target)
+                    if !patch.epoch.isZero { json.field("epoch", patch.epoch) }
                     json.array("operations") { json in
                         for operation in patch.operations { json.object { $0.operation(operation) } }
                     }
@@ -205,6 +206,7 @@ extension JSONOutput {
             }
         }
         if let sum = cell.settledSum { field("settled-sum", sum) }
+        if !cell.epoch.isZero { field("epoch", cell.epoch) }
     }
 
     mutating func operation(_ operation: PatchOperation) {
