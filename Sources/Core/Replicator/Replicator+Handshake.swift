@@ -75,6 +75,7 @@ extension Replicator {
     private var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
         facts.horizon = horizon
+        facts.isCountedElsewhere = acquaintance.hasForgottenMeeting && members.present.count > 1
         facts.companions = companions
         facts.connected = links.filter(\.isEstablished).compactMap(\.peer)
         facts.resumePoints = peers.compactMap { peer in

@@ -172,6 +172,12 @@ public struct Handshake: Sendable {
         try facts.check(theirs)
         try facts.checkPast(theirs, isUnsure: hello.isUnsure)
         try facts.checkCompanions(hello.companions, of: theirs)
+        // The dialler took this node for a newcomer.
+        if facts.isCountedElsewhere, !hello.horizon.isZero, !facts.knows(theirs),
+            !hello.companions.contains(where: { Incarnation.isOfOneDirectory($0, own.incarnation) })
+        {
+            throw facts.twoClusters(theirs, own)
+        }
         state = .over
         let resume = facts.resumePoint(of: theirs)
         let peer = EstablishedPeer(
@@ -196,7 +202,7 @@ public struct Handshake: Sendable {
         // Which of two that claim one name must go the acceptor says, once we have said that this is the one we mean.
         try facts.check(theirs)
         if !challenge.horizon.isZero, !challenge.knowsDialler, !facts.knows(theirs) {
-            if !horizon.isZero { throw facts.twoClusters(theirs, own) }
+            if !horizon.isZero || facts.isCountedElsewhere { throw facts.twoClusters(theirs, own) }
             if !facts.horizon.isZero { throw .notYet(own) }
         }
         // One at a time: of two who let us in, each would take the other's cluster for its own.

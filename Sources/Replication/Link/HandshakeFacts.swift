@@ -26,6 +26,9 @@ public struct HandshakeFacts: Sendable {
     public var mayBeLetIn = false
     /// This node has no cluster, and another peer, which has one, has this node's proof.
     public var isBeingLetIn = false
+    /// This node has heard nothing of the members that count it, so it has no horizon. If another cluster let it in, its
+    /// member table would join the two.
+    public var isCountedElsewhere = false
     /// The incarnations of the nodes that this node counts as members, or has linked with.
     public var companions: [UInt128] = []
 

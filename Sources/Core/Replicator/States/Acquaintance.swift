@@ -1,6 +1,6 @@
 /// How far this node has come in meeting its cluster. `Replicator+Newcomer` acts on it.
 ///
-///     meeting   none → onlyLoner → met, or none → met; back to none if the meeting brought nothing
+///     meeting   none → onlyLoner → met, or none → met; forgotten if the meeting brought nothing
 ///     voice     speaking → listening → speaking, when a cluster lets in a node that has been alone
 import Base
 import Commands
@@ -21,6 +21,8 @@ struct Acquaintance {
         /// The only peer so far came on this link, and had no cluster either.
         case onlyLoner(link: Int)
         case met
+        /// The next peer counts as the first. The peers before still count this node as a member.
+        case forgotten
     }
 
     private enum Voice {
@@ -42,7 +44,8 @@ struct Acquaintance {
     init(_ origin: Origin) { self.origin = origin }
 
     /// In this run.
-    var hasMet: Bool { meeting != .none }
+    var hasMet: Bool { meeting != .none && meeting != .forgotten }
+    var hasForgottenMeeting: Bool { meeting == .forgotten }
     var hasEverMet: Bool { hasMet || origin == .cluster }
     var isListening: Bool { if case .listening = voice { true } else { false } }
 
@@ -51,7 +54,7 @@ struct Acquaintance {
 
     /// Returns whether this node comes new to the peer's cluster.
     mutating func meet(on link: Int, peerHasCluster: Bool) -> Bool {
-        let isFirst = meeting == .none
+        let isFirst = !hasMet
         meeting = isFirst && !peerHasCluster ? .onlyLoner(link: link) : .met
         if peerHasCluster { wasLetIn = true }
         return isFirst && peerHasCluster && origin == .alone
@@ -62,7 +65,7 @@ struct Acquaintance {
         if meeting == .onlyLoner(link: link) { meeting = .none }
     }
 
-    mutating func forgetMeeting() { meeting = .none }
+    mutating func forgetMeeting() { if hasMet { meeting = .forgotten } }
 
     mutating func noteRestamped(upTo position: UInt64) { restampedPosition = position }
 
