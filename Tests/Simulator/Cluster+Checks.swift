@@ -157,12 +157,16 @@ extension Cluster {
                 fail("\(header) lies beyond what node \(slots[index].number) has reserved")
             }
             if header.stamp <= header.prev { fail("\(header) is not later than the one before") }
-            if chain.stamps.contains(header.stamp) { fail("\(header.stamp) is used twice in \(header.partition)") }
             if header.prev != chain.latest {
                 if chain.life == (index, node.life) { fail("\(header) does not follow \(chain.latest)") }
                 if !header.prev.isZero, !chain.stamps.contains(header.prev) { fail("\(header) follows what never was") }
                 lose(replica, header.partition, from: header.prev, to: chain.latest, before: node.life, of: index)
+                // A copy cannot know which stamps its original reserved later. `lose` has checked that no node holds them.
+                if chain.life.number < slots[index].lifeSetBack {
+                    chain.stamps = chain.stamps.filter { $0 <= header.prev }
+                }
             }
+            if chain.stamps.contains(header.stamp) { fail("\(header.stamp) is used twice in \(header.partition)") }
             chain.life = (index, node.life)
             chain.latest = header.stamp
             chain.stamps.insert(header.stamp)

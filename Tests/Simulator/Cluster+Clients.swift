@@ -19,6 +19,8 @@ struct Ledger {
         var stamp: Stamp
         /// Those it had before its author met others, who go by the last.
         var formerStamps: [Stamp] = []
+        /// One of these, which a restored copy has brought back.
+        var stampInCopy: Stamp?
         let amount: Int64
         let element: [UInt8]
         /// Its author lost it before anybody had it, and has gone on without it.
@@ -38,7 +40,7 @@ struct Ledger {
 
     /// What a node with these versions must show.
     func expected(_ key: Int, _ versions: Versions) -> VisibleValue? {
-        let seen = entries.filter { $0.key == key && !$0.isLost && versions.covers($0.stamp) }
+        let seen = entries.filter { $0.key == key && !$0.isLost && versions.covers($0.stampInCopy ?? $0.stamp) }
         if seen.isEmpty { return nil }
         if key < Self.counters.count { return .string(Array("\(seen.reduce(0) { $0 + $1.amount })".utf8)) }
         if key < Self.counters.count + Self.sets.count {

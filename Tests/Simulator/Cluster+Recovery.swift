@@ -47,6 +47,11 @@ extension Cluster {
             guard let versions = node.recovered[entry.partition], !versions.covers(entry.stamp),
                 let former = entry.formerStamps.lastIndex(where: versions.covers)
             else { continue }
+            // Peers may well have what the original of a copy renamed. The write counts once, under either stamp.
+            if slots[index].lifeSetBack == node.life || entry.stampInCopy != nil {
+                ledger.entries[position].stampInCopy = entry.formerStamps[former]
+                continue
+            }
             for other in members where other != index {
                 guard slots[other].node?.versions(entry.partition).covers(entry.stamp) == true else { continue }
                 fail("node \(slots[other].number) has \(entry.stamp), which its author's disk never had")

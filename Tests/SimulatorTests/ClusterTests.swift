@@ -97,6 +97,10 @@ private func environment(_ name: String) -> UInt64? {
         (.churn, 9319, "members refused a newcomer for the old table of a node that had left"),
         (.calm, 9289, "a patch named a settled value that this node had settled further"),
         (.slow, 9331, "likewise"),
+        (.copies, 9441, "a copy uses the stamp of a write that every node has lost"),
+        (.copies, 9535, "a copy has the stamps from before its first meeting"),
+        (.partitions, 9634, "a node that had heard nothing of its cluster brought its member table into another"),
+        (.partitions, 9636, "likewise"),
     ]
 
     @Test("Schedules that have gone wrong once do not again", arguments: known.indices)
