@@ -62,19 +62,6 @@ import Testing
         #expect(regions.run(0, "ZCARD l") == .integer(1))
     }
 
-    @Test(
-        "A key that an expired value had hidden is counted again", arguments: ["HSET k a 1", "SET k v"], [true, false])
-    func sweepOfWinner(winner: String, settles: Bool) {
-        var regions = Regions(2)
-        regions.run(1, "SADD k a")
-        for command in [winner, "PEXPIRE k 50"] { regions.run(0, command) }
-        regions.synchronize()
-        regions.run(0, "PING", later: 100)
-        if settles { regions.settle() }
-        sweep(regions, 0)
-        #expect(regions.run(0, "DBSIZE") == .integer(1))
-    }
-
     @Test("A walk shows only the increment that has outlived a field")
     func outlivedField() {
         var regions = Regions(2)
@@ -86,7 +73,8 @@ import Testing
 
     private func sweep(_ regions: Regions, _ node: Int) {
         let core = regions.simulation.nodes[node]
-        _ = core.partition(Slots.partition("{a}")).pointee.sweepExpired(bucketsMax: 100, &core.executor.context.pointee)
+        _ = core.executor.maintain(Slots.partition("{a}"), bucketsMax: 100)
+        core.drainWindow()
     }
 
     private func digest(_ regions: Regions, _ node: Int, at time: Int64) -> UInt128 {
@@ -163,6 +151,7 @@ import Testing
             }
             regions.synchronize()
             if random.below(2) == 0 { regions.settle() }
+            regions.synchronize()
             trace.append("sync")
             let views = (0..<3).map { node in
                 [
@@ -181,7 +170,7 @@ import Testing
 
     @Test("Three nodes agree on random commands of every collection; A2_SIM_RUNS sets how many seeds")
     func agreement() {
-        // In these a counter keeps PFADDs alive that a DEL has overtaken.
+        // In these a counter stands beside PFADDs that a DEL has overtaken.
         let found = [569, 1319, 1624]
         for seed in found + (0..<(getenv("A2_SIM_RUNS").flatMap { Int(String(cString: $0)) } ?? 25)) {
             if let trace = disagreement(seed: seed) { Issue.record("seed \(seed):\n\(trace)") }

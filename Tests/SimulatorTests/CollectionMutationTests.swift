@@ -45,6 +45,9 @@
                 "settling does not change which type shows", .settlesContested,
                 "0 SET k v; 1 SADD k a; 0 EXPIRE k 9000; sync; settle", "TYPE k", "set"),
             Rule(
+                "an expired value stays while it hides another type", .reclaimsContested,
+                "1 SADD k a; 0 SET k v PX 500; sync; sweep; settle; sweep", "EXISTS k", "0"),
+            Rule(
                 "a deleted HyperLogLog keeps its epoch", .noEpoch,
                 "0 PFADD k a; sync; settle; 0 DEL k; 0 PFADD k b; 1 PFADD k c d", "PFCOUNT k", "1"),
             Rule(

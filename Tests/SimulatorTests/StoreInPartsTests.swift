@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Core
+import RESP
 import Testing
 
 @testable import Engine
@@ -65,7 +66,7 @@ import Testing
         #expect(parts.shown == outcome(command, size: size, before: before, inParts: false).shown)
     }
 
-    @Test("A source that expires during the parts leaves the type behind it to the command")
+    @Test("A source that expires during the parts takes the type behind it along")
     func contestedSource() {
         var regions = Regions(2)
         regions.run(1, "SADD l a")
@@ -73,7 +74,7 @@ import Testing
         regions.synchronize()
         regions.simulation.nodes[0].afterParts = { $0.context.pointee.nowMilliseconds += 1000 }
         regions.run(0, "RENAME l k")
-        #expect(regions.run(0, "TYPE k").leaves == ["set"])
+        #expect(regions.run(0, "EXISTS k l", later: 1000) == .integer(0))
     }
 
     @Test(

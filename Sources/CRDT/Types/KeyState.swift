@@ -14,12 +14,6 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
     case stream = 5
     case quota = 6
 
-    /// Of two types under one key the higher rank shows. `written` is the latest write that is still part of the value.
-    public func rank(written: Stamp) -> (Stamp, UInt8) {
-        // An INCR in a region that has not heard of a quota must not end its limit.
-        (self == .quota ? .distantFuture : written, rawValue)
-    }
-
     /// As TYPE replies it.
     public var name: StaticString {
         switch self {

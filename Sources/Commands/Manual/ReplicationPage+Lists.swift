@@ -50,8 +50,8 @@ extension ReplicationPage {
         (
             "Two types",
             "A key that two nodes write as different types at the same time shows the type with the latest write; a quota "
-                + "always shows. The next write to the key removes the other type. Without such a write the other type "
-                + "shows when the first expires."
+                + "always shows. The next write to the key removes the other type. When the type that shows expires, "
+                + "the whole key is gone."
         ),
         (
             "EXPIRE and EXPIRE",

@@ -27,10 +27,9 @@ extension Partition {
         let collection = owner.collection
         hideExpiredFields(collection, at: unixMilliseconds)
         // With its last field the key has expired.
-        if !collection.pointee.isTouched, !collection.pointee.isContested {
-            let isGone = collection.count == 0 || collection.isExpired(at: unixMilliseconds)
-            changeableTable(database).pointee.setGone(owner, isGone)
-        }
+        if collection.pointee.isTouched { return }
+        let isGone = collection.count == 0 || collection.isExpired(at: unixMilliseconds)
+        if isGone || !collection.pointee.isContested { changeableTable(database).pointee.setGone(owner, isGone) }
     }
 
     /// Marks the fields that have expired at a time, so that nothing counts or shows them.
@@ -78,6 +77,11 @@ extension Partition {
             guard entry.deadlineMilliseconds <= unixMilliseconds, count < Self.fieldsReclaimedMax,
                 mayReclaim(entry, unixMilliseconds)
             else { return (count, entry.deadlineMilliseconds) }
+            let (owner, database) = (collection.pointee.owner, collection.pointee.database)
+            if keepsExpired(of: owner, database) {
+                collections.expiredContests.insert(DatabaseKey(database: database, key: owner.key.array))
+                return (count, entry.deadlineMilliseconds)
+            }
             let hash = hash(of: entry.key)
             guard let position = collection.table.pointee.find(hash, where: { $0.address == entry.address }) else {
                 preconditionFailure("a field that is in the order and not in the hash")

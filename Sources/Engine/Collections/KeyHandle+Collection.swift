@@ -35,6 +35,7 @@ extension KeyHandle {
     func deleteCollections() -> Bool {
         guard collection == nil, findAnyCollection() != nil else { return false }
         let wasShown = isCollection
+        if !wasShown, slot != nil, isBehindCollection { deleteHiddenString() }
         for type in ValueType.allCases where type != .string {
             guard let found = partition.pointee.findCollection(type, database, name, hash) else { continue }
             let collection = found.entry.collection
@@ -71,7 +72,7 @@ extension KeyHandle {
     func setCollectionDeadline(_ milliseconds: Int64) {
         guard let collection = shownCollection()?.entry.collection else { return }
         partition.pointee.touch(collection)
-        if collection.pointee.isContested { deleteOthers(collection) }
+        if collection.pointee.isContested { deleteValues(otherThan: collection.pointee.type) }
         collection.pointee.mayHaveDeadline = true
         collection.pointee.writes = .changes
         var text = ByteBuffer(capacity: 24)
@@ -126,7 +127,7 @@ extension KeyHandle {
         if case .found(let handle) = found {
             noteAccess(handle.collection.pointee.owner)
             partition.pointee.touch(handle.collection)
-            if handle.collection.pointee.isContested { deleteOthers(handle.collection) }
+            if handle.collection.pointee.isContested { deleteValues(otherThan: type) }
         }
         return found
     }

@@ -60,21 +60,14 @@ extension UnsafeMutablePointer<Collection> {
 }
 
 extension Partition {
-    /// Of the elements that readers see at a time.
-    func latestWrite(in collection: UnsafeMutablePointer<Collection>, at unixMilliseconds: Int64) -> Stamp {
+    /// Expired fields count.
+    func latestWrite(in collection: UnsafeMutablePointer<Collection>) -> Stamp {
         let writes = latestWrites(of: collection)
-        // A clock that is set back shows an expired field again.
-        var kept: [LatestWrites.Write] = []
-        defer { for write in kept { writes.pointee.insert(write) } }
         while let write = writes.pointee.removeLatest() {
             let cell = collection.table.pointee.find(write.hash) { hash(of: $0.key) == write.hash }
             guard let entry = cell?.entry, entry.holdsValue else { continue }
-            if entry.written != write.stamp {
-                writes.pointee.insert((entry.written, write.hash))
-                continue
-            }
-            kept.append(write)
-            if !entry.isExpired(at: unixMilliseconds) { return write.stamp }
+            writes.pointee.insert((entry.written, write.hash))
+            if entry.written == write.stamp { return write.stamp }
         }
         return .zero
     }

@@ -14,6 +14,8 @@ struct CollectionList {
     var mayBeContested = false
     /// Cells that would have settled but for that.
     var contestedCells = WaitingKeys()
+    /// Keys of two types of which the sweep would have freed something.
+    var expiredContests: Set<DatabaseKey> = []
     /// Hashes that have fields with a deadline.
     var expiringHashes = 0
     /// Tables of large collections that are gone: their entries are freed in slices.
@@ -58,7 +60,7 @@ extension Partition {
         if !collection.pointee.isContested {
             return collection.count > 0 && !collection.isExpired(at: unixMilliseconds) ? any : nil
         }
-        guard let winner = winner(database, key, hash, at: unixMilliseconds), winner.kind == .collection else {
+        guard let winner = shownValue(database, key, hash, at: unixMilliseconds), winner.kind == .collection else {
             return nil
         }
         return tables[database].find(hash) { $0.address == winner.address }
@@ -213,6 +215,7 @@ extension Partition {
 
     /// Writes what peers' frames have left to this node.
     public mutating func writeAmendments(_ context: inout ExecutionContext) {
+        removeLosersOfExpired(&context)
         lengthenOutlived(&context)
         removeOvertakenGroups(&context)
     }
@@ -249,6 +252,7 @@ extension Partition {
     }
 
     @inline(__always)
-    public var hasAmendments: Bool { !collections.outlived.isEmpty || !collections.overtaken.isEmpty }
-
+    public var hasAmendments: Bool {
+        !collections.outlived.isEmpty || !collections.overtaken.isEmpty || !collections.expiredContests.isEmpty
+    }
 }

@@ -77,8 +77,12 @@ extension Partition {
     ) {
         if position.entry.kind == .collection, position.entry.collection.pointee.isTouched { return }
         // A command that only reads a hash leaves it as it is.
-        if let collection = collection(of: table), !collection.pointee.isTouched { return }
-        guard !position.entry.isDrafted, mayReclaim(position.entry, context.nowMilliseconds) else { return }
+        let collection = collection(of: table)
+        if let collection, !collection.pointee.isTouched { return }
+        guard !position.entry.isDrafted, mayReclaim(position.entry, context.nowMilliseconds),
+            !keepsExpired(
+                of: collection?.pointee.owner ?? position.entry, collection?.pointee.database ?? table - tables)
+        else { return }
         context.expiredKeys &+= 1
         forget(position, table, hash)
     }
@@ -160,7 +164,7 @@ extension Partition {
             let entry = position.entry
             let deadline = entry.deadlineMilliseconds
             if isHeard, deadline <= now, !entry.isGone, entry.isExpired(at: now) { ended.append(entry) }
-            if deadline <= now, count < 16, mayReclaim(entry, now) {
+            if deadline <= now, count < 16, mayReclaim(entry, now), !keepsExpired(of: entry, sweep.database) {
                 expired[count] = UInt(bitPattern: entry.address)
                 count += 1
                 return
@@ -176,7 +180,7 @@ extension Partition {
         changeableTable(sweep.database).pointee.goneCount += newlyGone
         changeableTable(sweep.database).pointee.goneVolatileCount += newlyGone
         for entry in ended { announceExpiry(sweep.database, entry.key, &context) }
-        for entry in lingering { showWinner(sweep.database, entry.key, hash(of: entry.key), at: now) }
+        for entry in lingering { sweepLingering(entry, now) }
         for index in 0..<count {
             guard let address = UnsafeMutableRawPointer(bitPattern: expired[index]) else { continue }
             let hash = hash(of: Entry(address: address).key)
@@ -203,6 +207,14 @@ extension Partition {
         } else {
             sweep.database += 1
             sweep.position = 0
+        }
+    }
+
+    /// The entry stays past its deadline, and its key may have another type.
+    private mutating func sweepLingering(_ entry: Entry, _ now: Int64) {
+        showWinner(sweep.database, entry.key, hash(of: entry.key), at: now)
+        if mayReclaim(entry, now), keepsExpired(of: entry, sweep.database) {
+            collections.expiredContests.insert(DatabaseKey(database: sweep.database, key: entry.key.array))
         }
     }
 

@@ -103,12 +103,14 @@ extension KeyHandle {
     /// What any reader sees, whatever the type.
     public var visible: VisibleValue? {
         if let owner = shownCollection()?.entry { return visible(owner.collection) }
+        if isBehindCollection { return nil }
         return partition.pointee.state(of: self).visible(at: context.pointee.nowMilliseconds).map { .string($0) }
     }
 
     /// When it will be gone for any reader; nil for never, or where there is nothing.
     public var visibleDeadline: Int64? {
         if let owner = shownCollection()?.entry { return owner.collection.deadline }
+        if isBehindCollection { return nil }
         return partition.pointee.state(of: self).deadline(at: context.pointee.nowMilliseconds)
     }
 }

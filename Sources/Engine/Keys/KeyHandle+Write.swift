@@ -302,6 +302,7 @@ extension KeyHandle {
             setCollectionDeadline(0)
             return true
         }
+        deleteLosers()
         if drafts {
             draftDeadline(nil, position)
             return true

@@ -87,7 +87,7 @@ extension KeyHandle {
     @inline(never)
     private func visible(_ position: SlotPosition) -> SlotPosition? {
         if position.entry.isDeletedByDraft { return nil }
-        let isBehindCollection = position.entry.isGone && isCollection
+        let isBehindCollection = position.entry.isGone && isBehindCollection
         let isVisible = isVisible(position)
         let entry = position.entry
         if !isVisible, !entry.isGone, entry.hasDeadline, collection == nil {
@@ -138,10 +138,7 @@ extension KeyHandle {
     /// Of the key, whatever its type.
     var shownEntry: Entry? { liveEntry()?.entry ?? shownCollection()?.entry }
 
-    public var type: ValueType? {
-        guard let entry = shownEntry else { return nil }
-        return entry.kind == .collection ? entry.collection.pointee.type : .string
-    }
+    public var type: ValueType? { shownEntry?.valueType }
 
     /// The value, counted as a keyspace hit or miss: what a reading command calls.
     @inline(__always)

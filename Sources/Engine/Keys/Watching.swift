@@ -22,7 +22,7 @@ extension Partition {
     }
 
     func isThere(_ database: Int, _ key: ByteView, _ hash: UInt64, _ nowMilliseconds: Int64) -> Bool {
-        tables[database].find(hash) { $0.matches(key) && !$0.isExpired(at: nowMilliseconds) } != nil
-            || !collections.isEmpty && shownCollection(database, key, hash, at: nowMilliseconds) != nil
+        if collections.mayBeContested { return shownValue(database, key, hash, at: nowMilliseconds) != nil }
+        return tables[database].find(hash) { $0.matches(key) && !$0.isExpired(at: nowMilliseconds) } != nil
     }
 }

@@ -9,11 +9,12 @@ extension Partition {
         clock.observe(floor)
         guard !versions.stamps.isEmpty else { return }
         let stamp = stampForWrite(&context)
+        let now = context.nowMilliseconds
         for database in 0..<databaseCount {
-            for key in cells(of: database) {
+            // Under the new stamp a hidden or expired value might win its key.
+            for (key, isShown) in cells(of: database).map({ ($0, showsValue(of: $0, at: now)) }) {
                 withHandle(key, &context) { handle in
-                    let now = handle.context.pointee.nowMilliseconds
-                    let state = handle.partition.pointee.state(of: handle).restamped(stamp, at: now)
+                    let state = isShown ? handle.partition.pointee.state(of: handle).restamped(stamp, at: now) : nil
                     handle.partition.pointee.store(state ?? KeyState(), for: handle)
                 }
             }
@@ -23,5 +24,9 @@ extension Partition {
         settleTouched(stamp)
         receiver.versions.advance(to: stamp)
         dependencyChain.startOver()
+    }
+
+    private func showsValue(of cell: DatabaseKey, at unixMilliseconds: Int64) -> Bool {
+        cell.key.withView { shownValue(cell.database, $0, hash(of: $0), at: unixMilliseconds) }?.valueType == cell.type
     }
 }

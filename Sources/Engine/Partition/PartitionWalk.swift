@@ -48,6 +48,7 @@ extension Partition {
                 return shown.address == entry.address ? shown.collection.pointee.type : nil
             }
             if entry.kind == .collection { return nil }
+            if winner(database, entry.key, hash, at: nowMilliseconds)?.kind == .collection { return nil }
         }
         return entry.isExpired(at: nowMilliseconds) ? nil : .string
     }

@@ -9,7 +9,7 @@ extension VisibleKeys {
         var written: [DatabaseKey: Stamp] = [:]
         var expired: Set<DatabaseKey> = []
         var losses = Losses()
-        try forEachCell(in: state, partition: partition, at: now, &losses) { cell in
+        try forEachCell(in: state, partition: partition, at: .min, &losses) { cell in
             let key = DatabaseKey(cell.place)
             let value = key.collection ?? key
             if cell.place.part != .deadline {
@@ -18,13 +18,22 @@ extension VisibleKeys {
                 expired.insert(value)
             }
         }
-        let byName = Dictionary(grouping: written.filter { !expired.contains($0.key) }) {
-            DatabaseKey(database: $0.key.database, key: $0.key.key)
+        let byName = Dictionary(grouping: written) { DatabaseKey(database: $0.key.database, key: $0.key.key) }
+        let contests = byName.values.filter { $0.count > 1 }
+        if contests.isEmpty { return [] }
+        var living: Set<DatabaseKey> = []
+        try forEachCell(in: state, partition: partition, at: now, &losses) { cell in
+            let key = DatabaseKey(cell.place)
+            if cell.place.part != .deadline { living.insert(key.collection ?? key) }
         }
+        living.subtract(expired)
         var hidden: Set<DatabaseKey> = []
-        for values in byName.values where values.count > 1 {
-            let ranked = values.sorted { $0.key.type.rank(written: $0.value) < $1.key.type.rank(written: $1.value) }
-            hidden.formUnion(ranked.dropLast().map(\.key))
+        for values in contests {
+            let contenders = values.map {
+                Contender(type: $0.key.type, written: $0.value, isExpired: !living.contains($0.key))
+            }
+            let winner = contenders.winnerIndex
+            for index in values.indices where index != winner { hidden.insert(values[index].key) }
         }
         return hidden
     }

@@ -54,7 +54,8 @@ enum VisibleKeys {
             gathered[key, default: GatheredCollection()].add(cell)
         }
         // Redis refuses a dump that has a name twice.
-        let hidden = gathered.isEmpty ? [] : try hiddenValues(in: state, partition: partition, at: now)
+        let hidden =
+            gathered.isEmpty && losses.expired == 0 ? [] : try hiddenValues(in: state, partition: partition, at: now)
         for (key, collection) in gathered.sorted(by: { $0.key > $1.key }) {
             // A ledger shows as what is left of its quota.
             if key.database == QuotaLedger.database { continue }

@@ -1,0 +1,31 @@
+/// Which of several types under one key wins. A node and the tools that read its snapshots share this rule.
+import Base
+
+public struct Contender: Sendable {
+    let type: ValueType
+    /// The latest write of a client that is still part of the value, expired or not. Zero where an undo wrote all of it.
+    let written: Stamp
+    let isExpired: Bool
+
+    public init(type: ValueType, written: Stamp, isExpired: Bool) {
+        self.type = type
+        self.written = written
+        self.isExpired = isExpired
+    }
+
+    fileprivate var rank: (Stamp, UInt8) {
+        // An INCR in a region that has not heard of a quota must not end its limit.
+        (type == .quota && !isExpired ? .distantFuture : written, type.rawValue)
+    }
+}
+
+extension [Contender] {
+    /// The latest write wins. An expired value hides only what clients wrote before it: the author of an undo may have
+    /// forgotten that value, and a restored snapshot has one stamp for all.
+    public var winnerIndex: Int? {
+        let ranked = indices.sorted { self[$0].rank > self[$1].rank }
+        guard let living = ranked.first(where: { !self[$0].isExpired }) else { return ranked.first }
+        let written = self[living].written
+        return written.isZero || written == self[ranked[0]].written ? living : ranked[0]
+    }
+}
