@@ -101,6 +101,8 @@ private func environment(_ name: String) -> UInt64? {
         (.copies, 9535, "a copy has the stamps from before its first meeting"),
         (.partitions, 9634, "a node that had heard nothing of its cluster brought its member table into another"),
         (.partitions, 9636, "likewise"),
+        (.alone, 9893, "a node stopped before its disk had a member table, and came back into another cluster"),
+        (.churn, 9915, "a cluster let in a node on whose word a peer had just begun to take writes"),
     ]
 
     @Test("Schedules that have gone wrong once do not again", arguments: known.indices)

@@ -71,11 +71,17 @@ extension Replicator {
         return Set((hasHeard ? members.present.map(\.incarnation) : []) + met).subtracting([incarnation]).sorted()
     }
 
+    /// The node has linked with members and heard nothing of them, or has stopped before its disk had their table.
+    private var isCountedElsewhere: Bool {
+        if acquaintance.hasForgottenMeeting { return members.present.count > 1 }
+        return acquaintance.origin == .sharedData && !acquaintance.hasMet && !onDisk.resumePoints.isEmpty
+    }
+
     /// What the handshake has to know of the other peers.
     private var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
         facts.horizon = horizon
-        facts.isCountedElsewhere = acquaintance.hasForgottenMeeting && members.present.count > 1
+        facts.isCountedElsewhere = isCountedElsewhere
         facts.companions = companions
         facts.connected = links.filter(\.isEstablished).compactMap(\.peer)
         facts.resumePoints = peers.compactMap { peer in

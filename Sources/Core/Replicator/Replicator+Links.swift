@@ -292,7 +292,9 @@ extension Replicator {
                 takeOutOfBand(heartbeat, link, now)
         #endif
         case .acknowledgement(let acknowledgement): receive(acknowledgement, link, now)
-        case .versionsRequest: sendVersions(link)
+        case .versionsRequest:
+            acquaintance.noteAsked()
+            sendVersions(link)
         case .stateRequest(let request, let partition, let body):
             receiveStateRequest(link, request: request, partition: partition, body: body)
         case .digestRequest(let request): answer(request, link)

@@ -159,7 +159,7 @@ public struct Handshake: Sendable {
         let version = min(hello.highestProtocol, protocols.upperBound)
         let challenge = Challenge(
             protocolVersion: version, identity: own, horizon: horizon, isUnsure: isUnsure,
-            knowsDialler: facts.knows(theirs), companions: facts.companions)
+            knowsDialler: facts.sharesCluster(with: theirs, companions: hello.companions), companions: facts.companions)
         state = .consentAwaited(hello, challenge)
         return .challenge(challenge)
     }
@@ -201,7 +201,9 @@ public struct Handshake: Sendable {
         try HandshakeFacts.checkOneself(theirs, own)
         // Which of two that claim one name must go the acceptor says, once we have said that this is the one we mean.
         try facts.check(theirs)
-        if !challenge.horizon.isZero, !challenge.knowsDialler, !facts.knows(theirs) {
+        if !challenge.horizon.isZero, !challenge.knowsDialler,
+            !facts.sharesCluster(with: theirs, companions: challenge.companions)
+        {
             if !horizon.isZero || facts.isCountedElsewhere { throw facts.twoClusters(theirs, own) }
             if !facts.horizon.isZero { throw .notYet(own) }
         }

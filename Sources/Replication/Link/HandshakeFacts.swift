@@ -26,8 +26,7 @@ public struct HandshakeFacts: Sendable {
     public var mayBeLetIn = false
     /// This node has no cluster, and another peer, which has one, has this node's proof.
     public var isBeingLetIn = false
-    /// This node has heard nothing of the members that count it, so it has no horizon. If another cluster let it in, its
-    /// member table would join the two.
+    /// Members count this node although it has no horizon. If another cluster let it in, it would join the two.
     public var isCountedElsewhere = false
     /// The incarnations of the nodes that this node counts as members, or has linked with.
     public var companions: [UInt128] = []
@@ -84,6 +83,16 @@ public struct HandshakeFacts: Sendable {
             $0.replica.node == theirs.replica.node
                 && Incarnation.isOfOneDirectory($0.incarnation, theirs.incarnation)
         }
+    }
+
+    /// Whether the table names the peer, and the peer has not joined another cluster since. It may have, if it ended before its
+    /// disk had its first member table.
+    func sharesCluster(with theirs: PeerIdentity, companions: [UInt128]) -> Bool {
+        guard knows(theirs) else { return false }
+        return companions.isEmpty
+            || table.entries.contains { entry in
+                companions.contains { Incarnation.isOfOneDirectory($0, entry.incarnation) }
+            }
     }
 
     /// Both have a cluster, and neither has heard of the other. Two clusters that have each gone their own way cannot

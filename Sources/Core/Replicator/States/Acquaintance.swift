@@ -34,8 +34,8 @@ struct Acquaintance {
     let origin: Origin
     private var meeting = Meeting.none
     private var voice = Voice.speaking
-    /// A peer that had a cluster has linked with this node in this run.
-    private var wasLetIn = false
+    /// In this run a peer that had a cluster has linked with this node, or a peer has relied on its versions.
+    private var isReliedOn = false
     /// Node ids of members that had nothing to tell while this node listened: they have lost their memory too.
     var emptyPeers: Set<UInt8> = []
     /// Where the window ended behind the keys that got new stamps. Peers get none of them before the disk has them.
@@ -50,15 +50,19 @@ struct Acquaintance {
     var isListening: Bool { if case .listening = voice { true } else { false } }
 
     /// Whether other nodes may settle by this node's fences, or this node by theirs.
-    func belongsToCluster(hasFences: Bool) -> Bool { origin == .cluster || hasMet && (wasLetIn || hasFences) }
+    func belongsToCluster(hasFences: Bool) -> Bool { origin == .cluster || hasMet && (isReliedOn || hasFences) }
 
     /// Returns whether this node comes new to the peer's cluster.
     mutating func meet(on link: Int, peerHasCluster: Bool) -> Bool {
         let isFirst = !hasMet
         meeting = isFirst && !peerHasCluster ? .onlyLoner(link: link) : .met
-        if peerHasCluster { wasLetIn = true }
+        if peerHasCluster { isReliedOn = true }
         return isFirst && peerHasCluster && origin == .alone
     }
+
+    /// A peer that starts asks for this node's versions, and then takes writes. If another cluster let this node in after
+    /// that, the peer would write there without having heard it.
+    mutating func noteAsked() { isReliedOn = true }
 
     /// The peer on this link has joined a cluster meanwhile, and goes without having taken anything from this node.
     mutating func loseLoner(on link: Int) {
