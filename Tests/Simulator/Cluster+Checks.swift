@@ -371,11 +371,9 @@ extension Cluster {
     }
 
     private func historyLeft(_ index: Int, _ node: ClusterNode) -> History? {
-        node.core.setClock(moment(index).unixMilliseconds)
         var history = History()
         for partition in Self.watchedPartitions {
-            var left = 20
-            while node.core.executor.maintain(partition, bucketsMax: 4), left > 0 { left -= 1 }
+            maintain(index, node, partition)
             history += node.core.partition(partition).pointee.history
         }
         history.keptStrings = 0
@@ -412,7 +410,13 @@ extension Cluster {
         check("after comparing")
         // The cuts may have come into somebody's log once more.
         for _ in 0..<10 where plan.durablePercent > 0 && reasonForUnrest() != nil { advance(to: now + 200) }
-        if let reason = reasonForUnrest() { fail("not at rest after comparing: \(reason)") }
+        // A deadline may pass at any time.
+        var reason = reasonForUnrest()
+        for _ in 0..<100 where reason != nil && amendedAt > now - 10_000 {
+            advance(to: now + 200)
+            reason = reasonForUnrest()
+        }
+        if let reason { fail("not at rest after comparing: \(reason)") }
     }
 
     /// Whoever leaves has told all that it wrote: somebody who runs, or one who has gone down since and may have told

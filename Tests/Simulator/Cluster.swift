@@ -15,6 +15,8 @@ public final class Cluster {
     public var trace: ((String) -> Void)?
     /// What every node remembers of this key is told at every check.
     public var watchedKey: [UInt8]?
+    /// When a node's upkeep last wrote a frame.
+    private(set) var amendedAt = Int64.min
 
     /// Names that are free again are taken up in every other run, where that may be.
     private let prefersFreedNames: Bool
@@ -288,6 +290,19 @@ public final class Cluster {
         queue.insert(.turn(node: index, life: node.life), at: node.nextTurn)
     }
 
+    /// The loops' upkeep, which may write a frame.
+    func maintain(_ index: Int, _ node: ClusterNode, _ partition: Int) {
+        node.core.setClock(moment(index).unixMilliseconds)
+        renewLease(index)
+        let end = node.core.node.window.end
+        var left = 20
+        while node.core.executor.maintain(partition, bucketsMax: 4), left > 0 { left -= 1 }
+        guard node.core.node.window.end != end else { return }
+        amendedAt = now
+        drain(index)
+        planTurn(index, in: 1)
+    }
+
     func turn(_ index: Int) {
         guard let node = slots[index].node else { return }
         node.nextTurn = .max
@@ -296,10 +311,9 @@ public final class Cluster {
         let moment = moment(index)
         renewLease(index)
         let tookWrites = node.takesWrites
-        // The loops' upkeep does this, of deadlines that came while the gate was shut.
-        for partition in Self.watchedPartitions where node.core.partition(partition).pointee.hasAmendments {
-            _ = node.core.executor.maintain(partition, bucketsMax: 1)
-            drain(index)
+        let sweeps = plan.sweepsMeanwhile && node.turns % 8 == 0
+        for partition in Self.watchedPartitions where sweeps || node.core.partition(partition).pointee.hasAmendments {
+            maintain(index, node, partition)
         }
         let wanted = node.replicator.turn(moment)
         if node.takesWrites, !tookWrites { checkPast(index, node) }

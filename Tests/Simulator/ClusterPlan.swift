@@ -83,6 +83,8 @@ public struct ClusterPlan: Sendable {
     public var undoes = false
     /// How many nodes of a hundred keep a log.
     public var durablePercent = 0
+    /// Otherwise expired keys stay until the end, as on a node whose sweep lags.
+    public var sweepsMeanwhile = false
     /// About how long between two snapshots; 0: none.
     public var walkMilliseconds = 0
     /// Between the slices of the partition of most keys, at most; 0: as between all others.

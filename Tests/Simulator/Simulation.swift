@@ -292,6 +292,9 @@ public struct Simulation {
             }
             synchronize()
         }
+        let sent = nodes.map(\.sent.count)
         for node in nodes.indices { maintain(node) }
+        // A sweep has removed a type that an expired value had hidden.
+        if nodes.map(\.sent.count) != sent { settleAll() }
     }
 }

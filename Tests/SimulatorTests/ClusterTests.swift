@@ -17,7 +17,9 @@ private func environment(_ name: String) -> UInt64? {
 
     static func plan(_ profile: ClusterPlan.Profile, seed: UInt64) -> ClusterPlan {
         var random = SeededRandom(seed: seed ^ 0x5EED)
-        return ClusterPlan(profile, nodes: [2, 3, 3, 3, 4, 5][random.below(6)])
+        var plan = ClusterPlan(profile, nodes: [2, 3, 3, 3, 4, 5][random.below(6)])
+        plan.sweepsMeanwhile = seed % 5 == 2
+        return plan
     }
 
     /// Each was found by a soak, and stands for a rule that chance needs seldom.
