@@ -111,6 +111,20 @@ private let start = PartitionBench.start
         #expect(nodes[1].shown("s") == "{x,y,z} until -")
     }
 
+    @Test("A count survives the join of a node that lacks an older write of an expelled one")
+    func pastWithGap() {
+        let nodes = pair()
+        nodes[2].increment("other", 1, 1)
+        nodes[1].increment("n", 4, 2)
+        for frame in nodes[2].sent + nodes[1].sent { #expect(nodes[0].receive(frame, start + 4) == .applied) }
+        let cut = stamp(50, nodes[0].replica).asCut
+        nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: Versions())
+        nodes[0].settle()
+        nodes[1].increment("later", 1, 71)
+        _ = nodes[1].take(from: nodes[0])
+        #expect(["n", "other"].map { nodes[1].shown($0) } == ["'4' until -", "'1' until -"])
+    }
+
     private func stamp(_ milliseconds: Int64, _ replica: Replica) -> Stamp {
         let sinceEpoch = UInt64(start + milliseconds - Stamp.epochMilliseconds)
         return Stamp(tick: sinceEpoch << Stamp.counterBits, replica: replica)

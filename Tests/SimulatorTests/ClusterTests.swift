@@ -104,6 +104,7 @@ private func environment(_ name: String) -> UInt64? {
         (.partitions, 9634, "a node that had heard nothing of its cluster brought its member table into another"),
         (.partitions, 9636, "likewise"),
         (.alone, 9893, "a node stopped before its disk had a member table, and came back into another cluster"),
+        (.everything, 30_026, "after a forced expel a join removed a count that one side had settled"),
         (.churn, 9915, "a cluster let in a node on whose word a peer had just begun to take writes"),
     ]
 

@@ -66,8 +66,8 @@ private struct Sides {
         if join.sharesPast {
             mineUpTo = max(mineUpTo, join.here.settleCut)
             theirsUpTo = max(theirsUpTo, join.there.settleCut)
-        } else if !join.here.coversAll(upTo: theirsUpTo, of: join.there)
-            || !join.there.coversAll(upTo: mineUpTo, of: join.here)
+        } else if !join.here.hasPast(of: theirs, upTo: theirsUpTo, join.there)
+            || !join.there.hasPast(of: mine, upTo: mineUpTo, join.here)
         {
             // Theirs are named by their stamps from here on: a node that has not seen them must not remove them.
             (high, low, highContext, lowContext) = (mine, theirs.named(), join.here, join.there)
@@ -167,6 +167,16 @@ private struct Sides {
             deadline.insert(entry)
         }
         return deadline
+    }
+}
+
+extension StateContext {
+    /// Whether this side has applied what went into the other's state. The write that names a settled value is enough:
+    /// otherwise each side would take the other's form of that write for removed. A2.EXPEL with FORCE lets members settle
+    /// while one still lacks writes of the expelled node.
+    fileprivate func hasPast(of state: KeyState, upTo limit: Stamp, _ other: StateContext) -> Bool {
+        coversAll(upTo: limit, of: other)
+            || state.cell.bases.contains { $0.isSettled && $0.dot == limit && covers(limit) }
     }
 }
 
