@@ -59,6 +59,15 @@ import Testing
         #expect(regions.shown() == empty.shown())
     }
 
+    @Test("Removing a hidden HyperLogLog wins over no PFADD")
+    func hiddenHyperLogLog() {
+        var regions = expired(["PFADD k old", "HSET k f v", "PEXPIRE k 50"])
+        regions.run(0, "PFADD k a b c")
+        regions.run(1, "PFADD k x")
+        regions.synchronize()
+        for node in 0..<2 { #expect(regions.run(node, "PFCOUNT k") == .integer(4)) }
+    }
+
     @Test("A hash still wins when its latest field has expired")
     func latestField() {
         var regions = Regions(2)

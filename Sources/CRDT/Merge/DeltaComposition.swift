@@ -40,6 +40,8 @@ extension Delta {
         public var foldedUpTo: Stamp
         /// The frame's dependencies, where there may be more here than they cover.
         public var dependencies: Versions?
+        /// A clear of a HyperLogLog begins no epoch.
+        public var keepsEpoch = false
 
         public init(
             stamp: Stamp, nowMilliseconds: Int64, announcedCut: Stamp, foldedUpTo: Stamp = .zero,
@@ -125,7 +127,7 @@ private struct Composer {
     mutating func clear() {
         startOver()
         delta.clears = !before.isBlank
-        delta.beginsEpoch = before.living(at: now).cell.holdsHyperLogLog
+        delta.beginsEpoch = !author.keepsEpoch && before.living(at: now).cell.holdsHyperLogLog
     }
 
     /// Before a write that keeps what is there: a write that creates the key clears, and what partly outlived its

@@ -164,6 +164,7 @@ extension KeyHandle {
         guard let position = slot, position.entry.hasAnythingToRemove else { return }
         context.pointee.drafts = true
         draftDelete(position)
+        context.pointee.draft.keys[position.entry.draftNumber].pointee.keepsEpoch = true
     }
 }
 

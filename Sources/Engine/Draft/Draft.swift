@@ -41,6 +41,8 @@ struct DraftedKey {
     let database: UInt8
     var effect: Effect = []
     var hasExactSum = false
+    /// No client has asked to delete this very value, so the clear wins over no PFADD: see `CRDT/Merge/Epochs`.
+    var keepsEpoch = false
     /// Taken back by a FLUSHDB that followed.
     var isDropped = false
 

@@ -256,7 +256,7 @@ extension KeyHandle {
 
     fileprivate func writeInGeneral(_ key: DraftedKey) {
         if key.effect.isEmpty { return announce() }
-        if compose(context.pointee.draft.operations(of: key)) { return }
+        if compose(context.pointee.draft.operations(of: key), keepsEpoch: key.keepsEpoch) { return }
         // A number that the general rules cannot count with.
         let deadline = key.entry.hasDeadline ? key.entry.deadlineMilliseconds : nil
         compose([.set(key.entry.text, deadline.map { .at($0) } ?? .none)])

@@ -218,6 +218,7 @@ extension UnsafeMutablePointer<Partition> {
             if let made = table.pointee.find(entry.key, hash)?.entry {
                 // The frame has made the cell anew, which clears what had been there.
                 context.pointee.draft.keys[made.draftNumber].pointee.old = entry
+                context.pointee.draft.keys[made.draftNumber].pointee.keepsEpoch = true
                 continue
             }
             if let collection, dependencies == nil, entry.isRemoveAlone {
@@ -226,6 +227,7 @@ extension UnsafeMutablePointer<Partition> {
             }
             var key = DraftedKey(hash: hash, table: table, database: database, entry: entry, old: entry)
             key.oldStamp = entry.stamp
+            key.keepsEpoch = true
             key.clear()
             entry.isGone = false
             pointee.hang(entry, table, hash)

@@ -9,8 +9,9 @@ extension KeyHandle {
     /// Applies operations that are one write, and writes their record. False, and nothing changed, where they cannot be
     /// done on the value as it is.
     @discardableResult
-    func compose(_ operations: [KeyOperation]) -> Bool {
-        let author = partition.pointee.author(&context.pointee)
+    func compose(_ operations: [KeyOperation], keepsEpoch: Bool = false) -> Bool {
+        var author = partition.pointee.author(&context.pointee)
+        author.keepsEpoch = keepsEpoch
         var before = partition.pointee.state(of: self)
         var delta = Delta()
         for operation in operations {
