@@ -414,12 +414,12 @@ private let start = PartitionBench.start
         nodes[1].set("b", "2", 2)
         var list = WatchList(seed: 0)
         for key in ["a", "b"] {
-            Array(key.utf8).withView { list.add(client: key == "a" ? 1 : 2, database: 0, key: $0, isLive: false) }
+            Array(key.utf8).withView { list.add(client: key == "a" ? 1 : 2, database: 0, key: $0, type: nil) }
         }
         nodes[1].partition.pointee.watches = list
         #expect(nodes[1].take(from: nodes[0]) == .joined(keysChanged: 1))
-        #expect(nodes[1].partition.pointee.watches.failed(client: 1) { _, _ in true })
-        #expect(!nodes[1].partition.pointee.watches.failed(client: 2) { _, _ in true })
+        #expect(nodes[1].partition.pointee.watches.failed(client: 1) { _, _ in nil })
+        #expect(!nodes[1].partition.pointee.watches.failed(client: 2) { _, _ in nil })
     }
 
     @Test("Large values and integers come as they are")

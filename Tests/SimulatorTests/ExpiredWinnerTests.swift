@@ -68,6 +68,23 @@ import Testing
         for node in 0..<2 { #expect(regions.run(node, "PFCOUNT k") == .integer(4)) }
     }
 
+    @Test(
+        "The sweeps fail no WATCH", arguments: contests + [["SET k v PX 50"], ["HSETEX k PX 50 FIELDS 1 f v"]],
+        ["EXISTS k", "ZADD k 1 a", "INCR k"])
+    func watching(contest: [String], before: String) {
+        var regions = expired(contest)
+        regions.run(0, before)
+        regions.synchronize()
+        for node in 0..<2 { for command in ["EXISTS k", "WATCH k", "MULTI"] { regions.run(node, command) } }
+        for _ in 0..<8 {
+            regions.simulation.now += 11_000
+            regions.beat()
+            regions.simulation.maintain(0)
+            regions.synchronize()
+        }
+        for node in 0..<2 { #expect(regions.run(node, "EXEC") == .array([]), "node \(node)") }
+    }
+
     @Test("A hash still wins when its latest field has expired")
     func latestField() {
         var regions = Regions(2)

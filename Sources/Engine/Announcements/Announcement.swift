@@ -69,10 +69,18 @@ extension Partition {
         context.notify(ofFields ? .hash : .expired, ofFields ? "hexpired" : "expired", database, key)
     }
 
-    /// `isThere`: a reader sees the key after the write.
+    /// After a collection's table was replaced. The sweep empties one that another type hides.
+    mutating func announceClear(of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext) {
+        let removed = collection.pointee.isContested && collection.count == 0 ? collection.pointee.type : nil
+        announce(collection.pointee.database, collection.pointee.owner.key, removing: removed, &context)
+    }
+
+    /// `removing`: the write only took from the key's value of this type.
     @inline(never)
-    mutating func announce(_ database: Int, _ key: ByteView, isThere: Bool = true, _ context: inout ExecutionContext) {
-        if !watches.isEmpty { watches.markWritten(database: database, key: key, isThere: isThere) }
+    mutating func announce(
+        _ database: Int, _ key: ByteView, removing type: ValueType? = nil, _ context: inout ExecutionContext
+    ) {
+        if !watches.isEmpty { watches.markWritten(database: database, key: key, removing: type) }
         guard collectsWrites(database, &context) else { return }
         // The cells of one collection follow each other.
         if case .written(database, let last) = context.announcements.last, last.withView({ $0 == key }) { return }
@@ -99,8 +107,8 @@ extension KeyHandle {
 
     @inline(never)
     private func announceWhetherThere() {
-        if collection != nil { return announce() }
         let isThere = slot.map { !$0.entry.isExpired(at: context.pointee.nowMilliseconds) } ?? false
-        partition.pointee.announce(database, name, isThere: isThere, &context.pointee)
+        if isThere { return announce() }
+        partition.pointee.announce(database, place.key, removing: place.type, &context.pointee)
     }
 }

@@ -85,7 +85,7 @@ extension Partition {
     }
 
     private func isThere(_ key: DatabaseKey, _ nowMilliseconds: Int64) -> Bool {
-        key.key.withView { isThere(key.database, $0, hash(of: $0), nowMilliseconds) }
+        key.key.withView { shownType(key.database, $0, hash(of: $0), nowMilliseconds) } != nil
     }
 }
 

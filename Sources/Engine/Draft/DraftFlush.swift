@@ -150,7 +150,7 @@ extension UnsafeMutablePointer<Partition> {
         } else {
             record.append(to: &context.pointee.records)
         }
-        pointee.announce(flush.database, key, &context.pointee)
+        pointee.announceClear(of: collection, &context.pointee)
         let dependencies = pointee.dependenciesBehind()
         if pointee.hasHistories(collection) || dependencies != nil {
             takeHistories(from: flush.aside, into: flush.table, dependencies, context)

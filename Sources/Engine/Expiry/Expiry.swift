@@ -12,6 +12,8 @@ struct ExpirySweep {
     var database = 0
     var position: UInt64 = 0
     var isUnderWay = false
+    /// When the latest slice ran.
+    var sweptMilliseconds = Int64.min
     /// Seen since the sweep began.
     var earliestSeenMilliseconds = Int64.max
     var visited = 0
@@ -119,6 +121,7 @@ extension Partition {
             // Deadlines set from here on lower this again.
             earliestDeadlineMilliseconds = .max
         }
+        sweep.sweptMilliseconds = now
         var left = bucketsMax
         while left > 0 {
             while sweep.database < databaseCount, tables[sweep.database].volatileCount == 0,

@@ -3,14 +3,15 @@
 /// Nearly always empty, so a write pays one test. Otherwise it finds the watches of its key by their hash: a client that
 /// watches a hundred thousand keys slows no other client's writes.
 import Base
+import CRDT
 
 struct WatchList {
     private struct Watch {
         let client: UInt64
         let database: Int
         let key: [UInt8]
-        /// It existed when it was watched: its expiring counts as a write.
-        let wasLive: Bool
+        /// What the key showed when it was watched: its expiring counts as a write.
+        let type: ValueType?
         var wasWritten = false
 
         func isOf(_ database: Int, _ key: ByteView) -> Bool {
@@ -26,12 +27,12 @@ struct WatchList {
 
     init(seed: UInt64) { self.seed = seed }
 
-    mutating func add(client: UInt64, database: Int, key: ByteView, isLive: Bool) {
+    mutating func add(client: UInt64, database: Int, key: ByteView, type: ValueType?) {
         let hash = keyHash(key, seed: seed)
         let isWatched = watchesByHash[hash]?.contains { $0.client == client && $0.isOf(database, key) } ?? false
         if isWatched { return }
         watchesByHash[hash, default: []].append(
-            Watch(client: client, database: database, key: key.array, wasLive: isLive))
+            Watch(client: client, database: database, key: key.array, type: type))
         hashesByClient[client, default: []].append(hash)
         isEmpty = false
     }
@@ -44,13 +45,13 @@ struct WatchList {
         isEmpty = hashesByClient.isEmpty
     }
 
-    /// `isThere`: a reader sees the key after the write. Where none does, a client that has watched it as absent has missed nothing.
+    /// `removing`: the write only took from the key's value of this type. A client that did not see that value has missed nothing.
     @inline(never)
-    mutating func markWritten(database: Int, key: ByteView, isThere: Bool = true) {
+    mutating func markWritten(database: Int, key: ByteView, removing type: ValueType?) {
         let hash = keyHash(key, seed: seed)
         guard let watches = watchesByHash[hash] else { return }
         for index in watches.indices where !watches[index].wasWritten && watches[index].isOf(database, key) {
-            watchesByHash[hash]?[index].wasWritten = isThere || watches[index].wasLive
+            watchesByHash[hash]?[index].wasWritten = type == nil || watches[index].type == type
         }
     }
 
@@ -64,13 +65,12 @@ struct WatchList {
         }
     }
 
-    func failed(client: UInt64, isLive: (Int, ByteView) -> Bool) -> Bool {
+    func failed(client: UInt64, shownType: (Int, ByteView) -> ValueType?) -> Bool {
         guard let hashes = hashesByClient[client] else { return false }
         return hashes.contains { hash in
             watchesByHash[hash]?.contains { watch in
                 guard watch.client == client else { return false }
-                return watch.wasWritten
-                    || watch.wasLive && !watch.key.withView { isLive(watch.database, $0) }
+                return watch.wasWritten || watch.type != watch.key.withView { shownType(watch.database, $0) }
             } ?? false
         }
     }

@@ -6,8 +6,8 @@ extension Partition {
     public mutating func watch(client: UInt64, database: Int, key: ByteView, _ context: inout ExecutionContext) {
         let hash = hash(of: key)
         // A key that has already expired is watched as absent.
-        let isLive = isThere(database, key, hash, context.nowMilliseconds)
-        watches.add(client: client, database: database, key: key, isLive: isLive)
+        let type = shownType(database, key, hash, context.nowMilliseconds)
+        watches.add(client: client, database: database, key: key, type: type)
     }
 
     public mutating func unwatch(client: UInt64) {
@@ -17,12 +17,12 @@ extension Partition {
     /// Whether a key this client watches was written, or has expired, since it was watched.
     public mutating func watchFailed(client: UInt64, _ context: inout ExecutionContext) -> Bool {
         watches.failed(client: client) { database, key in
-            isThere(database, key, hash(of: key), context.nowMilliseconds)
+            shownType(database, key, hash(of: key), context.nowMilliseconds)
         }
     }
 
-    func isThere(_ database: Int, _ key: ByteView, _ hash: UInt64, _ nowMilliseconds: Int64) -> Bool {
-        if collections.mayBeContested { return shownValue(database, key, hash, at: nowMilliseconds) != nil }
-        return tables[database].find(hash) { $0.matches(key) && !$0.isExpired(at: nowMilliseconds) } != nil
+    func shownType(_ database: Int, _ key: ByteView, _ hash: UInt64, _ nowMilliseconds: Int64) -> ValueType? {
+        if collections.mayBeContested { return shownValue(database, key, hash, at: nowMilliseconds)?.valueType }
+        return tables[database].find(hash) { $0.matches(key) && !$0.isExpired(at: nowMilliseconds) }?.entry.valueType
     }
 }
