@@ -100,7 +100,7 @@ public final class Cluster {
         var lifeSetBack = 0
 
         /// What this process has announced is there, whatever happened to the one before.
-        var keepsWhatItSays: Bool { disk != nil && lifeSetBack != lives }
+        var keepsWhatItSays: Bool { disk?.isCopy == false && lifeSetBack != lives }
     }
 
     let plan: ClusterPlan

@@ -105,6 +105,8 @@ private func environment(_ name: String) -> UInt64? {
         (.partitions, 9636, "likewise"),
         (.alone, 9893, "a node stopped before its disk had a member table, and came back into another cluster"),
         (.everything, 30_026, "after a forced expel a join removed a count that one side had settled"),
+        (.clocks, 10_204, "two newcomers listened to each other for ever"),
+        (.copies, 10_330, "a copy restarted before it had heard its peers"),
         (.churn, 9915, "a cluster let in a node on whose word a peer had just begun to take writes"),
     ]
 

@@ -55,9 +55,13 @@ extension Replicator {
 
     /// The members that let this node in are all gone, or have nothing: it has nothing more to hear, and speaks to the next peer.
     func speakIfLastMember() {
-        if members.present.allSatisfy({ $0.replica == replica || acquaintance.emptyPeers.contains($0.replica.node) }) {
-            stopListening()
-        }
+        if members.present.allSatisfy({ $0.replica == replica || hasNothingToTell($0.replica) }) { stopListening() }
+    }
+
+    /// Of newcomers that listen to each other, the one with the lowest node id speaks first.
+    private func hasNothingToTell(_ member: Replica) -> Bool {
+        acquaintance.emptyPeers.contains(member.node)
+            || member.node > replica.node && telling(member)?.receiving.isListening == true
     }
 
     /// What the others have of ours may differ, or be nothing: they are to know all of it before our next fence, also

@@ -189,6 +189,8 @@ public struct Heartbeat: Equatable, Sendable {
     public var counted: [Replica]
     /// A member has told the sender that it is none any more.
     public var isShutOut: Bool
+    /// The sender is a newcomer that tells nothing before it has heard a member.
+    public var isListening = false
     /// Raised by the sender to refute that it is suspect or dead.
     public var detectorIncarnation: UInt64
     /// What the sender hears of the others.

@@ -300,10 +300,11 @@ extension ByteReader {
         heartbeat.position = varint()
         let applied = appliedFences()
         heartbeat.cut = stamp()
-        guard let applied, let counted = list({ $0.replica() }), let isShutOut = flag() else { return nil }
+        guard let applied, let counted = list({ $0.replica() }), case let flags = byte(), flags < 4 else { return nil }
         heartbeat.applied = applied
         heartbeat.counted = counted
-        heartbeat.isShutOut = isShutOut
+        heartbeat.isShutOut = flags & 1 != 0
+        heartbeat.isListening = flags & 2 != 0
         heartbeat.detectorIncarnation = varint()
         guard let reports = list({ $0.peerReport() }) else { return nil }
         heartbeat.reports = reports

@@ -218,7 +218,7 @@ extension ByteBuffer {
         append(heartbeat.applied)
         append(littleEndian: heartbeat.cut.rawValue)
         append(heartbeat.counted)
-        append(UInt8(heartbeat.isShutOut ? 1 : 0))
+        append((heartbeat.isShutOut ? 1 : 0) | (heartbeat.isListening ? 2 : 0) as UInt8)
         append(varint: heartbeat.detectorIncarnation)
         append(varint: heartbeat.reports.count)
         for report in heartbeat.reports { append(report) }
