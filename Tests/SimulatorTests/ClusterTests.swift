@@ -107,6 +107,8 @@ private func environment(_ name: String) -> UInt64? {
         (.everything, 30_026, "after a forced expel a join removed a count that one side had settled"),
         (.clocks, 10_204, "two newcomers listened to each other for ever"),
         (.copies, 10_330, "a copy restarted before it had heard its peers"),
+        (.copies, 1818, "a snapshot held frames of the next generation, and a replayed remove covered nothing"),
+        (.diskEverything, 2610, "likewise"),
         (.churn, 9915, "a cluster let in a node on whose word a peer had just begun to take writes"),
     ]
 

@@ -28,6 +28,13 @@ struct Dependencies {
         hasNews = true
     }
 
+    /// The node takes another name. A snapshot that began before may hold frames of that name already, as those of a
+    /// peer: the next frame in the log builds on what they told.
+    mutating func goOn(as replica: Replica) {
+        if let index = last(of: replica) { told = origins.remove(at: index).versions }
+        startOver()
+    }
+
     /// This replica's next frame, which its log has, builds on what the last one told.
     mutating func resume(told versions: Versions) {
         told = versions

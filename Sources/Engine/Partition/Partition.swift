@@ -164,7 +164,7 @@ public struct Partition: ~Copyable {
         // What others told of the former generation is not this one's past.
         ownPast = latestOwnStamp
         ownTold = Versions()
-        dependencyChain.startOver()
+        dependencyChain.goOn(as: replica)
     }
 
     // MARK: Drafting a frame
