@@ -52,7 +52,7 @@ public struct StateJoin: Sendable {
 /// One key on two sides, the one that speaks for the past first.
 private struct Sides {
     let key: DatabaseKey
-    let high: KeyState
+    private(set) var high: KeyState
     let low: KeyState
     let highContext: StateContext
     let lowContext: StateContext
@@ -80,6 +80,21 @@ private struct Sides {
         } else {
             (high, low, highContext, lowContext) = (mine, theirs, join.here, join.there)
         }
+        foldForPatches()
+    }
+
+    /// Nodes may settle one value under different stamps. A patch that names the other side's stamp needs that name
+    /// here, as it does when it comes in a frame.
+    private mutating func foldForPatches() {
+        guard let settled = low.cell.bases.firstIndex(where: \.isSettled), isPast(low.cell.bases[settled].dot) else {
+            return
+        }
+        let orphan = low.cell.patches.first { patch in
+            !patch.target.isZero && low.cell.baseIndex(target: patch.target) == settled
+                && high.cell.baseIndex(target: patch.target) == nil && !highContext.refuses(patch.stamp, of: key)
+        }
+        guard let orphan else { return }
+        high.fold(upTo: low.cell.bases[settled].dot, unixMilliseconds: orphan.stamp.unixMilliseconds)
     }
 
     private func isPast(_ stamp: Stamp) -> Bool { stamp <= past && highContext.knows(stamp.replica) }
