@@ -139,12 +139,14 @@ extension Simulation {
     /// A frame applied since names the key.
     private func wasTouched(_ watch: Watch, _ node: Int) -> Bool {
         let isAsSeen = nodes[node].view(watch.key, at: nodes[node].now) == watch.seen
+        // A remove of a hidden type changes nothing for the client.
+        let shownType: ValueType = if case .collection(let type, _) = watch.seen.value { type } else { .string }
         return zip(frames(node, watch.key), watch.since).contains { frames, before in
             frames.dropFirst(before).contains { frame in
                 // The node's own SADD or ZADD of what is there has a record, and changes nothing.
                 let mayRenew = isAsSeen && frame.header.origin == nodes[node].replica
                 return frame.keys.contains { key in
-                    key.key == watch.key && key.database == 0
+                    key.key == watch.key && key.database == 0 && (!isAsSeen || key.type == shownType)
                         && !(mayRenew && key.part == .element && [.set, .sortedSet].contains(key.type))
                 }
             }

@@ -161,8 +161,8 @@ extension Cluster {
                 if chain.life == (index, node.life) { fail("\(header) does not follow \(chain.latest)") }
                 if !header.prev.isZero, !chain.stamps.contains(header.prev) { fail("\(header) follows what never was") }
                 lose(replica, header.partition, from: header.prev, to: chain.latest, before: node.life, of: index)
-                // A copy cannot know which stamps its original reserved later. `lose` has checked that no node holds them.
-                if chain.life.number < slots[index].lifeSetBack {
+                // Neither a copy nor a node without a disk knows the lost stamps. `lose` has checked that no node holds them.
+                if chain.life.number < slots[index].lifeSetBack || slots[index].disk == nil {
                     chain.stamps = chain.stamps.filter { $0 <= header.prev }
                 }
             }
@@ -395,6 +395,7 @@ extension Cluster {
 
     func checkRest() {
         note("all is quiet")
+        let start = now
         check("at rest")
         // Comparing all data finds nothing.
         for index in members {
@@ -412,7 +413,7 @@ extension Cluster {
         for _ in 0..<10 where plan.durablePercent > 0 && reasonForUnrest() != nil { advance(to: now + 200) }
         // A deadline may pass at any time.
         var reason = reasonForUnrest()
-        for _ in 0..<100 where reason != nil && amendedAt > now - 10_000 {
+        for _ in 0..<200 where reason != nil && amendedAt >= start {
             advance(to: now + 200)
             reason = reasonForUnrest()
         }
