@@ -40,6 +40,16 @@ extension Executor {
         enter(.startsCounting(partition: partition))
     }
 
+    /// Of the partitions that have applied any write.
+    func lowestCut() -> Stamp {
+        (0..<Slots.partitionCount).reduce(.distantFuture) { lowest, partition in
+            lending.acquire(partition)
+            defer { lending.release(partition) }
+            if partitions[partition].pointee.versions.stamps.isEmpty { return lowest }
+            return min(lowest, partitions[partition].pointee.recoveredCuts.cut)
+        }
+    }
+
     /// Renames what was written before anybody was met. Returns whether there was anything.
     mutating func restamp(_ partition: Int, above floor: Stamp) -> Bool {
         lending.acquire(partition)

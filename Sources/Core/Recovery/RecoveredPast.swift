@@ -57,7 +57,9 @@ extension Replicator {
     func resume(_ recovered: RecoveredPast) {
         members.merge(recovered.members)
         onDisk.membersVersion = members.version
-        stability.resume(cut: recovered.cut, settleCut: recovered.settleCut)
+        // A crash during the first repair leaves partitions that have heard nothing beside those with a peer's cut.
+        let reached = executor.lowestCut()
+        stability.resume(cut: min(recovered.cut, reached), settleCut: min(recovered.settleCut, reached))
         if members.entries.contains(where: { $0.replica.node != replica.node }) {
             acquaintance = Acquaintance(.cluster)
         } else if executor.knowsOthers() {
