@@ -111,6 +111,7 @@ private func environment(_ name: String) -> UInt64? {
         (.diskEverything, 2610, "likewise"),
         (.flaky, 2945, "a state brought a patch on a value that had settled under another stamp"),
         (.alone, 2075, "after a crash a partition that had heard nothing got the cut of those that had"),
+        (.alone, 2177, "a replay brought back an expired value, which hid the first peer's count"),
         (.churn, 9915, "a cluster let in a node on whose word a peer had just begun to take writes"),
     ]
 

@@ -38,6 +38,8 @@ extension Executor {
         guard partitions[partition].pointee.isSole else { return }
         partitions[partition].pointee.startCounting(&context.pointee)
         enter(.startsCounting(partition: partition))
+        // A replay would bring the expired values back, and they would win over a peer's older writes.
+        if partitions[partition].pointee.hasForgottenExpired { enterWhole(partition) }
     }
 
     /// Of the partitions that have applied any write.

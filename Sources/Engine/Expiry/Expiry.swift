@@ -14,6 +14,7 @@ struct ExpirySweep {
     var isUnderWay = false
     /// When the latest slice ran.
     var sweptMilliseconds = Int64.min
+    var hasForgotten = false
     /// Seen since the sweep began.
     var earliestSeenMilliseconds = Int64.max
     var visited = 0
@@ -71,6 +72,9 @@ extension Partition {
         arena.free(entry.address, entry.allocatedBytes)
     }
 
+    /// Whether this run has freed expired values, which the log still holds.
+    public var hasForgottenExpired: Bool { sweep.hasForgotten }
+
     /// Forgets an expired key, where every member has it: nothing is sent, every node does the same.
     @inline(never)
     mutating func reclaimExpired(
@@ -86,6 +90,7 @@ extension Partition {
                 of: collection?.pointee.owner ?? position.entry, collection?.pointee.database ?? table - tables)
         else { return }
         context.expiredKeys &+= 1
+        sweep.hasForgotten = true
         forget(position, table, hash)
     }
 
@@ -189,12 +194,14 @@ extension Partition {
             let hash = hash(of: Entry(address: address).key)
             guard let position = tables[sweep.database].find(hash, where: { $0.address == address }) else { continue }
             context.expiredKeys &+= 1
+            sweep.hasForgotten = true
             // A client that watched it alive sees that it is gone; one that watched it expired has missed nothing.
             forget(position, changeableTable(sweep.database), hash)
         }
         for collection in hashes {
             let fields = reclaimFields(of: collection, at: now)
             if fields.count > 0 {
+                sweep.hasForgotten = true
                 announceExpiry(sweep.database, collection.pointee.owner.key, ofFields: true, &context)
             }
             earliest = min(earliest, fields.earliestMilliseconds)
