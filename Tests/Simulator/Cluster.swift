@@ -310,13 +310,13 @@ public final class Cluster {
         node.turns += 1
         let moment = moment(index)
         renewLease(index)
-        let tookWrites = node.takesWrites
+        let wasShut = node.core.node.writeGate != nil
         let sweeps = plan.sweepsMeanwhile && node.turns % 8 == 0
         for partition in Self.watchedPartitions where sweeps || node.core.partition(partition).pointee.hasAmendments {
             maintain(index, node, partition)
         }
         let wanted = node.replicator.turn(moment)
-        if node.takesWrites, !tookWrites { checkPast(index, node) }
+        if wasShut, node.core.node.writeGate == nil { checkPast(index, node) }
         obey(index)
         drain(index)
         pump(index)
