@@ -63,6 +63,7 @@ extension Partition {
     mutating func announceExpiry(
         _ database: Int, _ key: ByteView, ofFields: Bool = false, _ context: inout ExecutionContext
     ) {
+        sweep.lookedMilliseconds = context.nowMilliseconds
         if collectsWrites(database, &context) {
             context.announcements.append(.written(database: database, key: key.array))
         }

@@ -64,7 +64,7 @@ extension Partition {
         for entry in entries {
             if entry.kind == .collection { entry.collection.pointee.isContested = entries.count > 1 }
             // Listeners have heard that it has expired.
-            if entry.isGone, entry.isExpired(at: sweep.sweptMilliseconds) { continue }
+            if entry.isGone, entry.isExpired(at: sweep.lookedMilliseconds) { continue }
             if !entry.isDrafted { table.pointee.setGone(entry, entry.address != winner?.address) }
         }
     }

@@ -12,8 +12,8 @@ struct ExpirySweep {
     var database = 0
     var position: UInt64 = 0
     var isUnderWay = false
-    /// When the latest slice ran.
-    var sweptMilliseconds = Int64.min
+    /// When a slice or a reader last looked at an expired key.
+    var lookedMilliseconds = Int64.min
     var hasForgotten = false
     /// Seen since the sweep began.
     var earliestSeenMilliseconds = Int64.max
@@ -126,7 +126,7 @@ extension Partition {
             // Deadlines set from here on lower this again.
             earliestDeadlineMilliseconds = .max
         }
-        sweep.sweptMilliseconds = now
+        sweep.lookedMilliseconds = now
         var left = bucketsMax
         while left > 0 {
             while sweep.database < databaseCount, tables[sweep.database].volatileCount == 0,
