@@ -395,7 +395,11 @@ public final class Cluster {
             }
             if !forgotten { continue }
             let status = node.report.peers.first { $0.replica == peer.replica }
-            if status?.incoming == "up" || node.isWhole {
+            // The link may be that of a former process of the peer.
+            let isLinked =
+                status?.incoming == "up"
+                && peer.report.peers.contains { $0.replica == node.replica && $0.outgoing == "up" }
+            if isLinked || node.isWhole {
                 fail("node \(slots[index].number) takes writes, and \(slots[other].number) knows more of its past")
             } else {
                 note("nobody could tell node \(slots[index].number) of its past: the run ends here")
