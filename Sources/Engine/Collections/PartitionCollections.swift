@@ -171,7 +171,8 @@ extension Partition {
         if collection.pointee.mayHaveDeadline { moveDeadline(of: collection) }
         let (owner, database) = (collection.pointee.owner, collection.pointee.database)
         if collection.pointee.isContested { return showWinner(database, owner.key, hash(of: owner.key)) }
-        let isGone = collection.count == 0
+        // Listeners may have heard that it has expired.
+        let isGone = collection.count == 0 || owner.isGone && collection.isExpired(at: sweep.lookedMilliseconds)
         if isGone != owner.isGone { changeableTable(database).pointee.setGone(owner, isGone) }
     }
 
