@@ -55,6 +55,7 @@ final class PartitionBench {
     /// Ends the frame being drafted. Returns its context and records; nil when nothing was written.
     func commit() -> (frame: FrameContext, records: [UInt8])? {
         if partition.pointee.draftStamp.isZero {
+            partition.pointee.closeEmptyDraft()
             context.pointee.endDraft()
             return nil
         }

@@ -144,6 +144,8 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
                 if isLimited { node.report(partitions[$0]) }
             }
             frames.endGroup()
+        } else {
+            written.forEach { partitions[$0].pointee.closeEmptyDraft() }
         }
         if context.pointee.drafts { context.pointee.endDraft() }
         if !served.isEmpty { postServed() }

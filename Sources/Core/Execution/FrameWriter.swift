@@ -24,7 +24,7 @@ struct FrameWriter: ~Copyable {
         _ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>,
         isGrouped: Bool
     ) {
-        if partition.pointee.draftStamp.isZero { return }
+        if partition.pointee.draftStamp.isZero { return partition.pointee.closeEmptyDraft() }
         if context.pointee.drafts { partition.pointee.commitDraft(&context.pointee) }
         write(partition, context, isGrouped)
     }

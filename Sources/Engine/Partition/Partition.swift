@@ -199,6 +199,13 @@ public struct Partition: ~Copyable {
         draftStamp = .zero
     }
 
+    /// Ends a command that has written no frame. It may have touched a collection, as SREM of a missing member does, and
+    /// the next frame must not count as a write of that collection.
+    @inline(__always)
+    public mutating func closeEmptyDraft() {
+        if !collections.isEmpty { settleTouched(.zero) }
+    }
+
     /// Whether this node is the only member: then everything it has written is stable.
     public internal(set) var isSole = true
     /// The versions do not cover all that is here: see SeenAhead.
