@@ -31,7 +31,6 @@ import Testing
         let exemptions = Exemptions([
             "Sources/Commands/Dispatch/CommandTable.swift": "the rows are never empty; read once per request",
             "Sources/Engine/Table/Entry.swift": "an entry's kind was written by this process; read once per request",
-            "Sources/Engine/Keys/KeyHandle+Write.swift": "checked in the same expression",
             "Sources/Engine/Table/Table.swift": "addresses of buckets and entries are never 0; read once per request",
         ])
         check(SourceTree.swift, except: exemptions) { CodeRules.word("unsafelyUnwrapped", $0) }

@@ -109,7 +109,11 @@ extension UnsafeMutablePointer<Partition> {
         }
         // A count with a fraction has a form of its own.
         if pointee.isSole, key.entry.kind == .bytes, key.effect.contains(.adds) { return false }
-        return pointee.isSole || key.effect.contains(.sets) || key.effect.isEmpty
+        if key.effect.contains(.sets) || key.effect.isEmpty { return true }
+        guard pointee.isSole else { return false }
+        // See `KeyHandle.isOvertaken`.
+        guard let old = key.old, old.hasDeadline, !key.effect.contains(.clears) else { return true }
+        return old.deadlineMilliseconds > pointee.draftStamp.unixMilliseconds
     }
 
     /// The frame's entry stays, under the frame's stamp; the old one goes.

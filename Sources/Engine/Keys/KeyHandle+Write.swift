@@ -47,7 +47,8 @@ extension KeyHandle {
     @inline(__always)
     func shortWay(_ position: SlotPosition?) -> Bool {
         guard partition.pointee.isSole else { return false }
-        return position == nil || !position.unsafelyUnwrapped.entry.isUnsettled
+        guard let entry = position?.entry else { return true }
+        return !entry.isUnsettled && !isOvertaken(entry)
     }
 
     /// Where the key's entry stands for the author of a write. A node that is alone forgets an expired key here; with
@@ -57,11 +58,11 @@ extension KeyHandle {
         partition.pointee.isSole ? liveEntry() : slot
     }
 
-    /// Whether the stamp of a write passes the deadline of what others may still have: then the write has more to tell than
-    /// what it changes. So it is where the key has expired, and where stamps lead the clock.
+    /// Whether the stamp of a write passes the key's deadline: the key has expired, or stamps lead the clock. A reader of
+    /// the frame would let the change outlive the key, so the record has to tell the whole value.
     @inline(__always)
     func isOvertaken(_ entry: Entry) -> Bool {
-        entry.hasDeadline && !partition.pointee.isSole
+        entry.hasDeadline
             && entry.deadlineMilliseconds <= partition.pointee.nextStamp(context.pointee).unixMilliseconds
     }
 
