@@ -119,8 +119,10 @@ extension Partition {
         _ context: inout ExecutionContext
     ) {
         let hash = place.hash
+        // The cell of a collection's deadline has no name. Its tag differs from that of an element with an empty name.
+        let isDeadline = place.type != .string && hash == table.pointee.deadlineHash
         while let position = table.pointee.find(
-            hash, where: { $0.waits && (self.hash(of: $0.key) == hash || $0.keyLength == 0) })
+            hash, where: { $0.waits && (isDeadline ? $0.keyLength == 0 : self.hash(of: $0.key) == hash) })
         {
             position.entry.waits = false
             guard position.entry.kind == .counter else { continue }
@@ -143,8 +145,6 @@ extension Partition {
         context.text.removeAll()
         context.text.append(entry.key)
         let name = context.text.view
-        // The search for another cell's hash may have found the cell of a collection's deadline.
-        let hash = name.isEmpty && place.type != .string ? table.pointee.hash(of: position) : place.hash
         if let collection = collection(of: table) {
             touch(collection)
             leaveOrder(of: collection, name, place.hash)
@@ -155,7 +155,7 @@ extension Partition {
             withUnsafeMutablePointer(to: &context) { context in
                 let handle = KeyHandle(
                     partition: partition, context: context, database: Int(place.database),
-                    collection: partition.pointee.collection(of: table), hash: hash, name: name)
+                    collection: partition.pointee.collection(of: table), hash: place.hash, name: name)
                 if !handle.hasRival, counter.settle(cut), let shown = counter.shown {
                     partition.pointee.store(counter, shown: shown, at: position, for: handle)
                 } else {
