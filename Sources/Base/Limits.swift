@@ -20,6 +20,8 @@ public enum Limits {
     public static let sharedValueBytesMin = 16 * 1024
     /// A frame larger than this stays out of the window: peers fetch it by repair.
     public static let windowFrameBytesMax = 1024 * 1024
+    /// The latest deadline of a hash's field, in Unix milliseconds. Redis has no room for later ones.
+    public static let fieldDeadlineMillisecondsMax: Int64 = (1 << 46) - 1
     /// Databases that clients select.
     public static let databasesMax = 16
     /// Behind those stand the system databases: 16 for scripts and libraries, 17 for users, 18 for the ledgers of quotas. They replicate and persist as

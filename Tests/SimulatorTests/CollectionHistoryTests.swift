@@ -19,6 +19,61 @@ import Testing
         #expect(regions.run(size - 1, "ZSCORE k x") == reply)
     }
 
+    @Test("A member with an empty name keeps its place while the counters beside it settle")
+    func emptyMember() {
+        var regions = Regions(2)
+        let node = regions.simulation.nodes[0]
+        node.executor.takesBack = false
+        regions.run(0, "PING")
+        // In some of so many keys another member has the tag of the empty one.
+        for key in 0..<200 {
+            for member in (0..<5).map({ "\(key).\($0)" }) + [""] {
+                _ = node.run(["ZINCRBY", "{a}\(key)", "1", member].map { Array($0.utf8) })
+            }
+        }
+        regions.synchronize()
+        for _ in 0..<4 { regions.settle() }
+        for key in 0..<200 { #expect(regions.run(0, "ZCOUNT {a}\(key) 1 1") == .integer(6)) }
+    }
+
+    @Test("A restored field gets no later deadline than HEXPIRE takes, and the peer can read it")
+    func latestFieldDeadline() {
+        var payload = ByteBuffer()
+        RDBCollectionForm.append(fields: [[102], [118]], [[102]: .max], to: &payload)
+        DumpPayload.finish(&payload, version: DumpPayload.versionOfFieldDeadlines)
+        var regions = Regions(2)
+        regions.run(0, "PING")
+        let command = ["RESTORE", Regions.key, "0"].map { Array($0.utf8) } + [payload.array]
+        #expect(regions.simulation.nodes[0].run(command) == .ok)
+        regions.synchronize()
+        #expect(regions.simulation.failures == [])
+        #expect(regions.run(1, "HPEXPIRETIME k FIELDS 1 f") == .array([.integer(Limits.fieldDeadlineMillisecondsMax)]))
+    }
+
+    @Test(
+        "A collection that a command has left unchanged is no longer counted once a reader finds it expired",
+        arguments: [["SREM k b"], ["MULTI", "SREM k b", "EXEC"]])
+    func unchanged(commands: [String]) {
+        var regions = Regions(2)
+        for command in ["SADD k a", "PEXPIRE k 50"] + commands { regions.run(0, command) }
+        #expect(regions.run(0, "EXISTS k", later: 100) == .integer(0))
+        #expect(regions.run(0, "DBSIZE") == .integer(0))
+    }
+
+    @Test(
+        "A lone node's frame means the same to every reader, also where its stamp has passed the deadline",
+        arguments: [["APPEND k 1"], ["INCR k"], ["PEXPIRE k 70"], ["MULTI", "SETRANGE k 3 Q", "INCR l", "EXEC"]])
+    func overtaken(commands: [String]) {
+        var regions = Regions(1)
+        regions.run(0, "SET k 5 PX 50")
+        regions.run(0, "SET l 1", later: 100)
+        regions.simulation.skew[0] = -90
+        for command in commands { regions.run(0, command) }
+        regions.synchronize()
+        #expect(regions.run(0, "EXISTS k") == .integer(1))
+        for node in 0..<2 { #expect(regions.run(node, "EXISTS k", later: 1000) == .integer(0)) }
+    }
+
     @Test(
         "A write that changes nothing for readers fails no WATCH",
         arguments: [

@@ -88,16 +88,13 @@ private enum FieldTime {
     var isRelative: Bool { self == .seconds || self == .milliseconds }
     var unitMilliseconds: Int64 { self == .seconds || self == .unixSeconds ? 1000 : 1 }
 
-    /// Redis has no room for later ones.
-    private static let deadlineMax: Int64 = (1 << 46) - 1
-
     /// In Unix milliseconds, of the time at an argument.
     func deadline(_ call: borrowing Invocation, at index: Int) throws(CommandError) -> Int64 {
         let time = try call.arguments.integer(index)
         if time < 0 { throw .fixed("ERR invalid expire time, must be >= 0") }
         let (milliseconds, overflow) = time.multipliedReportingOverflow(by: unitMilliseconds)
         let start = isRelative ? call.nowMilliseconds : 0
-        if overflow || milliseconds > Self.deadlineMax - start { throw .invalidExpireTime(call) }
+        if overflow || milliseconds > Limits.fieldDeadlineMillisecondsMax - start { throw .invalidExpireTime(call) }
         return start + milliseconds
     }
 }
@@ -172,7 +169,8 @@ private func replyDeadlines(_ call: inout Invocation, _ time: FieldTime) throws(
             continue
         }
         let milliseconds = time.isRelative ? max(deadline - call.nowMilliseconds, 0) : deadline
-        call.reply.integer((milliseconds + time.unitMilliseconds - 1) / time.unitMilliseconds)
+        let (whole, rest) = milliseconds.quotientAndRemainder(dividingBy: time.unitMilliseconds)
+        call.reply.integer(rest > 0 ? whole + 1 : whole)
     }
 }
 

@@ -136,10 +136,7 @@ public struct RDBCollectionForm: Sendable {
                 parts.append(part.view)
                 part.removeAll()
                 try bytes(8, &part)
-                let deadline = Int64(bitPattern: part.view.word64(at: 0))
-                part.removeAll()
-                part.append(decimal: max(deadline, 0))
-                parts.append(part.view)
+                append(deadline: Int64(bitPattern: part.view.word64(at: 0)), to: &parts, &part)
             case .textScores, .binaryScores:
                 guard let score = try score(&part, bytes) else { return false }
                 part.removeAll()
@@ -164,10 +161,15 @@ public struct RDBCollectionForm: Sendable {
             try string(&part)
             parts.append(part.view)
         }
-        part.removeAll()
-        part.append(decimal: distance == 0 ? 0 : deadline)
-        parts.append(part.view)
+        append(deadline: distance == 0 ? 0 : deadline, to: &parts, &part)
         return true
+    }
+
+    /// Valkey has later deadlines than HEXPIRE takes, and no record can hold the largest integer as one.
+    private func append(deadline: Int64, to parts: inout NameList, _ text: inout ByteBuffer) {
+        text.removeAll()
+        text.append(decimal: min(max(deadline, 0), Limits.fieldDeadlineMillisecondsMax))
+        parts.append(text.view)
     }
 
     /// Nil for what is no number.
@@ -197,8 +199,12 @@ public struct RDBCollectionForm: Sendable {
             switch reader.next(into: &part) {
             case .element:
                 if place == 1, type == .sortedSet, Double(text: part.view) == nil { return false }
-                if place == 2, part.view.canonicalInteger ?? -1 < 0 { return false }
-                parts.append(part.view)
+                if place == 2 {
+                    guard let deadline = part.view.canonicalInteger, deadline >= 0 else { return false }
+                    append(deadline: deadline, to: &parts, &part)
+                } else {
+                    parts.append(part.view)
+                }
                 place = place + 1 == partsPerElement ? 0 : place + 1
             case .end: return place == 0
             case .damaged: return false
