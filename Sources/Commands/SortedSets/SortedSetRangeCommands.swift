@@ -138,8 +138,12 @@ private struct RangeRequest {
             }
             index += 1
         }
-        if hasLimit, limit != -1, kind ?? .places == .places {
-            throw .fixed("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
+        if hasLimit, kind ?? .places == .places {
+            guard limit == -1 else {
+                throw .fixed("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
+            }
+            // Redis takes this for no LIMIT at all.
+            offset = 0
         }
         if withScores, kind == .names {
             throw .fixed("ERR syntax error, WITHSCORES not supported in combination with BYLEX")

@@ -120,7 +120,7 @@ extension CommandGenerator {
     }
 
     fileprivate mutating func range() -> Command {
-        let limit = chance(25) ? words(choose(["LIMIT 1 2", "LIMIT 0 -1", "LIMIT 2 0", "LIMIT -1 3", "LIMIT 1"])) : []
+        let limit = chance(25) ? words(choose(["LIMIT 1 2", "LIMIT 1 -1", "LIMIT 2 0", "LIMIT -1 3", "LIMIT 1"])) : []
         switch random.below(5) {
         case 0: return words("ZREVRANGE") + [key(), position(), position()] + words(choose(["", "WITHSCORES"]))
         case 1:
