@@ -180,6 +180,24 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         #expect(try client.call("A2.DIGEST").string == digest)
     }
 
+    @Test("Collections differ by what readers see, and a difference names its field")
+    func collections() throws {
+        let nodes = [try ServerProcess.start(.a2), try ServerProcess.start(.a2)]
+        let commands = [
+            "RPUSH same a b;RPUSH longer a;HSET h f 1 g 1;EXPIRE h 900;PERSIST h",
+            "LPUSH same b a;RPUSH longer a b;HSET h f 1 g 2",
+        ]
+        for (node, lines) in zip(nodes, commands) {
+            _ = try node.connect().pipeline(
+                lines.split(separator: ";").map { $0.split(separator: " ").map { Array($0.utf8) } })
+        }
+        let found = try Snapshots().run(
+            "diff", "redis://127.0.0.1:\(nodes[0].port)", "redis://127.0.0.1:\(nodes[1].port)")
+        let lines = found.output.split(separator: "\n")
+        #expect(found.status == 1 && lines.contains("+ 0 \"longer\""))
+        #expect(lines.filter { !$0.contains("longer") } == ["~ 0 \"h\" \"g\""])
+    }
+
     @Test("A restored directory has the snapshot's data under a new name, and is not overwritten by mistake")
     func restoring() throws {
         let node = try ServerProcess.start(.a2)

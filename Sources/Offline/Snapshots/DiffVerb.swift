@@ -30,7 +30,7 @@ enum DiffVerb {
 
     private static func printText(_ comparison: Comparison, _ tool: Tool) {
         for difference in comparison.differences {
-            let name = "\(difference.key.database) \(quoted(difference.key.key))"
+            let name = "\(difference.key.database) \(quoted(difference.key.key))" + part(difference.key)
             tool.print("\(difference.mark) \(name)" + (difference.isMetaOnly ? "  (same value, other stamps)" : ""))
             guard tool.has("values") else { continue }
             if let left = difference.left { tool.print("    < \(left.shown)") }
@@ -39,6 +39,12 @@ enum DiffVerb {
         let more = comparison.count - comparison.differences.count
         if more > 0 { tool.note("\(more) more differences are not shown") }
         if comparison.count == 0 { tool.note("no difference in \(comparison.compared) keys") }
+    }
+
+    /// Which part of a collection differs. The names of a list's elements mean nothing to a reader.
+    private static func part(_ key: DatabaseKey) -> String {
+        if key.part == .deadline { return " (time to live)" }
+        return [.set, .hash, .sortedSet].contains(key.type) ? " " + quoted(key.element) : ""
     }
 
     private static func printJSON(_ comparison: Comparison, _ tool: Tool) {
@@ -122,7 +128,10 @@ struct Comparison {
     mutating func compare(_ left: ByteView, _ right: ByteView, partition: Int) throws(ToolFailure) {
         let (first, second) = (try keys(left, partition), try keys(right, partition))
         compared += first.count
+        let rightLists = lists(in: second)
+        let sameLists = comparesMeta ? [:] : lists(in: first).filter { rightLists[$0.key] == $0.value }
         for key in Set(first.keys).union(second.keys).sorted() {
+            if key.part == .element, let whole = key.collection, sameLists[whole] != nil { continue }
             let (here, there) = (first[key], second[key])
             if let here, let there {
                 let isSame =
@@ -134,6 +143,16 @@ struct Comparison {
                 note(Difference(key: key, left: here, right: there, isMetaOnly: false))
             }
         }
+    }
+
+    /// An import gives the elements of a list other names, so lists are compared as a whole first.
+    private func lists(in cells: [DatabaseKey: KeyedState]) -> [DatabaseKey: VisibleValue] {
+        var elements: [DatabaseKey: [(name: [UInt8], value: [UInt8])]] = [:]
+        for (key, cell) in cells where key.type == .list && key.part == .element {
+            guard let whole = key.collection, let value = cell.state.visible(at: now) else { continue }
+            elements[whole, default: []].append((key.element, value))
+        }
+        return elements.mapValues { VisibleValue(.list, cells: $0) }
     }
 
     private mutating func note(_ difference: Difference) {
@@ -154,6 +173,10 @@ struct Comparison {
                 case .endOfSlice: break
                 case .entry(let entry):
                     guard let (key, state) = take(entry, settledUpTo), state.exists(at: now) else { continue }
+                    // What PERSIST leaves of a collection's deadline says the same as no cell.
+                    if !comparesMeta, key.part == .deadline, state.withLongestDeadline.visible(at: now) == [48] {
+                        continue
+                    }
                     var encoded = ByteBuffer()
                     state.named().encode(to: &encoded)
                     found[key] = KeyedState(state: state, encoded: encoded.array)
