@@ -25,6 +25,8 @@ final class PeerLink {
     let stream = LaneBuffer()
     let bulk = LaneBuffer()
     let openedMilliseconds: Int64
+    /// The version of the member table then.
+    let tableAtOpening: UInt64
     /// Where the other end is: what the log calls a node that has not said its name.
     let place: String
 
@@ -46,7 +48,11 @@ final class PeerLink {
     var bytesReceived: UInt64 = 0
     var bytesSent: UInt64 = 0
 
-    init(number: Int, target: Int?, place: String, handshake: Handshake, sealed: SealedConnection?, _ now: Moment) {
+    init(
+        number: Int, target: Int?, place: String, handshake: Handshake, sealed: SealedConnection?, tableVersion: UInt64,
+        _ now: Moment
+    ) {
+        tableAtOpening = tableVersion
         self.number = number
         self.target = target
         isUpstream = target != nil

@@ -158,7 +158,7 @@ extension Replicator {
 
     private func establish(_ link: PeerLink, _ peer: EstablishedPeer, _ welcome: LinkMessage?, _ now: Moment) {
         let replica = peer.identity.replica
-        if let reason = reasonAgainst(peer, now) {
+        if let reason = reasonAgainst(peer, link, now) {
             link.send(.refuse(Refusal(.busy, reason)))
             return close(link, reason, now)
         }
@@ -199,9 +199,13 @@ extension Replicator {
         log(.notice, "linked \(link.isUpstream ? "to" : "from") \(describe(peer.identity))")
     }
 
-    private func reasonAgainst(_ peer: EstablishedPeer, _ now: Moment) -> String? {
+    private func reasonAgainst(_ peer: EstablishedPeer, _ link: PeerLink, _ now: Moment) -> String? {
         let node = peer.identity.replica.node
         if policies.isDown(node) { return "links with node \(node) are kept down" }
+        // The last message of a dead process may arrive after its successor has joined. A live process dials again.
+        if members.hasRival(of: peer.identity, since: link.tableAtOpening) {
+            return "another process has joined as node \(node) during this handshake"
+        }
         // A newcomer writes later than the cluster's cuts: not at a time that is an hour away.
         guard !acquaintance.hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
         let lead = (peer.horizon.unixMilliseconds - now.unixMilliseconds) / 1000

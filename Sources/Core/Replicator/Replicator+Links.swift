@@ -82,7 +82,8 @@ extension Replicator {
         let address = targets[target].address.description
         let sealed = sealedConnection(.dialler, LinkPlace(name: address, socket: socket))
         let link = PeerLink(
-            number: number, target: target, place: address, handshake: handshake(.dialler), sealed: sealed, now)
+            number: number, target: target, place: address, handshake: handshake(.dialler), sealed: sealed,
+            tableVersion: members.version, now)
         links.append(link)
         if let sealed = link.sealed { return sealed.start() }
         if let hello = link.handshake.start(companions: companions) { link.send(hello) }
@@ -93,7 +94,9 @@ extension Replicator {
         setClock(now)
         let sealed = sealedConnection(.acceptor, LinkPlace(name: settings.advertise.description, socket: socket))
         links.append(
-            PeerLink(number: number, target: nil, place: from, handshake: handshake(.acceptor), sealed: sealed, now))
+            PeerLink(
+                number: number, target: nil, place: from, handshake: handshake(.acceptor), sealed: sealed,
+                tableVersion: members.version, now))
     }
 
     public func closed(link number: Int, reason: String, _ now: Moment) {

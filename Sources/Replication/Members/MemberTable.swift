@@ -86,6 +86,15 @@ public struct MemberTable: Equatable, Sendable {
         return names.flatMap { name in name.rows.filter { $0.goneAt ?? 0 > seen }.map(\.entry) }
     }
 
+    /// Whether the table lacks this process, and has news of another present one with its node id since a version.
+    public func hasRival(of identity: PeerIdentity, since seen: UInt64) -> Bool {
+        guard entry(of: identity.replica, incarnation: identity.incarnation) == nil else { return false }
+        return changes(since: seen).joined().contains {
+            $0.replica.node == identity.replica.node && !$0.status.isGone
+                && !Incarnation.isOfOneDirectory($0.incarnation, identity.incarnation)
+        }
+    }
+
     // MARK: Merging
 
     /// Takes in what a peer's table says; whether anything changed.
