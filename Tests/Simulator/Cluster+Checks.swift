@@ -288,6 +288,8 @@ extension Cluster {
                 guard let peer = slots[other].node, peer.takesWrites || slots[other].keepsWhatItSays,
                     counted.contains(peer.replica)
                 else { continue }
+                // A process without a disk that has met no node is not the one that was counted under its name.
+                if slots[other].disk == nil, !peer.replicator.hasEverMet { continue }
                 let pair = CutPair(node: index, life: node.life, other: other, otherLife: peer.life)
                 let missing = missingBelowCut(node, counted) { peer.versions(Self.watchedPartitions[$0]) }
                 if let synced = slots[other].disk?.synced, missingBelowCut(node, counted, { synced[$0] }) == nil {

@@ -388,8 +388,9 @@ public final class Cluster {
     /// holds from there on.
     private func checkPast(_ index: Int, _ node: ClusterNode) {
         guard node.life > 1 else { return }
-        for other in members where other != index {
-            guard let peer = slots[other].node else { continue }
+        for other in slots.indices where other != index {
+            // A node that is leaving still hands on what it has.
+            guard let peer = slots[other].node, !peer.isOutside || peer.isHandingOver else { continue }
             let forgotten = Self.watchedPartitions.contains {
                 peer.versions($0)[node.replica] > node.versions($0)[node.replica]
             }

@@ -112,6 +112,10 @@ private func environment(_ name: String) -> UInt64? {
         (.flaky, 2945, "a state brought a patch on a value that had settled under another stamp"),
         (.alone, 2075, "after a crash a partition that had heard nothing got the cut of those that had"),
         (.alone, 2177, "a replay brought back an expired value, which hid the first peer's count"),
+        (.churn, 1907, "the last handshake of a dead process replaced its successor"),
+        (.churn, 2318, "only a node that was leaving knew the past of a node without a disk"),
+        (.everything, 2631, "likewise"),
+        (.names, 2938, "a node without a disk went on alone under a name that a member still counted"),
         (.churn, 9915, "a cluster let in a node on whose word a peer had just begun to take writes"),
     ]
 
