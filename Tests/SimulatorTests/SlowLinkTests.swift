@@ -1,5 +1,8 @@
 /// A value that needs longer on a link than silence is allowed to last: it arrives, and what is small does not wait for it.
+import Commands
+import Core
 import RESP
+import Replication
 import Testing
 
 @testable import Simulator
@@ -50,5 +53,33 @@ import Testing
             #expect(!scenario.node(index).lines.contains { $0.text.contains("dropping the link") })
         }
         #expect(scenario.rest() == [])
+    }
+
+    @Test("A process ends only when its peer has what the link could not take at once", arguments: [1, 40])
+    func handOver(values: Int) {
+        let scenario = slowPair()
+        let size = 120_000 / values
+        for index in 0..<values { scenario.run(0, "SET {a}\(index) \(String(repeating: "x", count: size))", later: 0) }
+        let waited = millisecondsToHandOver(scenario)
+        scenario.cluster.restart(0)
+        #expect(waited < scenario.node(1).settings.timing.handOverMilliseconds)
+        for index in 0..<values { #expect(scenario.run(1, "STRLEN {a}\(index)", later: 0) == .integer(Int64(size))) }
+    }
+
+    @Test("A peer that is too slow holds the end up for a bounded time, and the log names it")
+    func handOverInVain() {
+        let scenario = slowPair()
+        scenario.run(0, "SET {a}large \(String(repeating: "x", count: 1_000_000))")
+        let node = scenario.node(0)
+        #expect(abs(millisecondsToHandOver(scenario) - node.settings.timing.handOverMilliseconds) <= 10)
+        scenario.cluster.restart(0)
+        #expect(node.lines.contains { $0.text.hasPrefix("this node ends before node 2") })
+    }
+
+    private func millisecondsToHandOver(_ scenario: Scenario) -> Int64 {
+        let (cluster, start) = (scenario.cluster, scenario.cluster.now)
+        scenario.node(0).replicator.request(.handOver, cluster.moment(0))
+        while !scenario.node(0).replicator.hasHandedOver(cluster.moment(0)) { scenario.pass(10) }
+        return cluster.now - start
     }
 }

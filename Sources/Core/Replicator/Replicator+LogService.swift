@@ -92,7 +92,7 @@ extension Replicator {
         let end = log.servedEnd
         let isAtEnd = end.map { $0.log <= service.next } ?? true
         if lead <= UInt64(node.window.capacity / (isAtEnd ? 1 : 2)) {
-            handOver(link, service, now)
+            returnToWindow(link, service, now)
             return true
         }
         // What is in neither is about to be written.
@@ -107,7 +107,7 @@ extension Replicator {
         return false
     }
 
-    private func handOver(_ link: PeerLink, _ service: PeerLink.LogService, _ now: Moment) {
+    private func returnToWindow(_ link: PeerLink, _ service: PeerLink.LogService, _ now: Moment) {
         endLogService(link)
         guard let peer = link.peer else { return }
         let took = now.monotonicMilliseconds - service.startedMilliseconds

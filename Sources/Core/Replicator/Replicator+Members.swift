@@ -193,6 +193,7 @@ extension Replicator {
             if isDead { noteOff(number) }
             expel(number, isForced: isForced, now)
         case .leave: leave(now)
+        case .handOver: startHandOver(now)
         case .goodbye: goodbye(now)
         }
     }
@@ -216,17 +217,5 @@ extension Replicator {
     public func deliveryDelayMilliseconds(link number: Int) -> Int {
         guard policies.hasDelays, let peer = link(number)?.peer else { return 0 }
         return policies.delayMilliseconds(peer.replica.node)
-    }
-
-    /// The process ends: everything written goes out before the links close.
-    private func goodbye(_ now: Moment) {
-        bookMeters(now)
-        beat(now)
-        for link in links where link.isEstablished && link.isUpstream {
-            _ = fill(link, now)
-            while sendPiece(of: .stream, link) {}
-        }
-        keepLastResumePoints()
-        for link in links where !link.isClosing { close(link, "the process ends", now) }
     }
 }

@@ -45,6 +45,8 @@ public final class Replicator<Lending: PartitionLending> {
     var health = HealthWatch()
     var pace = HeartbeatPace()
     var onDisk = OnDisk()
+    /// Set when the process is about to end.
+    var handOver: HandOver?
 
     #if DEBUG
         var faults: ReplicatorFaults = []

@@ -70,6 +70,8 @@ public struct ReplicationTiming: Equatable, Sendable {
     public var clockLeadMilliseconds: Int64 = 60_000
     /// A link on which nothing came for this long is given up.
     public var linkSilenceMilliseconds: Int64 = 5000
+    /// How long a process that ends waits for its peers' acknowledgements, as Redis' shutdown-timeout does.
+    public var handOverMilliseconds: Int64 = 10_000
     /// A member that has been dead for this long is expelled; 0: never.
     public var stabilityMilliseconds: Int64 = 0
 

@@ -38,6 +38,8 @@ protocol PeerMachine: ~Copyable {
     var logEntriesWritten: UInt64 { get }
     /// Whether it is sure of all that it ever wrote.
     var knowsOwnPast: Bool { get }
+    /// After the request `handOver`: whether the request `goodbye` may follow.
+    func hasHandedOver(_ now: Moment) -> Bool
     /// How much later than it came what comes over this link is to be received: A2.LINK DELAY.
     func deliveryDelayMilliseconds(link: Int) -> Int
 }
@@ -47,6 +49,7 @@ extension PeerMachine where Self: ~Copyable {
     func noteSent(link: Int, byteCount: Int, _ now: Moment) {}
     func waitingByteCount(link: Int) -> Int { output(link: link)?.pointee.count ?? 0 }
     var knowsOwnPast: Bool { true }
+    func hasHandedOver(_ now: Moment) -> Bool { true }
     func encrypted(link: Int, binding: [UInt8]) {}
     var logEntriesWritten: UInt64 { 0 }
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment) {}

@@ -59,8 +59,15 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     var refusals = LogLimiter(intervalMilliseconds: 10_000)
     private var noteCountSeen: UInt64 = 0
     private var pace = FramePace()
-    /// Set when the process ends: by then all must have been said.
-    private var endMilliseconds: Int64?
+    private var phase = Phase.running
+
+    private enum Phase: Equatable {
+        case running
+        /// The process is about to end: the links carry what the peers still lack.
+        case handingOver
+        /// By then all must have been said.
+        case closing(untilMilliseconds: Int64)
+    }
 
     static var wakeUpToken: UInt64 { .max }
     static var listenerTokenFirst: UInt64 { .max - 64 }
@@ -98,6 +105,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             shared.ringForLetters()
             let wanted = machine.turn(now)
             needsTurn = false
+            if phase == .handingOver, machine.hasHandedOver(now) { sayGoodbye() }
             shared.log?.note(knowsOwnPast: machine.knowsOwnPast)
             obey()
             flushAll()
@@ -106,9 +114,15 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             closeWhatIsDone()
             expire()
             wakeThoseWhoWait()
-            if let endMilliseconds, sockets.isEmpty || now.monotonicMilliseconds >= endMilliseconds { return }
+            if case .closing(let until) = phase, sockets.isEmpty || now.monotonicMilliseconds >= until { return }
             sleep(until: wanted, windowSeen: seen)
         }
+    }
+
+    private func sayGoodbye() {
+        machine.request(.goodbye, now)
+        phase = .closing(untilMilliseconds: now.monotonicMilliseconds + Self.goodbyeMilliseconds)
+        needsTurn = true
     }
 
     /// Where something was taken in from peers; the loops see to what they write.
@@ -124,7 +138,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             if let deadline = socket.deadlineMilliseconds { wake = min(wake, deadline) }
         }
         if let deafUntilMilliseconds { wake = min(wake, deafUntilMilliseconds) }
-        if let endMilliseconds { wake = min(wake, endMilliseconds) }
+        if case .closing(let until) = phase { wake = min(wake, until) }
         // Peers that take nothing wake the thread when they do; what the machine would send them must not keep it up.
         if sockets.values.contains(where: { $0.isLink && !$0.hasRoom }) {
             wake = max(wake, now.monotonicMilliseconds + Self.cloggedMilliseconds)
@@ -162,8 +176,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             case .resolved(let link, let addresses, let failure): resolved(link, addresses, failure)
             case .logRead(let link, let outcome): machine.logRead(link: link, outcome, now)
             case .end:
-                machine.request(.goodbye, now)
-                endMilliseconds = now.monotonicMilliseconds + Self.goodbyeMilliseconds
+                machine.request(.handOver, now)
+                phase = .handingOver
                 closeListeners()
             }
             needsTurn = true
@@ -179,7 +193,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             if actions.isEmpty { break }
             for action in actions {
                 switch action {
-                case .dial(let target, let address): if endMilliseconds == nil { dial(target, address) }
+                case .dial(let target, let address): if phase == .running { dial(target, address) }
                 case .close(let link): close(link)
                 case .readLog(let link, let read): readLog(link, read)
                 case .endLogRead(let link): serving?.end(link: link)
@@ -206,7 +220,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
 
     /// Once the process ends: a link over which the machine has nothing left to say is closed.
     private func closeWhatIsDone() {
-        guard endMilliseconds != nil, !needsTurn else { return }
+        guard case .closing = phase, !needsTurn else { return }
         for socket in Array(sockets.values) where machine.output(link: socket.link)?.pointee.isEmpty ?? true {
             close(socket.link, reason: "this node ends")
         }

@@ -1,6 +1,7 @@
 /// The main thread while the loops serve: it waits for signals and requests, and ends the process in order.
 import Commands
 import OS
+import Replication
 import Synchronization
 
 extension Runtime {
@@ -11,8 +12,8 @@ extension Runtime {
     /// was promised.
     private static let logMillisecondsMax: Int64 = 60_000
 
-    /// And how long the farewell to the peers after it, which bounds itself to two seconds.
-    private static let farewellMillisecondsMax: Int64 = 2_500
+    /// And how long the peer thread may take after it: the hand-over, and two seconds to close the links.
+    private static let farewellMillisecondsMax = ReplicationTiming().handOverMilliseconds + 3_500
 
     private struct Drain {
         let reason: String
