@@ -80,7 +80,8 @@ extension EndToEnd {
         @Test("Keyspace notifications have Redis' names and order") func notifications() throws {
             let commands = """
                 GET a;SET a 1 EX 99;INCR a;INCRBYFLOAT a 1;APPEND a 1;SETRANGE a 0 1;SETBIT a 70 1;PERSIST a;GETEX a EX 99;RENAME a b;\
-                COPY b a;BITOP NOT c a;GETDEL c;MSET a 1 b 2;EXPIRE a 0;DEL a b;RPUSH l 1 2 3 4 5;LSET l 0 9;LINSERT l AFTER 9 8;\
+                COPY b a;COPY b a DB 1;COPY b a DB 1 REPLACE;COPY b a REPLACE;SET v 1;MOVE v 1;SET v 1;RENAME v a;\
+                BITOP NOT c a;GETDEL c;MSET a 1 b 2;EXPIRE a 0;DEL a b;RPUSH l 1 2 3 4 5;LSET l 0 9;LINSERT l AFTER 9 8;\
                 LREM l 0 8;LREM l 0 8;SORT l STORE m;LMOVE l m LEFT LEFT;BLPOP l 0;RPOP l 1;LTRIM l 9 9;SADD s 1 2;SADD s 1;\
                 SUNIONSTORE t s;SMOVE s t 1;SPOP s;SREM t 1 2;HSET h f 1;HINCRBY h f 1;HDEL h f;ZADD z 1 a 2 b 3 c;ZINCRBY z 1 a;\
                 ZRANGESTORE y z 0 -1;ZPOPMIN z;ZREM z c;ZREMRANGEBYRANK z 0 9;PFADD p a;XADD x 1 f v;XADD x MAXLEN 1 2 f v;\

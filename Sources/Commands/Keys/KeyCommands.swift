@@ -165,10 +165,16 @@ private func renameIfAbsent(_ call: inout Invocation) throws(CommandError) {
     call.reply.integer(1)
 }
 
+/// The executor notices keys that appear in the client's own database. Redis also calls a replaced destination new.
+private func notifyOfNew(_ destination: KeyHandle, from source: KeyHandle) {
+    if destination.database != source.database || destination.exists { destination.notify(.new, "new") }
+}
+
 /// The destination is written before the source goes: a peer that sees only half of it sees two keys, not none.
 private func moveValue(of source: KeyHandle, to destination: KeyHandle) throws(CommandError) {
     guard source.type != .quota else { throw .quotaName }
     let accessWord = source.describe()?.accessWord
+    notifyOfNew(destination, from: source)
     source.copy(to: destination)
     if let accessWord { destination.setAccess(accessWord) }
     source.delete()
@@ -199,6 +205,7 @@ private func copy(_ call: inout Invocation) throws(CommandError) {
     let destination = call.key(2).inDatabase(database)
     guard replaces || !destination.exists else { return call.reply.integer(0) }
     guard source.type != .quota else { throw .quotaName }
+    notifyOfNew(destination, from: source)
     source.copy(to: destination)
     destination.notify(.generic, "copy_to")
     call.reply.integer(1)
