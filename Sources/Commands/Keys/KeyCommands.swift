@@ -49,7 +49,8 @@ let keyCommands: [Command] = [
         name: "RENAMENX", arity: 3, flags: [.write, .copiesElements, .fast],
         keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "OW INSERT")], arguments: "key newkey",
         summary: "Renames a key only when the target key name doesn't exist.", since: "1.0.0", group: "generic",
-        conflict: "NX looks at this node; of two destinations the later wins", handler: renameIfAbsent),
+        conflict: "NX looks at this node; of two strings the later wins, the elements of two collections add up",
+        handler: renameIfAbsent),
     Command(
         name: "COPY", arity: -3, flags: [.write, .copiesElements, .denyOutOfMemory],
         keys: [KeySpec(1, 1, "RO ACCESS"), KeySpec(2, 2, "OW UPDATE")],
@@ -57,7 +58,7 @@ let keyCommands: [Command] = [
         summary: "Copies the value of a key to a new key.", since: "6.2.0", group: "generic",
         complexity:
             "O(N) worst case for collections, where N is the number of nested items. O(1) for string values.",
-        conflict: "the destination is a new write: of two the later wins", handler: copy),
+        conflict: "a new write: of two strings the later wins, the elements of two collections add up", handler: copy),
     Command(
         name: "MOVE", arity: 3, flags: [.write, .copiesElements, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key db",

@@ -20,7 +20,8 @@ let payloadCommands: [Command] = [
         summary: "Creates a key from the serialized representation of a value.", since: "2.6.0", group: "generic",
         complexity:
             "O(1) to create the new key and additional O(N*M) to reconstruct the serialized value, where N is the number of Redis objects composing the value and M their average size. For small string values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1). However for sorted set values the complexity is O(N*M*log(N)) because inserting values into sorted sets is O(log(N)).",
-        conflict: "a new write like SET: of two the later wins", categories: "@dangerous", handler: restore),
+        conflict: "a new write: of two strings the later wins, the elements of two collections add up",
+        categories: "@dangerous", handler: restore),
     Command(
         name: "A2.RESTORE", arity: -4, flags: [.write, .denyOutOfMemory, .noMulti, .noScript],
         keys: [.one("OW UPDATE")],

@@ -60,6 +60,18 @@ extension ReplicationPage {
                 + "moment on every node."
         ),
         (
+            "EXPIRE and a key made anew",
+            "An EXPIRE is a write, so a DEL that had not seen it leaves it. The EXPIRE then applies to a collection or "
+                + "a counter that the other node has made anew, also by RENAME or a STORE. A new key that has to "
+                + "outlast it needs a longer time to live of its own."
+        ),
+        (
+            "Expiry and a key made anew",
+            "The first write to an expired key removes what its node had seen, the time to live included. Elements and "
+                + "increments that it had not seen become part of the new key, although they had expired on their own "
+                + "node. Where that must not happen, as with sessions, use a new name for each."
+        ),
+        (
             "MULTI",
             "Whole for every client on the node that ran it. A peer takes in the part of each partition whole; keys "
                 + "with the same {tag} stand in one partition. One exception: a peer that repairs a large partition from "

@@ -125,6 +125,9 @@ public enum ReplicationPage {
                     + "its peers. Until it has what they have it answers LOADING to every command that needs keys, and to "
                     + "PING. Where no peer can be reached for five seconds it serves what it has: so the first node of a "
                     + "cluster starts before the others.",
+                "A node with --ephemeral knows its past only from its peers. If it starts while all peers that knew it are "
+                    + "out of reach, it may write under a name that it has used before. Those peers refuse it later, and "
+                    + "their log says so. Start it empty again, and also every new node that took its writes meanwhile.",
                 "A node that wrote while it was alone, and then meets a cluster, keeps all of it. A number that INCR, "
                     + "INCRBYFLOAT or the like have made or changed is a count, and is added to the cluster's: where "
                     + "the node had counted 5 and the cluster 6, all show 11. Any other value counts as written at the "
@@ -133,7 +136,8 @@ public enum ReplicationPage {
                 "A node that joins tells nothing before it has heard what the cluster has. A node restored from a snapshot that "
                     + "was taken among others keeps the stamps in it, and brings nothing back that the cluster has "
                     + "changed or removed since.",
-                "On SIGTERM a node sends what it has written before it ends. It stays a member.",
+                "On SIGTERM a node waits until every linked peer has acknowledged its writes, for ten seconds at most. "
+                    + "The log names each member that has not. The node stays a member.",
             ]
         ),
         (
