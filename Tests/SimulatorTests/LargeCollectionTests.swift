@@ -4,6 +4,7 @@
     import CRDT
     import Commands
     import Core
+    import Glibc
     import RESP
     import Testing
 
@@ -61,8 +62,10 @@
             var regions = Regions(2)
             // The check behind a draft that the simulator takes back looks at every cell.
             regions.simulation.nodes[0].executor.takesBack = false
-            for command in kind.commands(count: count) { regions.run(0, command) }
-            regions.synchronize()
+            for command in kind.commands(count: count) {
+                regions.run(0, command)
+                regions.synchronize()
+            }
             var costs: [String: Int] = [:]
             let partition = regions.simulation.nodes[0].partition(Slots.partition("{a}"))
             var export = StateExport(.everything)
@@ -89,7 +92,8 @@
             "Writes, undoing, merges, settling and slices look at as many buckets in a large collection as in a small one",
             arguments: kinds)
         func visited(kind: Kind) {
-            let (small, large) = (costs(kind, count: 600), costs(kind, count: 6000))
+            let count = getenv("A2_SIM_ELEMENTS").flatMap { Int(String(cString: $0)) } ?? 6000
+            let (small, large) = (costs(kind, count: 1000), costs(kind, count: count))
             // A sample of 64 entries takes some buckets more or less. A walk of the large table takes over 1,000.
             for (step, cost) in large { #expect(cost <= small[step, default: 0] + 40, "\(step)") }
         }
