@@ -165,6 +165,9 @@ public struct Command: Sendable {
     public let arity: Int
     public let flags: CommandFlags
     public let hasKeys: Bool
+    /// One key, at one place: the common case, executed without any bookkeeping. Stored, because another module copies
+    /// the whole row to call a getter.
+    public let hasSingleKey: Bool
     /// The keys as one range, over all specs; 0 where only a call can tell.
     public let firstKey: Int
     public let lastKey: Int
@@ -213,6 +216,7 @@ public struct Command: Sendable {
         firstKey = fixed.first?.first ?? 0
         lastKey = fixed.last?.last ?? 0
         keyStep = fixed.last?.step ?? 0
+        hasSingleKey = firstKey > 0 && firstKey == lastKey && flags.isDisjoint(with: [.movableKeys, .copiesElements])
         self.arguments = arguments
         self.summary = summary
         self.since = since
@@ -248,12 +252,6 @@ public struct Command: Sendable {
 
     /// Called through its subcommands.
     public var isContainer: Bool { !subcommands.isEmpty }
-
-    /// One key, at one place: the common case, executed without any bookkeeping.
-    @inline(__always)
-    public var hasSingleKey: Bool {
-        firstKey > 0 && firstKey == lastKey && flags.isDisjoint(with: [.movableKeys, .copiesElements])
-    }
 
     /// Shows where the keys of a call stand among its arguments, in order: what is locked, what COMMAND GETKEYS tells.
     @inline(__always)
