@@ -84,6 +84,34 @@ public struct Invocation: ~Copyable {
             hash: partition.pointee.hash(of: name), name: name)
     }
 
+    /// Shows every `step`th argument as a key, in order. The cache misses of sixteen keys overlap, as those of a pipeline do.
+    @inline(__always)
+    func forEachKey<Failure: Error>(
+        step: Int = 1, _ body: (_ index: Int, _ key: KeyHandle) throws(Failure) -> Void
+    ) throws(Failure) {
+        var found = InlineArray<16, (partition: Int, hash: UInt64)>(repeating: (0, 0))
+        let database = session.database
+        for first in stride(from: 1, to: arguments.count, by: step * found.count) {
+            let count = min((arguments.count - first + step - 1) / step, found.count)
+            for number in 0..<count {
+                let name = arguments[first + number * step]
+                let partition = Slots.partition(of: name)
+                found[number] = (partition, partitions[partition].pointee.hash(of: name))
+                partitions[partition].prefetchBucket(database: database, hash: found[number].hash)
+            }
+            for number in 0..<count {
+                partitions[found[number].partition].prefetchEntry(database: database, hash: found[number].hash)
+            }
+            for number in 0..<count {
+                let index = first + number * step
+                let key = KeyHandle(
+                    partition: partitions[found[number].partition], context: context, database: database,
+                    hash: found[number].hash, name: arguments[index])
+                try body(index, key)
+            }
+        }
+    }
+
     /// The command's name in lower case, with its parent's: `client|kill` is "client|kill".
     public var commandName: String { command.pointee.fullName }
 }

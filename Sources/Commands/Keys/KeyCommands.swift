@@ -98,7 +98,7 @@ let keyCommands: [Command] = [
 @Sendable
 private func delete(_ call: inout Invocation) throws(CommandError) {
     var deleted = 0
-    for index in 1..<call.arguments.count where call.key(index).deleteAndNotify() { deleted += 1 }
+    call.forEachKey { _, key in if key.deleteAndNotify() { deleted += 1 } }
     call.reply.integer(deleted)
 }
 

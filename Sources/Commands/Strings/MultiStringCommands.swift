@@ -28,8 +28,7 @@ let multiStringCommands: [Command] = [
 @Sendable
 private func getMany(_ call: inout Invocation) throws(CommandError) {
     call.reply.array(call.arguments.count - 1)
-    for index in 1..<call.arguments.count {
-        let key = call.key(index)
+    try call.forEachKey { (_, key) throws(CommandError) in
         let value = key.read()
         if case .wrongType = value {
             if !call.replyRemaining(key) { call.reply.null() }
@@ -62,8 +61,8 @@ private func requirePairs(_ call: borrowing Invocation) throws(CommandError) {
 }
 
 private func setAll(_ call: borrowing Invocation) {
-    for index in stride(from: 1, to: call.arguments.count, by: 2) {
-        call.key(index).set(call.arguments.value(index + 1))
-        call.notify(.string, "set", at: index)
+    call.forEachKey(step: 2) { index, key in
+        key.set(call.arguments.value(index + 1))
+        key.notify(.string, "set")
     }
 }
