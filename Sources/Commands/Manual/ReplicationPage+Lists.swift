@@ -155,6 +155,11 @@ extension ReplicationPage {
                 + "node was meant to go, start it empty and it joins anew."
         ),
         (
+            "this node ends before … has acknowledged all its writes: …",
+            "That member was away, or too slow. A node with a data directory sends the rest after its next start. With "
+                + "--ephemeral, writes that no peer has are lost."
+        ),
+        (
             "… runs on a copy of the data directory of …",
             "A directory was copied to make a new node. A new node starts empty, with a number of its own."
         ),
