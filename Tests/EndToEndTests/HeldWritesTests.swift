@@ -169,8 +169,10 @@ import Testing
         let directory = try TemporaryDirectory()
         let server = try DurableServer(in: directory, ["--fsync", "no"])
         let client = try server.connect()
-        for _ in 0..<20 {
+        // In one round of some hundreds the log thread is still writing the identity for the policy before.
+        for round in 0..<1000 {
             #expect(try client.call("CONFIG", "SET", "appendfsync", "always") == .ok)
+            for _ in 0..<round % 16 { _ = try client.call("PING") }
             #expect(try client.call("INCR", "counter").integerValue != nil)
             // Already there: it does not have to wait.
             let synced = try client.call("WAITAOF", "1", "0", "1")

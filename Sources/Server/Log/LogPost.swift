@@ -46,7 +46,8 @@ final class LogPost: Sendable {
     let durableEnd = Atomic<UInt64>(0)
     let isRunning = Atomic<Bool>(false)
     /// The settings say `fsync always`. The buffer follows at once, or once the identity no longer promises it.
-    private let isAlways = Atomic<Bool>(false)
+    /// Its lock also orders the changes of `buffer.isSynchronous`.
+    private let isAlways = Guarded(false)
     /// Since the window ended here peers and clients have been told only what was on the disk; .max while that is not so.
     private let synchronousFrom = Atomic<UInt64>(.max)
     /// Whether this node has all that it ever wrote under its name, or still asks its peers for it.
@@ -119,8 +120,10 @@ final class LogPost: Sendable {
     /// At the start, and as soon as it is changed: a client that is told that it is `always` is owed that from its next
     /// write on.
     func follow(_ policy: FsyncPolicy) {
-        isAlways.store(policy == .always, ordering: .relaxed)
-        if policy == .always { buffer.isSynchronous.store(true, ordering: .relaxed) }
+        isAlways.withLock {
+            $0 = policy == .always
+            if $0 { buffer.isSynchronous.store(true, ordering: .relaxed) }
+        }
         isEndingStale.store(true, ordering: .releasing)
         syncsLazily.store(policy == .no, ordering: .relaxed)
         bell.wakeUp.signal()
@@ -142,10 +145,11 @@ final class LogPost: Sendable {
             latest = max(latest, shared.node.partitions[partition].pointee.momentMilliseconds)
             shared.locks.release(partition)
         }
-        let isAlways = isAlways.load(ordering: .relaxed)
+        let wasAlways = isAlways.withLock { $0 }
         buffer.leaseMilliseconds = try keeper.renewLease(
-            latestMilliseconds: latest, logPosition: logPosition, ending: ending(isAlways, shared.node.window))
-        buffer.isSynchronous.store(isAlways, ordering: .relaxed)
+            latestMilliseconds: latest, logPosition: logPosition, ending: ending(wasAlways, shared.node.window))
+        // A client may have set `always` while the identity was being written.
+        isAlways.withLock { if !$0, !wasAlways { buffer.isSynchronous.store(false, ordering: .relaxed) } }
         return hasSeenAll
     }
 
