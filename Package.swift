@@ -13,6 +13,10 @@ import PackageDescription
 ///     Replication → CRDT        CRDT RESP Options → Base → CIntrinsics          CLua → CIntrinsics
 let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"] != nil
 
+/// `A2_DEBUGGER=1 swift build` optimizes nothing and describes every variable. Other builds have line tables only,
+/// which is enough for backtraces and profiles, and compiles and links faster.
+let isForDebugger = ProcessInfo.processInfo.environment["A2_DEBUGGER"] != nil
+
 let settings: [SwiftSetting] =
     [
         .swiftLanguageMode(.v6),
@@ -23,9 +27,21 @@ let settings: [SwiftSetting] =
         .unsafeFlags(["-cross-module-optimization", "-enforce-exclusivity=unchecked"], .when(configuration: .release)),
         // ThreadSanitizer does not see the futex inside Synchronization.Mutex: OS/Lock becomes a pthread mutex.
     ] + (threadSanitizer ? [.define("A2_THREAD_SANITIZER")] : [])
+    + (isForDebugger ? [] : [.unsafeFlags(["-gline-tables-only"])])
+
+/// The simulator and the differential tests spend their time in these modules, so a debug build optimizes them too.
+/// Assertions stay on, and files still compile one by one, so a rebuild after an edit stays short.
+let optimizedForTests: Set = [
+    "Base", "CRDT", "RESP", "Replication", "Engine", "Commands", "Core", "Storage", "Simulator",
+]
+
+func settings(of name: String) -> [SwiftSetting] {
+    guard !isForDebugger, optimizedForTests.contains(name) else { return settings }
+    return settings + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
+}
 
 func module(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: settings)
+    .target(name: name, dependencies: dependencies, swiftSettings: settings(of: name))
 }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency], path: String? = nil) -> Target {
@@ -88,7 +104,7 @@ let package = Package(
         .target(
             name: "Simulator",
             dependencies: ["Base", "CRDT", "Replication", "RESP", "Engine", "Commands", "Core", "Storage"],
-            path: "Tests/Simulator", swiftSettings: settings),
+            path: "Tests/Simulator", swiftSettings: settings(of: "Simulator")),
 
         tests("BaseTests", ["Base", "CIntrinsics"]),
         tests("OSTests", ["Base", "OS"]),
