@@ -44,8 +44,8 @@ public struct FrameContext: Sendable {
 
 /// Rules to leave out, so that the tests can show that each is needed. Only debug builds look at them.
 public struct Faults: OptionSet, Sendable {
-    public let rawValue: UInt32
-    public init(rawValue: UInt32) { self.rawValue = rawValue }
+    public let rawValue: UInt64
+    public init(rawValue: UInt64) { self.rawValue = rawValue }
 
     public static let noDeferred = Faults(rawValue: 1)
     public static let earlyLoserDrop = Faults(rawValue: 2)

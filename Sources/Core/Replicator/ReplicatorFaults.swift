@@ -3,8 +3,8 @@ import Base
 import Replication
 
 public struct ReplicatorFaults: OptionSet, Sendable {
-    public let rawValue: UInt16
-    public init(rawValue: UInt16) { self.rawValue = rawValue }
+    public let rawValue: UInt64
+    public init(rawValue: UInt64) { self.rawValue = rawValue }
 
     /// A fence goes out before all that was written up to it.
     public static let fenceBeforeFrames = ReplicatorFaults(rawValue: 1)
