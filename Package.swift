@@ -32,7 +32,7 @@ let settings: [SwiftSetting] =
 /// The simulator and the differential tests spend their time in these modules, so a debug build optimizes them too.
 /// Assertions stay on, and files still compile one by one, so a rebuild after an edit stays short.
 let optimizedForTests: Set = [
-    "Base", "CRDT", "RESP", "Replication", "Engine", "Commands", "Core", "Storage", "Simulator",
+    "Base", "CRDT", "RESP", "Replication", "Engine", "Commands", "Core", "Simulator", "TestSupport", "CRDTTests",
 ]
 
 func settings(of name: String) -> [SwiftSetting] {
@@ -45,7 +45,7 @@ func module(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
 }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency], path: String? = nil) -> Target {
-    .testTarget(name: name, dependencies: dependencies, path: path, swiftSettings: settings)
+    .testTarget(name: name, dependencies: dependencies, path: path, swiftSettings: settings(of: name))
 }
 
 let package = Package(
@@ -93,14 +93,10 @@ let package = Package(
             swiftSettings: settings),
 
         // Drives real processes; shared by every test target that does.
-        .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: settings),
+        .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: settings(of: "TestSupport")),
         .testTarget(
             name: "EndToEndTests", dependencies: ["Base", "Options", "Replication", "Simulator", "TestSupport"],
-            exclude: [
-                "IntendedDifferences.md", "clients.py", "crashes.py", "full_disk.c", "lossy_disk.c", "set_clock.c",
-                "moved_environment.c", "nodes.py", "operation.py", "quotas.py", "security.py", "still_disk.c",
-            ],
-            swiftSettings: settings),
+            exclude: ["IntendedDifferences.md", "Scripts", "Shims"], swiftSettings: settings),
         .target(
             name: "Simulator",
             dependencies: ["Base", "CRDT", "Replication", "RESP", "Engine", "Commands", "Core", "Storage"],
@@ -108,7 +104,7 @@ let package = Package(
 
         tests("BaseTests", ["Base", "CIntrinsics"]),
         tests("OSTests", ["Base", "OS"]),
-        tests("StorageTests", ["Base", "CIntrinsics", "Replication", "OS", "Storage", "Simulator"]),
+        tests("StorageTests", ["Base", "CIntrinsics", "Replication", "OS", "Storage", "Simulator", "TestSupport"]),
         tests("ClientTests", ["Base", "RESP", "OS", "Options", "Client", "TestSupport"]),
         tests("BenchTests", ["Base", "RESP", "OS", "Options", "Client", "Bench", "TestSupport"]),
         tests("ConsoleTests", ["Base", "RESP", "OS", "Options", "Commands", "Client", "Console", "TestSupport"]),
@@ -119,12 +115,12 @@ let package = Package(
                 "Client", "Offline", "TestSupport",
             ]),
         tests("RESPTests", ["Base", "RESP"]),
-        tests("EngineTests", ["Base", "CRDT", "Engine"]),
-        tests("CRDTTests", ["Base", "CRDT"]),
+        tests("EngineTests", ["Base", "CRDT", "Engine", "TestSupport"]),
+        tests("CRDTTests", ["Base", "CRDT", "TestSupport"]),
         tests(
             "CommandsTests",
             ["Base", "CRDT", "RESP", "Replication", "Engine", "Options", "Commands", "Core"]),
-        tests("OptionsTests", ["Base", "Options"]),
+        tests("OptionsTests", ["Base", "Options", "TestSupport"]),
         tests(
             "ServerTests",
             ["Base", "Replication", "RESP", "Engine", "Commands", "Core", "OS", "Options", "Server", "TestSupport"]),

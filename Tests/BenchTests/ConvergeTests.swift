@@ -6,7 +6,7 @@ import Testing
 
 @testable import Bench
 
-@Suite(.serialized) struct ConvergeTests {
+@Suite(.blocking) struct ConvergeTests {
     private func converge(_ words: [String]) throws -> (exit: ChildProcess.Exit, output: String, report: [String: Any])
     {
         let directory = try TemporaryDirectory()

@@ -130,7 +130,7 @@ import Testing
         }
     }()
 
-    @Test("hdrhistogram reads the interval log", .enabled(if: Self.python != nil))
+    @Test("hdrhistogram reads the interval log", .blocking, .enabled(if: Self.python != nil))
     func interval() throws {
         let python = try #require(Self.python)
         let values = recordedValues(10000)

@@ -9,7 +9,7 @@ import Testing
 
 @testable import Bench
 
-@Suite(.serialized) struct LoopTests {
+@Suite(.blocking, .serialized) struct LoopTests {
     private func plan(_ port: Int, _ test: String = "ping_mbulk", _ change: (inout LoadPlan) -> Void) throws -> LoadPlan
     {
         var plan = LoadPlan()

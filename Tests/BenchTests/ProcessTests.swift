@@ -7,7 +7,7 @@ import Testing
 
 @testable import Bench
 
-@Suite(.serialized) struct ProcessTests {
+@Suite(.blocking) struct ProcessTests {
     private func bench(_ words: String..., seconds: Double = 60) throws -> (exit: ChildProcess.Exit, output: String) {
         try ChildProcess.run(try TestEnvironment.a2Binary(), ["bench"] + words, seconds: seconds)
     }

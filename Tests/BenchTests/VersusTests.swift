@@ -18,7 +18,7 @@ import Testing
         #expect(sentence([[100, 130], [100, 95], [100, 120]]).hasPrefix("Neither"))
     }
 
-    @Test("Both servers get every round, and standard output has the JSON alone")
+    @Test("Both servers get every round, and standard output has the JSON alone", .blocking)
     func rounds() throws {
         let servers = [try ServerProcess.start(.redis), try ServerProcess.start(.redis)]
         let line =

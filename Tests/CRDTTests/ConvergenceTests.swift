@@ -1,5 +1,6 @@
 /// Random schedules: whatever the order of frames and the moments of settling, everybody ends with the same.
 import Base
+import TestSupport
 import Testing
 
 @testable import CRDT
@@ -170,7 +171,7 @@ struct Schedule {
     }
 }
 
-@Suite struct ConvergenceTests {
+@Suite(.longRunning) struct ConvergenceTests {
     @Test("Three replicas that settle and one observer that never does agree", arguments: 0..<8)
     func threeReplicas(batch: UInt64) {
         var actions = 0

@@ -4,7 +4,7 @@ import RESP
 import TestSupport
 import Testing
 
-@Suite struct ConnectionTests {
+@Suite(.blocking) struct ConnectionTests {
     private func endpoint(_ server: ServerProcess) -> Endpoint { Endpoint(port: UInt16(server.port)) }
 
     @Test("A server of either kind greets, in the protocol asked for", arguments: [ServerProcess.Kind.a2, .redis])

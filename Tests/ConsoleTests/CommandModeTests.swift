@@ -3,7 +3,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite struct CommandModeTests {
+@Suite(.blocking) struct CommandModeTests {
     private func console(
         _ server: ServerProcess, _ arguments: [String], input: String = "", environment: [String: String] = [:]
     ) throws -> (exit: ChildProcess.Exit, output: String) {

@@ -3,7 +3,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite(.serialized) struct SurveyTests {
+@Suite(.blocking) struct SurveyTests {
     private func console(_ server: ServerProcess, _ lines: String...) throws -> String {
         try ChildProcess.run(
             try TestEnvironment.a2Binary(),

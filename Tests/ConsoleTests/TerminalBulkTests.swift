@@ -6,7 +6,7 @@ import Testing
 
 @testable import Console
 
-@Suite(.serialized) struct TerminalBulkTests {
+@Suite(.blocking) struct TerminalBulkTests {
     private static let lineCount = 10_000
     private var numbers: String { (1...Self.lineCount).map { "\($0)," }.joined() }
     private var lines: String { (1...Self.lineCount).map { "APPEND log \($0),\r" }.joined() }

@@ -4,7 +4,7 @@ import Testing
 
 @testable import Console
 
-@Suite(.serialized) struct TerminalClusterTests {
+@Suite(.blocking) struct TerminalClusterTests {
     private func stage(_ trio: ClusterTrio, columns: Int = 100) throws -> TerminalStage {
         try TerminalStage(port: trio.nodes[0].port, label: "node-1.eu", columns: columns)
     }

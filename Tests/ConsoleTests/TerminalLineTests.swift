@@ -3,7 +3,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite(.serialized) struct TerminalLineTests {
+@Suite(.blocking) struct TerminalLineTests {
     /// With the red prompt "prod> ", which the node has by its name.
     private func stage(columns: Int = 80, editor: String = "false") throws -> TerminalStage {
         let (server, directory) = (try ServerProcess.start(.redis), try TemporaryDirectory())

@@ -57,5 +57,5 @@ final class TerminalStage {
     /// As terminals send what is pasted.
     func paste(_ text: String) throws { try terminal.type("\u{1B}[200~" + text + "\u{1B}[201~") }
 
-    func connect() throws -> RESPClient { try RESPClient(port: port, timeoutSeconds: 10) }
+    func connect() throws -> RESPClient { try RESPClient(port: port, timeoutSeconds: 40) }
 }

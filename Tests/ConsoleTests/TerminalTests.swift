@@ -3,7 +3,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite struct TerminalTests {
+@Suite(.blocking) struct TerminalTests {
     @Test("Lines are sent, replies printed, hints shown, bytes beyond ASCII kept")
     func lines() throws {
         let stage = try TerminalStage()
@@ -272,7 +272,9 @@ import Testing
                 poll(forSeconds: 40) { silent.seen.dropFirst(count).contains { $0.contains("SETNAME a2-console") } })
             try stage.terminal.type("\u{3}")
             // Without it the answer is awaited for 5 seconds.
-            try stage.terminal.wait(for: "^C\r\n", seconds: 2)
+            let soon = Deadline(seconds: 2)
+            try stage.terminal.wait(for: "^C\r\n")
+            #expect(isTimely(!soon.hasPassed))
             try stage.terminal.wait(for: stage.prompt())
             try stage.run("PING", shows: "PONG\r\n")
         }

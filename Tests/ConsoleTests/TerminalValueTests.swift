@@ -3,7 +3,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite(.serialized) struct TerminalValueTests {
+@Suite(.blocking) struct TerminalValueTests {
     @Test(
         "Values are tables that fit, in both protocols",
         arguments: [(ServerProcess.Kind.redis, "-2", 60), (.a2, "-2", 80), (.redis, "-3", 120), (.a2, "-3", 200)])

@@ -5,7 +5,7 @@ import Testing
 
 @testable import Console
 
-@Suite(.serialized) struct TerminalWidthTests {
+@Suite(.blocking) struct TerminalWidthTests {
     static let widths = [60, 80, 120, 200]
 
     /// Runs the program to its end. Only the bench's sentences, whose length follows its figures, may wrap.

@@ -10,7 +10,7 @@ import Testing
 
 private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] ?? [] }
 
-@Suite(.serialized) struct ViewClusterTests {
+@Suite(.blocking) struct ViewClusterTests {
     @Test("Someone with only the console finds which node lags, by how much, and which key has diverged")
     func detective() throws {
         let trio = try ClusterTrio()

@@ -6,7 +6,7 @@ import Testing
 
 @testable import Console
 
-@Suite struct ViewGatherTests {
+@Suite(.blocking) struct ViewGatherTests {
     private let limits = ClusterLimits(
         connectMilliseconds: 20_000, silenceMilliseconds: 20_000, digestMilliseconds: 20_000)
 

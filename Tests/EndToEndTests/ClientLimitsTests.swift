@@ -32,7 +32,7 @@ extension EndToEnd {
             let stranger = try RESPClient(port: server.port)
             let requests = Array(repeatElement(bytes("nonsense\r\n"), count: 20_000).joined())
             let residentBefore = server.process.residentBytes
-            let isClosed = try poll(forSeconds: 5) {
+            let isClosed = try poll(forSeconds: 40) {
                 for _ in 0..<50 { _ = stranger.sendWithoutReading(raw: requests) }
                 let list = try admin.call("CLIENT", "LIST").string ?? ""
                 return !list.contains("addr=127.0.0.1:\(stranger.localPort) ")
@@ -45,10 +45,12 @@ extension EndToEnd {
 
         @Test("A client that reads slowly is not idle")
         func slowDownload() throws {
-            let server = try startSubject(.init(settings: [("timeout", "1")], threads: 1))
+            let server = try startSubject(.init(threads: 1))
             let size = 40 << 20
             let client = try server.connect()
             #expect(try client.call(bytes: [bytes("SET"), bytes("big"), [UInt8](repeating: 120, count: size)]) == .ok)
+            // Only now, because a busy machine takes more than a second to prepare the value.
+            #expect(try client.call("CONFIG", "SET", "timeout", "1") == .ok)
             #expect(client.sendWithoutReading(raw: bytes("GET big\r\n")) == 9)
             let start = ContinuousClock.now
             var received = 0

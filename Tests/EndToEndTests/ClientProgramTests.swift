@@ -82,10 +82,9 @@ extension EndToEnd {
         @Test("redis-py works in both protocols, pipelined, in transactions and with WATCH", arguments: [2, 3])
         func redisPython(protocolVersion: Int) throws {
             let server = try startSubject()
-            let script = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(
-                "clients.py")
+            let script = helper("Scripts/clients.py")
             let result = try ChildProcess.run(
-                TestEnvironment.pythonWithRedis(), [script.path, "\(server.port)", "\(protocolVersion)"])
+                TestEnvironment.pythonWithRedis(), [script, "\(server.port)", "\(protocolVersion)"])
             #expect(result.exit == .exited(0), "\(result.output)")
             #expect(result.output.hasSuffix("all well\n"), "\(result.output)")
         }

@@ -3,7 +3,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite struct ClockTests {
+@Suite(.blocking) struct ClockTests {
     private func shimmed(_ directory: TemporaryDirectory, seconds: Int) throws -> [String: String] {
         [
             "LD_PRELOAD": try Shim.clock.build(in: directory),

@@ -12,7 +12,7 @@ extension EndToEnd {
             for server in [pair.oracle, pair.subject] {
                 // The connection that waited for the server to start may still be counted.
                 var clients: [RESPClient] = []
-                let isFull = try poll(forSeconds: 5) {
+                let isFull = try poll(forSeconds: 40) {
                     while clients.count < 10 {
                         let client = try RESPClient(port: server.port)
                         guard try client.call("PING") == .simple(bytes("PONG")) else { break }
@@ -23,7 +23,7 @@ extension EndToEnd {
                 #expect(isFull, "\(server.kind.rawValue) took \(clients.count) clients")
                 answers.append(escaped(try RESPClient(port: server.port).receiveToEnd()))
                 clients.removeLast()
-                let hasRoom = poll(forSeconds: 5) {
+                let hasRoom = poll(forSeconds: 40) {
                     (try? RESPClient(port: server.port).call("PING")) == .simple(bytes("PONG"))
                 }
                 #expect(hasRoom, "\(server.kind.rawValue) keeps the place of a client that left")

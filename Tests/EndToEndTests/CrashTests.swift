@@ -4,14 +4,14 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite struct CrashTests {
+@Suite(.blocking) struct CrashTests {
     private func crash(_ seeds: Range<Int>, _ ways: String...) throws -> (exit: ChildProcess.Exit, output: String) {
         let directory = try TemporaryDirectory()
         let library = try Shim.lossy.build(in: directory)
         return try ChildProcess.run(
             TestEnvironment.pythonWithRedis(),
             [
-                Shim.folder + "/crashes.py", try TestEnvironment.a2Binary(), library, "\(seeds.lowerBound)",
+                helper("Scripts/crashes.py"), try TestEnvironment.a2Binary(), library, "\(seeds.lowerBound)",
                 "\(seeds.upperBound)",
             ] + ways, seconds: 7200)
     }

@@ -39,7 +39,7 @@ final class DurableServer {
     }
 }
 
-@Suite struct DurabilityTests {
+@Suite(.blocking) struct DurabilityTests {
     private func fill(_ client: RESPClient) throws {
         for number in 0..<500 { _ = try client.call("SET", "key:\(number)", "value \(number)") }
         for _ in 0..<50 { _ = try client.call("INCR", "counter") }
@@ -194,7 +194,9 @@ final class DurableServer {
             server.end(signal)
             server = try start(0)
             let client = try server.connect()
-            #expect(try poll(forSeconds: 3) { try client.call("SET", "after", "1") == .ok })
+            let soon = Deadline(seconds: 3)
+            #expect(try poll(forSeconds: 40) { try client.call("SET", "after", "1") == .ok })
+            #expect(isTimely(!soon.hasPassed))
             #expect(try client.call("INFO", "a2").string?.contains("a2_replica:1\r\n") == true)
         }
         server.end(SIGKILL)

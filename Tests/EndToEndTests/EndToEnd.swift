@@ -1,8 +1,8 @@
 /// Tests of the finished program: real processes, real sockets, a real redis-server beside it.
 ///
-/// They run one after the other, since most of them measure time or memory. `A2_SUBJECT=redis` runs them
-/// against a second redis-server, which shows that the tests themselves are right.
+/// They run side by side. Each has its own servers, ports and directories, and measures the memory of its own
+/// processes only. `A2_SUBJECT=redis` runs them against a second redis-server, which shows that the tests are right.
 import TestSupport
 import Testing
 
-@Suite(.serialized) struct EndToEnd {}
+@Suite(.blocking) struct EndToEnd {}

@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 extension EndToEnd {
-    @Suite(.serialized) struct ExitStatusTests {
+    @Suite struct ExitStatusTests {
         /// Two nodes that differ, one that wants a password, a port where nobody listens, and files of every kind.
         private final class Scene {
             let directory: TemporaryDirectory

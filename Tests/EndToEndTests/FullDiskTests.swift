@@ -5,7 +5,7 @@ import Glibc
 import TestSupport
 import Testing
 
-@Suite struct FullDiskTests {
+@Suite(.blocking) struct FullDiskTests {
     @Test(
         "While the disk is full reads are answered, and writes are taken again once it has room",
         arguments: ["always", "everysec"])

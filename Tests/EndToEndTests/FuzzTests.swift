@@ -17,13 +17,13 @@ extension EndToEnd {
             let baseline = server.process.residentBytes
             var bursts = 0
             var seed = firstSeed
-            while !deadline.hasPassed {
+            while !deadline.hasPassed || bursts < 50 {
                 var fuzzer = StreamFuzzer(seed: seed)
                 let streams = (0..<8).map { _ in fuzzer.nextStream() }
                 do {
                     try deliver(streams, to: server, &fuzzer.random)
                     let took = try secondsTaken {
-                        let answer = try server.connect(timeoutSeconds: 10).call("PING")
+                        let answer = try server.connect(timeoutSeconds: 40).call("PING")
                         #expect(answer == .simple(bytes("PONG")), "seed \(seed)")
                     }
                     #expect(isTimely(took < 1), "seed \(seed): PING took \(took) s")
@@ -42,7 +42,6 @@ extension EndToEnd {
                 seed += 1
             }
             print("\(bursts) bursts of 8 mutated streams, resident \(server.process.residentBytes >> 20) MiB")
-            #expect(bursts > 10)
         }
 
         /// Sends each stream on its own connection, in pieces, reads a little or nothing, and leaves.

@@ -4,7 +4,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite struct HeldRequestTests {
+@Suite(.blocking) struct HeldRequestTests {
     /// One client's pipeline of SETs with sizes on both sides of the one from which an argument is received apart.
     private struct Stream {
         private(set) var values: [(key: String, value: [UInt8])] = []

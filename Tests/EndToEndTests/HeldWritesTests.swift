@@ -3,7 +3,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite struct HeldWritesTests {
+@Suite(.blocking) struct HeldWritesTests {
     @Test("No write is given a stamp behind the lease on the disk; it waits for the next lease, and reads do not")
     func endOfLease() throws {
         let directory = try TemporaryDirectory()

@@ -4,7 +4,8 @@ import TestSupport
 import Testing
 
 extension EndToEnd {
-    @Suite(.enabled(if: TestEnvironment.runsSlowTests, "A2_SLOW_TESTS=1 runs the tests that take gigabytes"))
+    @Suite(
+        .serialized, .enabled(if: TestEnvironment.runsSlowTests, "A2_SLOW_TESTS=1 runs the tests that take gigabytes"))
     struct LargeValues {
         @Test("512 MB go in and come out, in less than 1.3 GB of memory")
         func largestValue() throws {

@@ -41,7 +41,7 @@ final class Mesh {
     func restart(_ number: Int) throws { nodes[number] = try launch(number) }
 
     /// Waits until a node takes writes.
-    func waitUntilWritable(_ number: Int, seconds: Double = 15) throws {
+    func waitUntilWritable(_ number: Int, seconds: Double = 40) throws {
         let client = try connect(number)
         let isWritable = try poll(forSeconds: seconds) { try client.call("SET", "writable:\(number)", "yes") == .ok }
         guard isWritable else { throw TestSupportError("node \(number + 1) takes no writes:\n\(try node(number).log)") }
@@ -56,7 +56,7 @@ final class Mesh {
     }
 
     /// Waits until all nodes that are up show the same.
-    func waitUntilEqual(seconds: Double = 20) throws {
+    func waitUntilEqual(seconds: Double = 40) throws {
         var digests: [String] = []
         let isEqual = try poll(forSeconds: seconds) {
             digests = try nodes.indices.filter { nodes[$0] != nil }.map { try digest($0) }

@@ -158,7 +158,8 @@ extension EndToEnd.Replication {
         for index in 0..<10 { #expect(try first.call("A2.DEBUG", "CORRUPT", "key:\(index * 1999)") == .ok) }
         #expect(try mesh.digest(0) != mesh.digest(1))
         #expect(try first.call("A2.SYNC") == .ok)
-        try mesh.waitUntilEqual(seconds: 10)
+        // Less than the 30 seconds after which the nodes compare digests by themselves.
+        try mesh.waitUntilEqual(seconds: 20)
         let repaired = try (0..<2).map { number in
             let info = try mesh.connect(number).call("INFO", "a2").string ?? ""
             return info.split(separator: "\r\n").first { $0.hasPrefix("a2_keys_repaired:") }

@@ -37,7 +37,7 @@ extension EndToEnd {
             let baseline = try mesh.node(0).process.residentBytes
             let deadline = Deadline(seconds: seconds)
             var seed = firstSeed
-            while !deadline.hasPassed {
+            while !deadline.hasPassed || seed < firstSeed + 10 {
                 var maker = MessageMaker(random: SeededRandom(seed: seed))
                 // They are dialled: nobody answers there.
                 maker.hosts = ["127.0.0.1"]
@@ -47,7 +47,7 @@ extension EndToEnd {
                     // What one node writes the other has at once: no link between them has gone.
                     let value = "\(seed)"
                     #expect(try first.call("SET", "fuzz:\(seed % 50)", value) == .ok, "seed \(seed)")
-                    let hasArrived = try poll(forSeconds: 5) {
+                    let hasArrived = try poll(forSeconds: 40) {
                         try second.call("GET", "fuzz:\(seed % 50)").string == value
                     }
                     #expect(hasArrived, "seed \(seed)")

@@ -55,7 +55,7 @@ import Glibc
 import TestSupport
 import Testing
 
-@Suite struct PriorBugsTests {
+@Suite(.blocking) struct PriorBugsTests {
     @Test("A small database comes back, and one of nothing but decrements, from the log and from a snapshot")
     func smallDatabases() throws {
         for saves in [false, true] {
@@ -131,15 +131,17 @@ import Testing
         #expect(try client.call("SET", "k", "5", "EX", "1") == .ok)
         guard case .integer(let left) = try client.call("PTTL", "k") else { throw TestSupportError("PTTL") }
         #expect(isTimely(left > 500) && left <= 1000)
+        let soon = Deadline(seconds: 0.89)
         #expect(try client.call("SET", "soon", "1", "PX", "900") == .ok)
-        #expect(try client.call("EXISTS", "soon") == .integer(1))
+        let exists = try client.call("EXISTS", "soon")
+        #expect(exists == .integer(1) || soon.hasPassed)
         #expect(try client.call("SET", "n", "5", "PXAT", "4000000000123") == .ok)
         #expect(try client.call("INCR", "n") == .integer(6))
         #expect(try client.call("DECRBY", "n", "-4") == .integer(10))
         #expect(try client.call("PEXPIRETIME", "n") == .integer(4_000_000_000_123))
         #expect(try client.call("SET", "n", "1") == .ok)
         #expect(try client.call("TTL", "n") == .integer(-1))
-        #expect(poll(forSeconds: 5) { (try? client.call("EXISTS", "k")) == .integer(0) })
+        #expect(poll(forSeconds: 40) { (try? client.call("EXISTS", "k")) == .integer(0) })
         #expect(try client.call("INCR", "k") == .integer(1))
         #expect(try client.call("TTL", "k") == .integer(-1))
     }

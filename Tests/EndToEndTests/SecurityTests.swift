@@ -47,8 +47,8 @@ extension EndToEnd {
 
 /// Runs one function of a script that uses nodes.py.
 func runSteps(_ name: String, of file: String) throws {
-    let script = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(file)
+    let script = helper("Scripts/\(file)")
     let result = try ChildProcess.run(
-        TestEnvironment.pythonWithRedis(), ["-B", script.path, TestEnvironment.a2Binary(), name])
+        TestEnvironment.pythonWithRedis(), ["-B", script, TestEnvironment.a2Binary(), name])
     #expect(result.exit == .exited(0), "\(result.output)")
 }

@@ -13,7 +13,7 @@ struct ServerPair {
 
     /// What a server answers to raw bytes: everything until it closes, or until the marker sent after them.
     static func answer(_ server: ServerProcess, to bytes: [UInt8], closes: Bool) throws -> String {
-        let client = try RESPClient(port: server.port, timeoutSeconds: 5)
+        let client = try RESPClient(port: server.port, timeoutSeconds: 40)
         do {
             if closes {
                 try client.send(raw: bytes)

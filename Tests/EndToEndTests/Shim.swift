@@ -1,5 +1,6 @@
-/// Disks and clocks that behave badly: C beside these tests, made into libraries that are put under a process by LD_PRELOAD.
+/// Disks and clocks that behave badly: the C files in Shims, compiled into libraries for LD_PRELOAD.
 import Foundation
+import Synchronization
 import TestSupport
 
 enum Shim: String {
@@ -9,17 +10,24 @@ enum Shim: String {
     case moved = "moved_environment"
     case still = "still_disk"
 
-    static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path
+    private static let compiled = Mutex<[String: Data]>([:])
 
-    /// Compiles it; returns the library's path.
+    /// Writes the library into `directory` and returns its path. A test run compiles each shim once.
     func build(in directory: TemporaryDirectory) throws -> String {
-        let library = directory.file("\(rawValue).so")
-        let built = try ChildProcess.run(
-            TestEnvironment.program("gcc"),
-            [
-                "-shared", "-fPIC", "-O1", "-o", library, "\(Self.folder)/\(rawValue).c", "-ldl", "-lpthread",
-            ])
-        guard built.exit == .exited(0) else { throw TestSupportError("\(rawValue):\n\(built.output)") }
-        return library
+        let library = URL(fileURLWithPath: directory.file("\(rawValue).so"))
+        try Self.compiled.withLock { compiled in
+            if let bytes = compiled[rawValue] { return try bytes.write(to: library, options: .atomic) }
+            let built = try ChildProcess.run(
+                TestEnvironment.program("gcc"),
+                ["-shared", "-fPIC", "-O1", "-o", library.path, helper("Shims/\(rawValue).c"), "-ldl", "-lpthread"])
+            guard built.exit == .exited(0) else { throw TestSupportError("\(rawValue):\n\(built.output)") }
+            compiled[rawValue] = try Data(contentsOf: library)
+        }
+        return library.path
     }
+}
+
+/// The path of a file in Scripts or Shims.
+func helper(_ name: String) -> String {
+    URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(name).path
 }

@@ -2,6 +2,7 @@
 #if DEBUG
     import Base
     import CRDT
+    import TestSupport
     import Testing
 
     @testable import Engine
@@ -46,7 +47,7 @@
         }
     }
 
-    @Suite struct DraftTests {
+    @Suite(.longRunning) struct DraftTests {
         @Test(
             "A frame taken back leaves no trace, and does the same when it runs again", arguments: 0..<20,
             [true, false])

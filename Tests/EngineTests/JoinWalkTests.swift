@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Glibc
+import TestSupport
 import Testing
 
 @testable import Engine
@@ -9,7 +10,7 @@ import Testing
 @Suite struct JoinWalkTests {
     private let start = PartitionBench.start
 
-    @Test("Nodes that join in slices show what a node shows that only applies frames")
+    @Test("Nodes that join in slices show what a node shows that only applies frames", .longRunning)
     func agreement() {
         for seed in 0..<(getenv("A2_SIM_RUNS").flatMap { UInt64(String(cString: $0)) } ?? 100) {
             var fleet = Fleet(seed: seed, plan: FleetPlan(disturbances: 14, walks: true))

@@ -3,6 +3,7 @@
 /// nothing but the general rules is used.
 import Base
 import CRDT
+import TestSupport
 import Testing
 
 @testable import Engine
@@ -98,7 +99,7 @@ extension Partition {
     }
 }
 
-@Suite struct SharedWayTests {
+@Suite(.longRunning) struct SharedWayTests {
     @Test("In place, drafted and the general way leave the same states", arguments: 0..<8, [true, false])
     func equivalence(batch: UInt64, settles: Bool) {
         for seed in batch * 4..<batch * 4 + 4 {

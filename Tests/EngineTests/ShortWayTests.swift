@@ -2,6 +2,7 @@
 /// without peers, and on followers that take in what each has written.
 import Base
 import CRDT
+import TestSupport
 import Testing
 
 @testable import Engine
@@ -89,7 +90,7 @@ private func text(_ value: VisibleValue?, _ deadline: Int64?) -> String {
     return "\(bytes.count) bytes \(String(decoding: bytes.prefix(40), as: UTF8.self)) until \(deadline ?? 0)"
 }
 
-@Suite struct ShortWayTests {
+@Suite(.longRunning) struct ShortWayTests {
     @Test("All ways show the same, and so do those who follow", arguments: 0..<40)
     func equivalence(batch: UInt64) {
         for seed in batch * 2..<batch * 2 + 2 {

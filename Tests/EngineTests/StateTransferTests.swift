@@ -2,11 +2,12 @@
 /// alone would have brought.
 import Base
 import CRDT
+import TestSupport
 import Testing
 
 @testable import Engine
 
-@Suite struct StateTransferTests {
+@Suite(.longRunning) struct StateTransferTests {
     private func run(_ seeds: Range<UInt64>, _ plan: FleetPlan) -> (fleet: Fleet, seed: UInt64)? {
         for seed in seeds {
             var fleet = Fleet(seed: seed, plan: plan)

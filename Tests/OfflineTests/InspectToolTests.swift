@@ -78,7 +78,7 @@ private struct LogFixture {
     }
 }
 
-@Suite(.serialized) struct InspectToolTests {
+@Suite(.blocking) struct InspectToolTests {
     @Test("The log is printed entry by entry, filtered, counted, and as JSON")
     func log() throws {
         let log = try LogFixture()

@@ -69,7 +69,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
     for reply in try client.pipeline(commands) where reply.isError { throw TestSupportError("\(reply)") }
 }
 
-@Suite(.serialized) struct SnapshotToolTests {
+@Suite(.blocking) struct SnapshotToolTests {
     @Test("Redis' dump comes over whole, by file and live, and goes back so that Redis has the same")
     func exchangeWithRedis() throws {
         let redis = try ServerProcess.start(.redis)

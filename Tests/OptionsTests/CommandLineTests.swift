@@ -1,5 +1,6 @@
 /// The command line, and the generated completions and manual pages that are checked in.
 import Glibc
+import TestSupport
 import Testing
 
 @testable import Options
@@ -39,7 +40,7 @@ import Testing
     }
 
     @Test(
-        "Every tool that is here finds the files well-formed",
+        "Every tool that is here finds the files well-formed", .blocking,
         arguments: [
             "bash -n completions/a2.bash", "zsh -n completions/_a2", "fish -n completions/a2.fish",
             "mandoc -T lint -W warning " + ManualPages.rendered.map { "man/" + $0 }.joined(separator: " "),
@@ -51,7 +52,9 @@ import Testing
     }
 
     /// Of a tool that is hidden too, so that it can be shown whenever it is ready.
-    @Test("The page of every tool is well-formed and has all sections a page must have", arguments: tools.indices)
+    @Test(
+        "The page of every tool is well-formed and has all sections a page must have", .blocking,
+        arguments: tools.indices)
     func toolPage(_ index: Int) throws {
         let tool = Self.tools[index]
         let text = ToolPages.page(tool)

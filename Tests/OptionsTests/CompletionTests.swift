@@ -1,11 +1,12 @@
 /// Completions, driven in the shells themselves: of the checked-in files, and of all tools that have a table, those
 /// still hidden too.
 import Glibc
+import TestSupport
 import Testing
 
 @testable import Options
 
-@Suite struct CompletionTests {
+@Suite(.blocking) struct CompletionTests {
     private static let root = #filePath.split(separator: "/").dropLast(3).reduce("") { $0 + "/" + $1 }
     private static let all = Subcommand.all.map(CompletedCommand.init)
 

@@ -1,5 +1,6 @@
 /// The unit that systemd is to run a2 with.
 import Glibc
+import TestSupport
 import Testing
 
 @testable import Options
@@ -31,7 +32,7 @@ import Testing
         #expect(path?.description == "a unit needs the whole path: --config=/...")
     }
 
-    @Test("systemd, where it is, understands every line")
+    @Test("systemd, where it is, understands every line", .blocking)
     func verify() throws {
         let path = "/tmp/a2-unit-\(getpid()).service"
         let file = try #require(fopen(path, "w"))

@@ -1,4 +1,5 @@
 /// What the settings say about peers: what is refused and in which words, and where a node listens for them.
+import Glibc
 import Options
 import Replication
 import TestSupport
@@ -78,9 +79,9 @@ import Testing
         #expect(
             refusal("--peer-secret-file", repeating)
                 == "\(repeating): the peer secret repeats a few characters; make one with: openssl rand -hex 32")
-        #expect(try ChildProcess.run("/bin/chmod", ["604", secret]).exit == .exited(0))
+        #expect(chmod(secret, 0o604) == 0)
         #expect(try options("--peer-secret-file", secret).warnings.count == 1)
-        #expect(try ChildProcess.run("/bin/chmod", ["640", secret]).exit == .exited(0))
+        #expect(chmod(secret, 0o640) == 0)
         #expect(try options("--peer-secret-file", secret).warnings.isEmpty)
     }
 

@@ -11,7 +11,7 @@ import Testing
 @testable import Server
 
 /// One at a time: some measure time.
-@Suite(.serialized) struct PeerThreadTests {
+@Suite(.blocking, .serialized) struct PeerThreadTests {
     private func text(_ text: String) -> [UInt8] { Array(text.utf8) }
 
     @Test("A peer that connects is heard, answered, and missed when it goes")

@@ -8,7 +8,7 @@ import Testing
 
 @testable import Server
 
-@Suite struct WaitTests {
+@Suite(.blocking) struct WaitTests {
     private func waiting(_ node: PeerNode, _ count: Int) -> Bool {
         poll(forSeconds: 40) { node.shared.counters[0].clientsWaiting.load(ordering: .relaxed) == count }
     }

@@ -3,6 +3,7 @@ import Base
 import OS
 import Simulator
 import Storage
+import TestSupport
 import Testing
 
 struct CrashTests {
@@ -38,7 +39,8 @@ struct CrashTests {
     }
 
     @Test(
-        "What was synced survives every crash, nothing else comes back out of order, and no crash is taken for damage")
+        "What was synced survives every crash, nothing else comes back out of order, and no crash is taken for damage",
+        .longRunning)
     func crashes() {
         for seed in 0..<seedCount(600) {
             let failure = Self.failure(seed: UInt64(seed))

@@ -5,6 +5,7 @@ import Foundation
 import OS
 import Simulator
 import Storage
+import TestSupport
 import Testing
 
 struct FuzzTests {
@@ -38,7 +39,7 @@ struct FuzzTests {
         }
     }
 
-    @Test("Mutated files are read right or refused") func mutated() throws {
+    @Test("Mutated files are read right or refused", .longRunning) func mutated() throws {
         let seconds = environmentNumber("A2_FUZZ_SECONDS") ?? 3
         let seed = environmentNumber("A2_FUZZ_SEED").map { UInt64($0) } ?? 1
         var random = SeededRandom(seed: seed)

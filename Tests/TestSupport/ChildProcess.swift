@@ -79,7 +79,7 @@ public final class ChildProcess: Sendable {
 
     /// Runs a program to its end and returns what it printed.
     public static func run(
-        _ program: String, _ arguments: [String], input: String = "", seconds: Double = 60,
+        _ program: String, _ arguments: [String], input: String = "", seconds: Double = 300,
         environment: [String: String] = [:]
     ) throws -> (exit: Exit, output: String) {
         let directory = try TemporaryDirectory()

@@ -58,7 +58,7 @@ public final class PseudoTerminal {
 
     /// Waits until the output holds `text`, behind what was waited for before; returns what was shown until then.
     @discardableResult
-    public func wait(for text: String, seconds: Double = 20) throws -> ArraySlice<UInt8> {
+    public func wait(for text: String, seconds: Double = 40) throws -> ArraySlice<UInt8> {
         let end = Date().addingTimeInterval(seconds)
         let wanted = Array(text.utf8)
         var searched = seen
@@ -79,7 +79,7 @@ public final class PseudoTerminal {
 
     /// Presses a key again and again until the output holds `text`.
     public func press(_ key: String, until text: String) throws {
-        let end = Date().addingTimeInterval(20)
+        let end = Date().addingTimeInterval(40)
         while true {
             try type(key)
             do { return _ = try wait(for: text, seconds: 0.5) } catch {

@@ -1,7 +1,6 @@
 /// A server under test, or the redis-server it is compared with: started on a free port of the loopback.
 import Foundation
 import Glibc
-import Synchronization
 
 public final class ServerProcess {
     public enum Kind: String, Sendable {
@@ -36,15 +35,9 @@ public final class ServerProcess {
 
     /// Starts a server and returns when it answers.
     public static func start(_ kind: Kind, _ options: Options = Options()) throws -> ServerProcess {
-        // Between finding a free port and binding it somebody else may take it.
-        for attempt in 1... {
-            let server = try ServerProcess(kind, options)
-            do {
-                try server.waitUntilAnswering()
-                return server
-            } catch  where attempt < 3 && server.log.localizedCaseInsensitiveContains("address already in use") {}
-        }
-        throw TestSupportError("unreachable")
+        let server = try ServerProcess(kind, options)
+        try server.waitUntilAnswering()
+        return server
     }
 
     private init(_ kind: Kind, _ options: Options) throws {
@@ -113,19 +106,7 @@ public final class ServerProcess {
         process.waitForExit(seconds: 10)
     }
 
-    public static func freePort() throws -> Int {
-        let socket = try LoopbackSocket()
-        // A bound socket keeps the system from giving the port to another test. A server can still listen there.
-        var isShared: Int32 = 1
-        setsockopt(socket.descriptor, SOL_SOCKET, SO_REUSEADDR, &isShared, 4)
-        portHolders.withLock { holders in
-            holders.append(socket.descriptor)
-            if holders.count > 128 { close(holders.removeFirst()) }
-        }
-        return socket.port
-    }
-
-    private static let portHolders = Mutex<[Int32]>([])
+    public static func freePort() throws -> Int { try PortReservations.current.reserve() }
 
     /// An address of this machine that is not the loopback, if it has one.
     public static func outsideAddress() -> String? {

@@ -2,15 +2,23 @@
 import Foundation
 import Glibc
 
+/// Glibc has it since 2.34, but Swift's module of Glibc does not declare it.
+private let addCloseFrom = dlsym(nil, "posix_spawn_file_actions_addclosefrom_np").map {
+    unsafeBitCast($0, to: (@convention(c) (UnsafeMutablePointer<posix_spawn_file_actions_t>, Int32) -> Int32).self)
+}
+
 /// `files` says what the program finds open; `environment` is added to the runner's own.
 func spawn(
     _ program: String, _ arguments: [String], environment: [String: String], isSessionLeader: Bool = false,
     files: (inout posix_spawn_file_actions_t) -> Void
 ) throws -> pid_t {
+    if TestEnvironment.isQuick { throw TestSupportError("this test starts \(program): give it the trait .blocking") }
     var actions = posix_spawn_file_actions_t()
     posix_spawn_file_actions_init(&actions)
     defer { posix_spawn_file_actions_destroy(&actions) }
     files(&actions)
+    // A child that inherited a socket of another test would keep that connection open.
+    _ = addCloseFrom?(&actions, 3)
     var attributes = posix_spawnattr_t()
     posix_spawnattr_init(&attributes)
     defer { posix_spawnattr_destroy(&attributes) }
@@ -23,7 +31,9 @@ func spawn(
     // POSIX_SPAWN_SETSID, whose name the importer does not take.
     let newSession: Int32 = isSessionLeader ? 0x80 : 0
     posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | newSession))
-    let merged = ProcessInfo.processInfo.environment.merging(environment) { _, new in new }
+    var merged = ProcessInfo.processInfo.environment.merging(environment) { _, new in new }
+    // The server would warn of an unknown variable.
+    merged["A2_TEST_TIMES"] = nil
     let environmentStrings = merged.map { "\($0.key)=\($0.value)" }.sorted()
     var argumentPointers: [UnsafeMutablePointer<CChar>?] = ([program] + arguments).map { strdup($0) } + [nil]
     var environmentPointers: [UnsafeMutablePointer<CChar>?] = environmentStrings.map { strdup($0) } + [nil]

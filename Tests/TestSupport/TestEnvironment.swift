@@ -13,6 +13,9 @@ public enum TestEnvironment {
     /// Tests that take gigabytes or minutes run only when asked for.
     public static var runsSlowTests: Bool { variable("A2_SLOW_TESTS") != nil }
 
+    /// Set by `.ci/quick`, which skips the tests of every `TestLane`.
+    static var isQuick: Bool { variable("A2_QUICK") != nil }
+
     /// `A2_SUBJECT=redis` points every end-to-end test at a second redis-server: the check of the tests themselves.
     public static var subject: ServerProcess.Kind { variable("A2_SUBJECT") == "redis" ? .redis : .a2 }
 
@@ -43,10 +46,13 @@ public enum TestEnvironment {
     }
 
     /// A python3 that can import redis-py: the first of PATH, then Debian's own.
-    public static func pythonWithRedis() throws -> String {
+    public static func pythonWithRedis() throws -> String { try python.get() }
+
+    private static let python = Result<String, any Error> {
         for python in [try? program("python3"), "/usr/bin/python3"].compactMap({ $0 }) {
-            let check = try? ChildProcess.run(python, ["-c", "import redis"])
-            if check?.exit == .exited(0) { return python }
+            // The interpreter itself, because the one in PATH may be a slow wrapper script.
+            let check = try? ChildProcess.run(python, ["-c", "import redis, sys; print(sys.executable)"])
+            if check?.exit == .exited(0), let path = check?.output.split(separator: "\n").last { return String(path) }
         }
         throw TestSupportError("no python3 with redis-py: \(installCommand), or pip install redis")
     }

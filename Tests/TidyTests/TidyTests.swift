@@ -76,6 +76,7 @@ import Testing
             "Tests/OSTests/LockTests.swift": "guarded by the lock under test",
             "Tests/OSTests/SystemTests.swift": "handed over by joining the thread",
             "Tests/Simulator/SimNode.swift": "one thread runs the whole simulation",
+            "Tests/TestSupport/TestLane.swift": "guarded by its condition",
         ])
         check(SourceTree.swift, except: exemptions, CodeRules.uncheckedSharing)
     }

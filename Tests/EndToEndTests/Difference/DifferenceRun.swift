@@ -196,7 +196,7 @@ final class DifferenceRun {
             return try randomKeyMismatch(connection).flatMap { mismatch($0.0, $0.1, "a key that does not exist") }
         case .awaitExpiry(let key):
             for endpoint in [oracle, subject] {
-                let gone = try poll(forSeconds: 5) {
+                let gone = try poll(forSeconds: 40) {
                     try endpoint.call([Array("EXISTS".utf8), key], on: connection) == .integer(0)
                 }
                 if !gone {

@@ -2,7 +2,7 @@
 import pathlib, threading
 from nodes import *
 
-PAGE = pathlib.Path(__file__).resolve().parents[2] / "man/a2-replication.7"
+PAGE = pathlib.Path(__file__).resolve().parents[3] / "man/a2-replication.7"
 
 
 def cluster(flags=""):
