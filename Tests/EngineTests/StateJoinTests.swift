@@ -125,6 +125,23 @@ private let start = PartitionBench.start
         #expect(["n", "other"].map { nodes[1].shown($0) } == ["'4' until -", "'1' until -"])
     }
 
+    #if DEBUG
+        @Test("The first frame of a next generation follows no stamp of the former", arguments: [true, false])
+        func nextGeneration(hasFix: Bool) {
+            let nodes = pair()
+            nodes[0].set("k", "v", 1)
+            _ = nodes[1].take(from: nodes[0])
+            nodes[1].set("other", "v", 2)
+            _ = nodes[0].take(from: nodes[1])
+            let partition = nodes[0].partition
+            if !hasFix { partition.pointee.leaveOut(.inheritsFormerWrites) }
+            partition.pointee.goOn(as: Replica(node: nodes[0].replica.node, generation: 1))
+            partition.pointee.adoptOwnPast()
+            let previous = partition.pointee.latestOwnStamp
+            #expect(previous.isZero == hasFix)
+        }
+    #endif
+
     private func stamp(_ milliseconds: Int64, _ replica: Replica) -> Stamp {
         let sinceEpoch = UInt64(start + milliseconds - Stamp.epochMilliseconds)
         return Stamp(tick: sinceEpoch << Stamp.counterBits, replica: replica)

@@ -237,6 +237,21 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         #expect(dialling.isBeingLetIn == (situation == 3))
     }
 
+    @Test("A member that has joined another cluster since is refused", arguments: [true, false])
+    func memberOfAnotherCluster(hasJoinedAnother: Bool) throws {
+        let (one, two, stranger) = (try identity(1), try identity(2), try identity(3))
+        let horizon = Stamp(rawValue: 1 << 40)
+        var ours = HandshakeFacts()
+        for member in [one, two] { ours.table.admit(member) }
+        // Node 2 stopped before its disk had the member table, so it does not know node 1.
+        var theirs = HandshakeFacts()
+        theirs.companions = [hasJoinedAnother ? stranger.incarnation : one.incarnation]
+        var dialling = Handshake(.dialler, identity: one, nonce: 1, horizon: horizon)
+        var accepting = Handshake(.acceptor, identity: two, nonce: 2, horizon: horizon)
+        let ending = run(&dialling, &accepting, diallerFacts: ours, acceptorFacts: theirs)
+        #expect(ending.refusal?.code == (hasJoinedAnother ? .otherHistory : nil))
+    }
+
     @Test("A node that dials itself finds out, and a copy of it does not pass for it")
     func oneself() throws {
         let one = try identity(1)

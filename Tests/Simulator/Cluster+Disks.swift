@@ -197,7 +197,7 @@ extension Cluster {
         plan.slowWalkMilliseconds > 0 && walk.partition == Workload.partitions[0]
     }
 
-    private func beginWalk(_ index: Int, _ node: ClusterNode) {
+    func beginWalk(_ index: Int, _ node: ClusterNode) {
         drain(index)
         node.walk = ClusterWalk(
             start: slots[index].disk?.batchesWritten ?? 0, countsOthers: !node.core.partition(0).pointee.isSole,

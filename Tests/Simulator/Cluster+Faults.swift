@@ -145,7 +145,7 @@ extension Cluster {
         for index in slots.indices where slots[index].node != nil { crash(index, returns: true) }
     }
 
-    private func end(_ index: Int, _ node: ClusterNode, isSilent: Bool, isClean: Bool = false) {
+    func end(_ index: Int, _ node: ClusterNode, isSilent: Bool, isClean: Bool = false) {
         collect(index)
         leaveDisk(index, node, isClean: isClean)
         slots[index].node = nil

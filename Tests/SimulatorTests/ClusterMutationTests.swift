@@ -4,11 +4,12 @@
     import Core
     import Glibc
     import Replication
+    import TestSupport
     import Testing
 
     @testable import Simulator
 
-    @Suite struct ClusterMutationTests {
+    @Suite(.longRunning) struct ClusterMutationTests {
         struct Rule: Sendable {
             let name: String
             let profile: ClusterPlan.Profile

@@ -6,6 +6,7 @@ import Engine
 import Glibc
 import RESP
 import Replication
+import TestSupport
 import Testing
 
 @testable import Simulator
@@ -223,7 +224,7 @@ import Testing
         return nil
     }
 
-    @Test("Three nodes agree on random commands of every collection; A2_SIM_RUNS sets how many seeds")
+    @Test("Three nodes agree on random commands of every collection; A2_SIM_RUNS sets how many seeds", .longRunning)
     func agreement() {
         // In these a counter stands beside PFADDs that a DEL has overtaken.
         let found = [569, 1319, 1624]

@@ -3,6 +3,7 @@
     import Base
     import CRDT
     import Core
+    import TestSupport
     import Testing
 
     @testable import Simulator
@@ -94,7 +95,7 @@
         }
 
         @Test(
-            "Clusters agree where every collection takes the paths of a large one",
+            "Clusters agree where every collection takes the paths of a large one", .longRunning,
             arguments: [ClusterPlan.Profile.slow, .partitions, .snapshots])
         func largePaths(profile: ClusterPlan.Profile) {
             for seed in 0..<max(ClusterTests.seeds / 3, 1) {

@@ -6,12 +6,13 @@
     import Core
     import Glibc
     import RESP
+    import TestSupport
     import Testing
 
     @testable import Engine
     @testable import Simulator
 
-    @Suite struct LargeCollectionTests {
+    @Suite(.longRunning) struct LargeCollectionTests {
         struct Kind: Sendable {
             /// `#` stands for the number of an element.
             let fill: String

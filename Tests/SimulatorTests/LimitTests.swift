@@ -4,12 +4,13 @@
 import Base
 import Glibc
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import Simulator
 
 #if DEBUG
-    @Suite struct LimitTests {
+    @Suite(.longRunning) struct LimitTests {
         static let runs = getenv("A2_SIM_RUNS").flatMap { UInt64(String(cString: $0)) }
 
         @Test("Nodes that exchange frames agree on values as long as they can be")

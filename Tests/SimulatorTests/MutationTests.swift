@@ -2,11 +2,12 @@
 /// proves nothing about it.
 #if DEBUG
     import CRDT
+    import TestSupport
     import Testing
 
     @testable import Simulator
 
-    @Suite struct MutationTests {
+    @Suite(.longRunning) struct MutationTests {
         static let rules: [(name: String, faults: Faults)] = [
             ("removes that come early are remembered", .noDeferred),
             ("losing values stay until stable", .earlyLoserDrop),

@@ -8,7 +8,7 @@ import Testing
 
 @testable import Simulator
 
-@Suite struct PastTests {
+@Suite(.longRunning) struct PastTests {
     private func seeds(_ count: Int) -> Range<UInt64> {
         let first = UInt64(TestEnvironment.integer("A2_SIM_SEED") ?? 0)
         return first..<first + UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? count)

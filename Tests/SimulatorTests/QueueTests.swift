@@ -10,7 +10,7 @@ import Testing
 
 @testable import Simulator
 
-@Suite struct QueueTests {
+@Suite(.longRunning) struct QueueTests {
     enum Kind: CaseIterable {
         case list, sortedSet, stream
 

@@ -10,7 +10,7 @@ import Testing
 
 @testable import Simulator
 
-@Suite struct QuotaSafetyTests {
+@Suite(.longRunning) struct QuotaSafetyTests {
     private static let firstSeed = UInt64(TestEnvironment.integer("A2_SIM_SEED") ?? 0)
 
     /// A seed is 30 seconds, and about 1,700 windows of its keys.

@@ -10,7 +10,7 @@ import Testing
 
 @testable import Simulator
 
-@Suite struct QuotaSharingTests {
+@Suite(.longRunning) struct QuotaSharingTests {
     @Test("A small limit lets exactly so many through, wherever they come", arguments: [(3, 5), (7, 5), (5, 1)])
     func smallLimit(nodes: Int, limit: Int) {
         let world = QuotaWorld(nodes: nodes)

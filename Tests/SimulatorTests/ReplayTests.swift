@@ -6,11 +6,12 @@ import Core
 import Engine
 import Glibc
 import Replication
+import TestSupport
 import Testing
 
 @testable import Simulator
 
-@Suite struct ReplayTests {
+@Suite(.longRunning) struct ReplayTests {
     private static let runs = getenv("A2_SIM_RUNS").flatMap { UInt64(String(cString: $0)) } ?? 40
 
     /// A node without peers, under random commands.

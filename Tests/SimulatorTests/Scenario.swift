@@ -83,10 +83,16 @@ struct Scenario {
 
     func crash(_ index: Int) { cluster.crash(index, returns: false) }
 
+    /// Stops a node in order and starts it again at once.
+    func restart(_ index: Int, seeds: [Int]) {
+        cluster.end(index, node(index), isSilent: false, isClean: true)
+        cluster.start(index, seeds: seeds)
+    }
+
     /// Until all have all and nothing is remembered. What was wrong, if anything.
     func rest() -> [String] {
         cluster.quiesce()
-        return cluster.failures
+        return cluster.failures + (cluster.isAbandoned ? ["the run ended unjudged"] : [])
     }
 
     /// What the nodes show, once for each that differs.

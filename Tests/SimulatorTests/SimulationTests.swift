@@ -3,6 +3,7 @@
 import Base
 import CRDT
 import Glibc
+import TestSupport
 import Testing
 
 @testable import Simulator
@@ -12,7 +13,7 @@ private func environment(_ name: String) -> UInt64? {
     return UInt64(String(cString: value))
 }
 
-@Suite struct SimulationTests {
+@Suite(.longRunning) struct SimulationTests {
     static let batches: UInt64 = 4
     static let seedsPerBatch = (environment("A2_SIM_RUNS") ?? 480) / batches
 

@@ -1,11 +1,12 @@
 /// New seeds for as long as A2_SIM_MINUTES asks, from A2_SIM_SEED on: every profile of clusters by turns, and nodes that
 /// exchange frames by hand between them. A seed that fails is told with how to replay it, and the run goes on.
 import Glibc
+import TestSupport
 import Testing
 
 @testable import Simulator
 
-@Suite struct SoakTests {
+@Suite(.longRunning) struct SoakTests {
     private static func environment(_ name: String) -> UInt64? {
         guard let value = getenv(name) else { return nil }
         return UInt64(String(cString: value))
@@ -18,6 +19,7 @@ import Testing
     }
 
     static let minutes = Int(environment("A2_SIM_MINUTES") ?? 0)
+    private static let unjudgedPercentMax = 10
 
     @Test("Nodes and clusters agree for as long as asked", .enabled(if: minutes > 0))
     func soak() {
@@ -67,6 +69,8 @@ import Testing
                 fflush(nil)
             }
         }
+        print("\(counts.abandoned) of \(clusters) clusters ended unjudged")
+        #expect(counts.abandoned * 100 <= clusters * Self.unjudgedPercentMax)
         if getenv("A2_SIM_COUNTS") != nil { print(counts) }
     }
 }

@@ -10,7 +10,7 @@ import Testing
 
 @testable import Simulator
 
-@Suite struct StreamSoakTests {
+@Suite(.longRunning) struct StreamSoakTests {
     @Test(
         "A consumer gets every entry that reached a disk",
         arguments: 0..<UInt64(TestEnvironment.integer("A2_SIM_RUNS") ?? 1))

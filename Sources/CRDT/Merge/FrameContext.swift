@@ -47,6 +47,14 @@ public struct Faults: OptionSet, Sendable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
+    // Bits 48 and up switch off the fixes of faults that the soak has found.
+    /// A node that meets its first peer does not log that it has freed expired values.
+    public static let replaysFreedValues = Faults(rawValue: 1 << 48)
+    /// A replay drops the dependencies of frames that the next generation wrote during a snapshot.
+    public static let dropsSnapshotDependencies = Faults(rawValue: 1 << 49)
+    /// The next generation takes the last write of the former one for its own.
+    public static let inheritsFormerWrites = Faults(rawValue: 1 << 50)
+
     public static let noDeferred = Faults(rawValue: 1)
     public static let earlyLoserDrop = Faults(rawValue: 2)
     public static let noRunStart = Faults(rawValue: 4)

@@ -67,7 +67,8 @@ extension Replicator {
     var companions: [UInt128] {
         let met = peers.map(\.identity.incarnation) + onDisk.resumePoints.map(\.incarnation)
         // A node that has left hands out its old member table, and no data.
-        let hasHeard = fences.stamps.contains { $0.replica.node != replica.node }
+        let hasHeard =
+            fences.stamps.contains { $0.replica.node != replica.node } || faults.contains(.namesUnheardMembers)
         return Set((hasHeard ? members.present.map(\.incarnation) : []) + met).subtracting([incarnation]).sorted()
     }
 
@@ -81,7 +82,7 @@ extension Replicator {
     private var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
         facts.horizon = horizon
-        facts.isCountedElsewhere = isCountedElsewhere
+        facts.isCountedElsewhere = isCountedElsewhere && !faults.contains(.joinsSecondCluster)
         facts.companions = companions
         facts.connected = links.filter(\.isEstablished).compactMap(\.peer)
         facts.resumePoints = peers.compactMap { peer in
@@ -203,7 +204,7 @@ extension Replicator {
         let node = peer.identity.replica.node
         if policies.isDown(node) { return "links with node \(node) are kept down" }
         // The last message of a dead process may arrive after its successor has joined. A live process dials again.
-        if members.hasRival(of: peer.identity, since: link.tableAtOpening) {
+        if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {
             return "another process has joined as node \(node) during this handshake"
         }
         // A newcomer writes later than the cluster's cuts: not at a time that is an hour away.

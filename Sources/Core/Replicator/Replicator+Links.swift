@@ -296,7 +296,7 @@ extension Replicator {
         #endif
         case .acknowledgement(let acknowledgement): receive(acknowledgement, link, now)
         case .versionsRequest:
-            acquaintance.noteAsked()
+            if !faults.contains(.ignoresAskingPeer) { acquaintance.noteAsked() }
             sendVersions(link)
         case .stateRequest(let request, let partition, let body):
             receiveStateRequest(link, request: request, partition: partition, body: body)

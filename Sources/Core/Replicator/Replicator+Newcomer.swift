@@ -37,6 +37,7 @@ extension Replicator {
     /// A member has told all it has. Without a fence it knows nothing of what the others have settled, and a write here would
     /// remove that unseen.
     func noteHeard(_ peer: Replica, fences: Versions) {
+        if faults.contains(.trustsEmptyMember) { return stopListening() }
         guard isListening, fences.stamps.isEmpty, !executor.knowsOthers() else { return stopListening() }
         acquaintance.emptyPeers.insert(peer.node)
         speakIfLastMember()
@@ -60,8 +61,9 @@ extension Replicator {
 
     /// Of newcomers that listen to each other, the one with the lowest node id speaks first.
     private func hasNothingToTell(_ member: Replica) -> Bool {
-        acquaintance.emptyPeers.contains(member.node)
-            || member.node > replica.node && telling(member)?.receiving.isListening == true
+        if acquaintance.emptyPeers.contains(member.node) { return true }
+        if faults.contains(.waitsForListeningPeers) { return false }
+        return member.node > replica.node && telling(member)?.receiving.isListening == true
     }
 
     /// What the others have of ours may differ, or be nothing: they are to know all of it before our next fence, also

@@ -163,6 +163,7 @@ extension Replicator {
         // Where the disk had all of it, so has the stream.
         if past.isWhole { return }
         past.resumableFrom = node.window.end + (past.disk == .lacking ? 1 : 0)
+        if faults.contains(.resumesPastRecoveredWrites) { past.resumableFrom = node.window.end }
         if isListening { return }
         for link in links where link.isEstablished && link.isUpstream { tellAll(link) }
     }
@@ -183,6 +184,7 @@ extension Replicator {
     /// Links there may have been, but nothing came over them: the next peer counts as the first. What is written until
     /// then has seen nothing of what the others have settled, and must not pass for what removes it.
     private func meetAnewWhereNothingCame() {
+        if faults.contains(.countsSilentMeeting) { return }
         if acquaintance.origin == .alone, !executor.knowsOthers() { acquaintance.forgetMeeting() }
     }
 

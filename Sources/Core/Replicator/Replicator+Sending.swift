@@ -15,7 +15,8 @@ extension Replicator {
     /// The handshake is over: the stream begins where the peer's knowledge of our window ends, or now.
     func startSending(_ link: PeerLink, resume: UInt64?, _ now: Moment) {
         // Another run on the same copy may have used the same positions for other entries.
-        if let resume, !past.isCopy, resume >= past.resumableFrom, goOn(link, from: resume, now) {
+        let isCopy = past.isCopy && !faults.contains(.resumesFromCopy)
+        if let resume, !isCopy, resume >= past.resumableFrom, goOn(link, from: resume, now) {
             link.sending.acknowledged = resume
         } else {
             link.sending.cursor = node.window.end

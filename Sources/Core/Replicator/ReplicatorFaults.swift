@@ -6,6 +6,26 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
+    // Bits 48 and up switch off the fixes of faults that the soak has found.
+    /// A newcomer waits for a peer that is a listening newcomer too.
+    public static let waitsForListeningPeers = ReplicatorFaults(rawValue: 1 << 48)
+    /// A newcomer takes the empty state of one member for the cluster's.
+    public static let trustsEmptyMember = ReplicatorFaults(rawValue: 1 << 49)
+    /// A node that takes writes without having heard its peers does not listen when it meets them again.
+    public static let countsSilentMeeting = ReplicatorFaults(rawValue: 1 << 50)
+    /// A node that members count, but that has heard nothing of them, joins another cluster.
+    public static let joinsSecondCluster = ReplicatorFaults(rawValue: 1 << 51)
+    /// A node still passes for a newcomer after a peer has relied on its versions.
+    public static let ignoresAskingPeer = ReplicatorFaults(rawValue: 1 << 52)
+    /// A node names the members of a table as its companions although it has heard none of them.
+    public static let namesUnheardMembers = ReplicatorFaults(rawValue: 1 << 53)
+    /// The handshake of a dead process completes after its successor has joined.
+    public static let acceptsLateHandshake = ReplicatorFaults(rawValue: 1 << 54)
+    /// A restored copy resumes a stream at a position that another run may have used.
+    public static let resumesFromCopy = ReplicatorFaults(rawValue: 1 << 55)
+    /// A peer resumes a stream at the position where its sender recovered writes that the stream lacks.
+    public static let resumesPastRecoveredWrites = ReplicatorFaults(rawValue: 1 << 56)
+
     /// A fence goes out before all that was written up to it.
     public static let fenceBeforeFrames = ReplicatorFaults(rawValue: 1)
     /// A heartbeat counts although something of its sender is missing.

@@ -73,7 +73,7 @@ extension Partition {
     }
 
     /// Whether this run has freed expired values, which the log still holds.
-    public var hasForgottenExpired: Bool { sweep.hasForgotten }
+    public var hasForgottenExpired: Bool { sweep.hasForgotten && !receiver.faults.contains(.replaysFreedValues) }
 
     /// Forgets an expired key, where every member has it: nothing is sent, every node does the same.
     @inline(never)

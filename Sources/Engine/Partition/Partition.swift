@@ -162,8 +162,9 @@ public struct Partition: ~Copyable {
         // Nothing, but where a snapshot that a log is replayed over was taken after this.
         latestOwnStamp = receiver.versions[replica]
         // What others told of the former generation is not this one's past.
-        ownPast = latestOwnStamp
+        if !receiver.faults.contains(.inheritsFormerWrites) { ownPast = latestOwnStamp }
         ownTold = Versions()
+        if receiver.faults.contains(.dropsSnapshotDependencies) { dependencyChain.forget(replica) }
         dependencyChain.goOn(as: replica)
     }
 
