@@ -1,20 +1,23 @@
-/// What a partition remembers of removes that arrived before what they remove.
+/// Removes that arrived before the writes they remove.
 ///
-/// Frames of different origins come in any order, so a remove can name a write that is still on its way.
-/// `Deferred` holds the stamps of single EXPIREs, `PendingClears` what whole clears cover; both empty themselves as the
-/// versions catch up.
+/// Frames of different origins arrive in any order, so a remove can name a write that is still in flight. `Deferred` holds
+/// the stamps of single EXPIREs, and `PendingClears` the contexts of clears. On a node with one slow link both hold an entry for
+/// most frames of the faster links, so no operation of the merge path may look at all entries.
 import Base
 
 /// EXPIREs that have been replaced and are not here yet.
 public struct Deferred: Sendable {
-    private var dots: [DatabaseKey: [Stamp]] = [:]
+    private var dots: [DatabaseKey: Set<Stamp>] = [:]
+    private var queue = StampQueue<DatabaseKey>()
 
     public init() {}
 
     public var isEmpty: Bool { dots.isEmpty }
 
+    public var keyCount: Int { dots.count }
+
     public mutating func insert(_ dot: Stamp, of key: DatabaseKey) {
-        if dots[key]?.contains(dot) != true { dots[key, default: []].append(dot) }
+        if dots[key, default: []].insert(dot).inserted { queue.insert(key, awaiting: dot) }
     }
 
     public func contains(_ dot: Stamp, of key: DatabaseKey) -> Bool {
@@ -24,32 +27,61 @@ public struct Deferred: Sendable {
     /// Forgets the dots that `versions` cover: they have come and were refused, or never will.
     public mutating func purge(_ versions: Versions) {
         if dots.isEmpty { return }
-        dots = dots.compactMapValues { dots in
-            let left = dots.filter { !versions.covers($0) }
-            return left.isEmpty ? nil : left
+        while let (dot, key) = queue.pop(where: { versions.covers($0) }) {
+            countVisit()
+            dots[key]?.remove(dot)
+            if dots[key]?.isEmpty == true { dots[key] = nil }
         }
     }
 
     /// Everything, in key order: what a snapshot's section stores.
     public var sorted: [(key: DatabaseKey, dots: [Stamp])] {
-        dots.sorted { $0.key < $1.key }.map { (key: $0.key, dots: $0.value) }
+        dots.sorted { $0.key < $1.key }.map { (key: $0.key, dots: $0.value.sorted()) }
     }
 }
 
-/// Clears whose context the receiver has not yet applied: what they cover is refused when it arrives.
+/// Clears whose context the receiver has not yet applied. The writes that they cover are refused on arrival.
 public struct PendingClears: Sendable {
-    private var keys: [DatabaseKey: [FrameContext]] = [:]
+    private struct Clear {
+        var context: FrameContext
+        /// The stamp that its key is queued under; zero until the first purge.
+        var awaited = Stamp.zero
+    }
+
+    /// A later clear replaces one that it includes, so a key usually has one for each origin.
+    private var keys: [DatabaseKey: [Clear]] = [:]
+    private var queue = StampQueue<DatabaseKey>()
     private var databases: [(database: Int, clear: FrameContext)] = []
+    /// How many of `keys` are whole collections. Without any, an element needs one lookup.
+    private var collectionCount = 0
 
     public init() {}
 
     public var isEmpty: Bool { keys.isEmpty && databases.isEmpty }
 
-    /// Of all of a collection it covers every element.
-    public mutating func insert(_ clear: FrameContext, of key: DatabaseKey) { keys[key, default: []].append(clear) }
+    /// Keys and databases.
+    public var count: Int { keys.count + databases.count }
+
+    /// The clear of a whole collection covers every element.
+    public mutating func insert(_ clear: FrameContext, of key: DatabaseKey) {
+        let countBefore = keys.count
+        if Self.add(clear, to: &keys[key, default: []]) { queue.insert(key, awaiting: .zero) }
+        if key.part == .whole { collectionCount += keys.count - countBefore }
+    }
+
+    /// Returns false if it has replaced another, whose place in the queue it keeps.
+    private static func add(_ clear: FrameContext, to clears: inout [Clear]) -> Bool {
+        if let index = clears.firstIndex(where: { clear.includes($0.context) }) {
+            clears[index].context = clear
+            return false
+        }
+        clears.append(Clear(context: clear))
+        return true
+    }
 
     /// A FLUSHDB: covers every key of the database.
     public mutating func insert(_ clear: FrameContext, ofDatabase database: Int) {
+        databases.removeAll { $0.database == database && clear.includes($0.clear) }
         databases.append((database: database, clear: clear))
     }
 
@@ -60,24 +92,43 @@ public struct PendingClears: Sendable {
 
     public func covers(_ dot: Stamp, of key: DatabaseKey) -> Bool {
         if isEmpty { return false }
-        func hit(_ clear: FrameContext) -> Bool { clear.covers(dot) }
-        return keys[key]?.contains(where: hit) == true
-            || key.collection.flatMap { keys[$0] }?.contains(where: hit) == true
-            || databases.contains { $0.database == key.database && hit($0.clear) }
+        func hit(_ clear: Clear) -> Bool {
+            countVisit()
+            return clear.context.covers(dot)
+        }
+        return collectionCount > 0 && key.collection.flatMap { keys[$0] }?.contains(where: hit) == true
+            || keys[key]?.contains(where: hit) == true
+            || databases.contains { $0.database == key.database && $0.clear.covers(dot) }
     }
 
+    /// Forgets the clears of which `versions` cover everything.
     public mutating func purge(_ versions: Versions) {
         if isEmpty { return }
-        keys = keys.compactMapValues { clears in
-            let left = clears.filter { !$0.isCovered(by: versions) }
-            return left.isEmpty ? nil : left
+        while let (arrived, key) = queue.pop(where: { versions.covers($0) }) { review(key, arrived, versions) }
+        if !databases.isEmpty { databases.removeAll { $0.clear.isCovered(by: versions) } }
+    }
+
+    /// Drops one clear that waited for `arrived`, or queues it under the next stamp that it lacks.
+    private mutating func review(_ key: DatabaseKey, _ arrived: Stamp, _ versions: Versions) {
+        countVisit()
+        guard let slot = keys.index(forKey: key), let index = keys.values[slot].firstIndex(where: { $0.awaited == arrived })
+        else { preconditionFailure("a queued key has no pending clear that waits for \(arrived)") }
+        if let missing = keys.values[slot][index].context.firstDependency(missingFrom: versions) {
+            keys.values[slot][index].awaited = missing
+            queue.insert(key, awaiting: missing)
+        } else if keys.values[slot].count > 1 {
+            keys.values[slot].remove(at: index)
+        } else {
+            keys.remove(at: slot)
+            if key.part == .whole { collectionCount -= 1 }
+            // A dictionary never shrinks by itself, and a catch-up may have filled it with millions.
+            if keys.isEmpty, keys.capacity > 1024 { keys = [:] }
         }
-        databases.removeAll { $0.clear.isCovered(by: versions) }
     }
 
     /// Everything, in key order: what a snapshot's section stores.
     public var sortedKeys: [(key: DatabaseKey, clears: [FrameContext])] {
-        keys.sorted { $0.key < $1.key }.map { (key: $0.key, clears: $0.value) }
+        keys.sorted { $0.key < $1.key }.map { (key: $0.key, clears: $0.value.map(\.context)) }
     }
 
     public var databaseClears: [(database: Int, clear: FrameContext)] { databases }

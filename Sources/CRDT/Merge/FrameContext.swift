@@ -37,8 +37,17 @@ public struct FrameContext: Sendable {
     }
 
     /// Whether a replica at `versions` has applied everything the origin had.
-    public func isCovered(by versions: Versions) -> Bool {
-        dependencies.stamps.allSatisfy { $0 <= cut || $0.replica == origin || versions.covers($0) }
+    public func isCovered(by versions: Versions) -> Bool { firstDependency(missingFrom: versions) == nil }
+
+    @inline(__always)
+    func firstDependency(missingFrom versions: Versions) -> Stamp? {
+        dependencies.stamps.first { $0 > cut && $0.replica != origin && !versions.covers($0) }
+    }
+
+    /// Whether this is a later frame of the same origin that covers every dot that `earlier` covers.
+    func includes(_ earlier: FrameContext) -> Bool {
+        origin == earlier.origin && prev >= earlier.prev && cut >= earlier.cut
+            && earlier.dependencies.stamps.allSatisfy { $0.replica == origin || covers($0) }
     }
 }
 

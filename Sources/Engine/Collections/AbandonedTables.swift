@@ -15,6 +15,7 @@ extension Partition {
         ownedBytes -= Collection.bytes
         releaseOrder(of: collection)
         collection.forgetLatestWrites()
+        collection.forgetClearIndex()
         let table = UnsafeMutablePointer<Table>.allocate(capacity: 1)
         table.moveInitialize(from: collection.table, count: 1)
         collection.deallocate()
@@ -28,6 +29,7 @@ extension Partition {
         table.moveInitialize(from: collection.table, count: 1)
         collection.table.initialize(to: Table(hashSeed: hashSeed))
         emptyOrder(of: collection)
+        collection.forgetClearIndex()
         announceClear(of: collection, &context)
         abandon(table)
     }

@@ -39,6 +39,8 @@ struct Collection: ~Copyable {
     var order: UnsafeMutablePointer<ElementOrder>?
     /// Nil until the key holds another type too.
     var latestWrites: UnsafeMutablePointer<LatestWrites>?
+    /// Nil until a peer's clear has left many cells.
+    var clearIndex: UnsafeMutablePointer<ClearIndex>?
 
     enum Writes {
         case none
@@ -88,7 +90,7 @@ extension UnsafeMutablePointer<Collection> {
 
     private var hasDeadlineCell: Bool { deadlineCell.map { !$0.entry.isGone } ?? false }
 
-    private var deadlineCell: SlotPosition? { pointee.table.find(.empty, pointee.table.deadlineHash) }
+    var deadlineCell: SlotPosition? { pointee.table.find(.empty, pointee.table.deadlineHash) }
 
     /// When the collection ends, Unix milliseconds; nil for never.
     var deadline: Int64? {

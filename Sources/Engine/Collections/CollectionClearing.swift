@@ -2,6 +2,7 @@
 ///
 /// The table is unhooked as a whole. Cells that the author had not seen, and cells with a history, move to a new table first:
 /// a removed counter has to remember how much of it was removed, because its run may go on in a third region.
+/// A collection that has a `ClearIndex` keeps its table and loses single cells.
 import Base
 import CRDT
 
@@ -19,14 +20,32 @@ extension Partition {
         _ collection: UnsafeMutablePointer<Collection>, _ frame: FrameContext, _ context: inout ExecutionContext
     ) {
         touch(collection)
+        let (affected, earliestKept) =
+            indexedCells(of: collection, clearedBy: frame) ?? replaceTable(of: collection, frame, &context)
+        for cell in affected { mergeClear(cell, frame, &context) }
+        assert(!hasCells(in: collection, clearedBy: frame), "a clear has missed a cell")
+        // Plain cells that stay are not rewritten. The clear may still cover concurrent values of them that have not arrived.
+        guard let earliestKept else { return }
+        returns.noteRemoval(frame.stamp)
+        returns.noteKept(from: earliestKept)
+    }
+
+    /// Walks the collection and drops the plain cells that a clear covers. Returns what `indexedCells` does.
+    private mutating func replaceTable(
+        of collection: UnsafeMutablePointer<Collection>, _ frame: FrameContext, _ context: inout ExecutionContext
+    ) -> (affected: [DatabaseKey], earliestKept: Stamp?) {
         var kept: [(entry: Entry, hash: UInt64)] = []
-        var doubtful: [DatabaseKey] = []
+        var affected: [DatabaseKey] = []
+        var index = ClearIndex()
         if hasHistories(collection) || !hasSeenAll(of: collection, frame) {
             visitCells(of: collection) { place, slot in
-                let entry = slot.entry
-                if !entry.isUnsettled, entry.stamp < frame.stamp, frame.covers(entry.stamp) { return }
-                kept.append((entry, collection.pointee.table.hash(of: slot)))
-                if !entry.isRemoveAlone { doubtful.append(DatabaseKey(place)) }
+                let (entry, hash) = (slot.entry, collection.pointee.table.hash(of: slot))
+                if entry.isPlain(coveredBy: frame) { return }
+                kept.append((entry, hash))
+                if !entry.isUnsettled, place.part == .element { return index.plain.insert(hash, awaiting: entry.stamp) }
+                if entry.isRemoveAlone { return }
+                affected.append(DatabaseKey(place))
+                index.unsorted.append(hash)
             }
         }
         if kept.count < collection.pointee.table.count {
@@ -40,7 +59,20 @@ extension Partition {
             removeAll(from: collection, &context)
             for (entry, hash) in kept { keep(entry, hash, in: collection) }
         }
-        for cell in doubtful { mergeClear(cell, frame, &context) }
+        // A stream is not cleared when it runs empty, and its groups need the step above.
+        let cellsMin = receiver.faults.contains(.takesLargePaths) ? 1 : ClearIndex.cellsMin
+        if kept.count >= cellsMin, collection.pointee.type != .stream { collection.keepClearIndex(index) }
+        return (affected, index.plain.earliest)
+    }
+
+    /// For assertions. Large collections are not checked, so that a debug build has the complexity of a release build.
+    private func hasCells(in collection: UnsafeMutablePointer<Collection>, clearedBy frame: FrameContext) -> Bool {
+        guard collection.pointee.clearIndex != nil, collection.pointee.table.count <= 2 * ClearIndex.cellsMin else {
+            return false
+        }
+        var isFound = false
+        visitCells(of: collection) { isFound = isFound || $1.entry.isPlain(coveredBy: frame) }
+        return isFound
     }
 
     private func hasSeenAll(of collection: UnsafeMutablePointer<Collection>, _ frame: FrameContext) -> Bool {
@@ -65,6 +97,10 @@ extension Partition {
 }
 
 extension Entry {
+    fileprivate func isPlain(coveredBy clear: FrameContext) -> Bool {
+        !isUnsettled && stamp < clear.stamp && clear.covers(stamp)
+    }
+
     /// The entry only remembers increments that were removed: another remove changes nothing of it.
     var isRemoveAlone: Bool {
         if kind == .counter { return !counterExists && !hasDeadline }

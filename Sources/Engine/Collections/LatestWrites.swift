@@ -42,6 +42,7 @@ extension UnsafeMutablePointer<Collection> {
     @inline(__always)
     func noteWritten(_ hash: UInt64) {
         if pointee.latestWrites != nil { addToLatestWrites(hash) }
+        if pointee.clearIndex != nil { addToClearIndex(hash) }
     }
 
     @inline(never)

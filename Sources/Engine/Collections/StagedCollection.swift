@@ -44,6 +44,7 @@ final class StagedCollection {
         collection.pointee.order = cells.pointee.order
         cells.pointee.order = order
         collection.forgetLatestWrites()
+        collection.forgetClearIndex()
         if cells.pointee.mayHaveDeadline { collection.pointee.mayHaveDeadline = true }
         // A sweep that has passed meanwhile has not seen these deadlines.
         if collection.pointee.table.volatileCount > 0 { partition.pointee.earliestDeadlineMilliseconds = 0 }

@@ -63,6 +63,7 @@ extension Partition {
         collection.pointee.isFlushed = true
         setAside(collection.table, collection.pointee.database, &context)
         emptyOrder(of: collection)
+        collection.forgetClearIndex()
     }
 
     private mutating func setAside(

@@ -45,11 +45,9 @@ extension Partition {
         return true
     }
 
-    /// Nothing is remembered of removes that came early, and this frame's remove nothing that is still to come.
     @inline(__always)
     private func admitsFastMerge(_ frame: borrowing FrameContext) -> Bool {
-        !isSole && receiver.pendingClears.isEmpty && receiver.deferred.isEmpty && receiver.faults.isEmpty
-            && frame.stamp > settleCut && frame.isCovered(by: receiver.versions)
+        !isSole && receiver.faults.isEmpty && frame.stamp > settleCut
     }
 
     @inline(__always)
@@ -57,7 +55,40 @@ extension Partition {
         _ record: PlainRecord, _ frame: borrowing FrameContext, _ context: inout ExecutionContext
     ) -> Bool {
         if record.place.part == .whole || record.place.groupName != nil { return false }
-        return withHandle(of: record, &context) { key in
+        guard receiver.pendingClears.isEmpty, frame.isCovered(by: receiver.versions) else {
+            return takeOutOfOrder(record, frame, &context)
+        }
+        return applyToCell(record, frame, &context)
+    }
+
+    /// The record, or an earlier remove, has overtaken a write of a third node. With links of unequal delay that is the
+    /// usual case, so it does not go the general way either.
+    @inline(never)
+    private mutating func takeOutOfOrder(
+        _ record: PlainRecord, _ frame: borrowing FrameContext, _ context: inout ExecutionContext
+    ) -> Bool {
+        let key = DatabaseKey(record.place)
+        var record = record
+        if record.setsBase || record.increments, receiver.pendingClears.covers(frame.stamp, of: key) {
+            guard record.clears, !record.increments, record.resetCount == 0 else { return false }
+            // The value has been removed already. The record still removes what it replaced.
+            record = PlainRecord(record.place)
+            record.clears = true
+        }
+        let onlyRemoves = record.clears && !record.setsBase && !record.increments
+        let findsNothing = onlyRemoves && record.resetCount == 0 && record.place.isInCollection
+            && findCollection(of: record.place) == nil
+        guard findsNothing || applyToCell(record, frame, &context) else { return false }
+        if onlyRemoves { returns.hasRemoval = true }
+        if record.clears, !frame.isCovered(by: receiver.versions) { receiver.pendingClears.insert(copy frame, of: key) }
+        return true
+    }
+
+    @inline(__always)
+    private mutating func applyToCell(
+        _ record: PlainRecord, _ frame: borrowing FrameContext, _ context: inout ExecutionContext
+    ) -> Bool {
+        withHandle(of: record, &context) { key in
             guard key.apply(record, frame.stamp, frame, key.slot) else { return false }
             key.announceChange()
             return true

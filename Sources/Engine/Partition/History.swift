@@ -28,8 +28,8 @@ extension Partition {
     /// Looks at every key: not for the hot path.
     public var history: History {
         var history = History()
-        history.deferredKeys = receiver.deferred.sorted.count
-        history.pendingClears = receiver.pendingClears.sortedKeys.count + receiver.pendingClears.databaseClears.count
+        history.deferredKeys = receiver.deferred.keyCount
+        history.pendingClears = receiver.pendingClears.count
         history.waitingKeys = unsettled.count + waitingCounters.count
         for database in 0..<databaseCount {
             var position: UInt64? = 0

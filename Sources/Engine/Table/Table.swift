@@ -140,9 +140,7 @@ struct Table: ~Copyable {
 
     @inline(__always)
     private func bucket(for hash: UInt64) -> Bucket? {
-        #if DEBUG
-            a2_visits().pointee += 1
-        #endif
+        countVisit()
         guard let buckets else { return nil }
         if let oldBuckets {
             let old = Self.index(hash, oldBucketCount)

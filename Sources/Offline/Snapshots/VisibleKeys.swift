@@ -92,8 +92,7 @@ enum VisibleKeys {
         var reader: StateReader
         do throws(StateFailure) { reader = try StateReader(state) } catch { throw .state(error, partition: partition) }
         let pending = reader.head.context
-        losses.pendingRemoves += pending.deferred.sorted.count + pending.pendingClears.sortedKeys.count
-        losses.pendingRemoves += pending.pendingClears.databaseClears.count
+        losses.pendingRemoves += pending.deferred.keyCount + pending.pendingClears.count
         while true {
             let item: StateReader.Item?
             do throws(StateFailure) { item = try reader.next() } catch { throw .state(error, partition: partition) }

@@ -1,0 +1,59 @@
+/// Items that each wait for a version vector to cover one stamp.
+///
+/// Each replica has a binary min-heap, so finding the items that are due does not depend on how many others wait.
+import Base
+
+public struct StampQueue<Item: Sendable>: Sendable {
+    private struct Heap {
+        let replica: Replica
+        var items: [(stamp: Stamp, item: Item)] = []
+
+        mutating func insert(_ item: Item, _ stamp: Stamp) {
+            var place = items.count
+            items.append((stamp, item))
+            while place > 0, items[(place - 1) / 2].stamp > stamp {
+                items.swapAt(place, (place - 1) / 2)
+                place = (place - 1) / 2
+            }
+        }
+
+        mutating func removeFirst() -> (stamp: Stamp, item: Item) {
+            items.swapAt(0, items.count - 1)
+            let first = items.removeLast()
+            var place = 0
+            while 2 * place + 1 < items.count {
+                var child = 2 * place + 1
+                if child + 1 < items.count, items[child + 1].stamp < items[child].stamp { child += 1 }
+                if items[child].stamp >= items[place].stamp { break }
+                items.swapAt(place, child)
+                place = child
+            }
+            return first
+        }
+    }
+
+    /// None is empty.
+    private var heaps: [Heap] = []
+    public private(set) var count = 0
+
+    public init() {}
+
+    /// The lowest stamp of all replicas.
+    public var earliest: Stamp? { heaps.lazy.map { $0.items[0].stamp }.min() }
+
+    public mutating func insert(_ item: Item, awaiting stamp: Stamp) {
+        let index = heaps.firstIndex { $0.replica == stamp.replica } ?? heaps.count
+        if index == heaps.count { heaps.append(Heap(replica: stamp.replica)) }
+        heaps[index].insert(item, stamp)
+        count += 1
+    }
+
+    /// Removes one item whose stamp is covered. With a stamp, `covers` must also accept the earlier ones of its replica.
+    public mutating func pop(where covers: (Stamp) -> Bool) -> (stamp: Stamp, item: Item)? {
+        guard let index = heaps.firstIndex(where: { covers($0.items[0].stamp) }) else { return nil }
+        let first = heaps[index].removeFirst()
+        if heaps[index].items.isEmpty { heaps.remove(at: index) }
+        count -= 1
+        return first
+    }
+}

@@ -1,0 +1,85 @@
+/// The cells of a collection by the stamp of their write, so that a peer's clear finds the cells that it covers.
+///
+/// A queue is cleared each time it runs empty. A node that has a backlog of jobs which the clearing node had not seen would
+/// walk that backlog for every job. The first clear that leaves many cells builds this index, and later ones use it.
+import Base
+import CRDT
+
+struct ClearIndex {
+    /// Hashes of cells with one plain value. An item is stale if its cell has another stamp by now.
+    var plain = StampQueue<UInt64>()
+    /// Hashes of cells that the next clear has to look at: those written since the last, and those with a history.
+    var unsorted: [UInt64] = []
+
+    /// A walk of fewer cells costs less than keeping an index.
+    static let cellsMin = 32
+}
+
+extension UnsafeMutablePointer<Collection> {
+    @inline(never)
+    func addToClearIndex(_ hash: UInt64) {
+        guard let index = pointee.clearIndex else { return }
+        // By now these writes have paid for another walk.
+        if index.pointee.unsorted.count + index.pointee.plain.count > 3 * pointee.table.count {
+            return forgetClearIndex()
+        }
+        index.pointee.unsorted.append(hash)
+    }
+
+    func keepClearIndex(_ index: ClearIndex) {
+        forgetClearIndex()
+        pointee.clearIndex = .allocate(capacity: 1)
+        pointee.clearIndex?.initialize(to: index)
+    }
+
+    func forgetClearIndex() {
+        pointee.clearIndex?.deinitialize(count: 1)
+        pointee.clearIndex?.deallocate()
+        pointee.clearIndex = nil
+    }
+}
+
+extension Partition {
+    /// The cells that a clear may change, and the earliest stamp of the others. Nil where a walk is needed, or cheaper.
+    func indexedCells(
+        of collection: UnsafeMutablePointer<Collection>, clearedBy frame: FrameContext
+    ) -> (affected: [DatabaseKey], earliestKept: Stamp?)? {
+        guard let index = collection.pointee.clearIndex else { return nil }
+        var affected: [DatabaseKey] = []
+        var withHistory: [UInt64] = []
+        for hash in Set(index.pointee.unsorted).sorted() {
+            forEachElement(of: collection, hash) { slot in
+                guard slot.entry.isUnsettled else { return index.pointee.plain.insert(hash, awaiting: slot.entry.stamp) }
+                if slot.entry.isRemoveAlone { return }
+                withHistory.append(hash)
+                affected.append(DatabaseKey(collection.place(of: slot)))
+            }
+        }
+        index.pointee.unsorted = withHistory
+        // Unhooking the whole table is cheaper than removing most of its cells one by one.
+        let affectedMax = affected.count + collection.pointee.table.count / 4 + ClearIndex.cellsMin
+        while let (stamp, hash) = index.pointee.plain.pop(where: { $0 < frame.stamp && frame.covers($0) }) {
+            forEachElement(of: collection, hash) { slot in
+                if slot.entry.stamp == stamp { affected.append(DatabaseKey(collection.place(of: slot))) }
+            }
+            guard affected.count <= affectedMax else {
+                collection.forgetClearIndex()
+                return nil
+            }
+        }
+        if let deadline = collection.deadlineCell { affected.append(DatabaseKey(collection.place(of: deadline))) }
+        return (affected, index.pointee.plain.earliest)
+    }
+
+    private func forEachElement(
+        of collection: UnsafeMutablePointer<Collection>, _ hash: UInt64, _ body: (SlotPosition) -> Void
+    ) {
+        var seen: [UnsafeMutableRawPointer] = []
+        while let slot = collection.pointee.table.find(
+            hash, where: { self.hash(of: $0.key) == hash && !seen.contains($0.address) })
+        {
+            seen.append(slot.entry.address)
+            body(slot)
+        }
+    }
+}
