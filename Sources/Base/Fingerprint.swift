@@ -25,13 +25,8 @@ public struct Fingerprint {
     /// Bytes as they are; where fields of varying length follow each other, put their lengths first.
     public mutating func combine(_ bytes: ByteView) {
         var at = 0
-        while at < bytes.count, length & 7 != 0 {
-            combine(byte: bytes[at])
-            at += 1
-        }
         while at + 8 <= bytes.count {
-            absorb(UInt64(littleEndian: bytes.word64(at: at)))
-            length += 8
+            combine(UInt64(littleEndian: bytes.word64(at: at)))
             at += 8
         }
         while at < bytes.count {
@@ -40,15 +35,12 @@ public struct Fingerprint {
         }
     }
 
+    @inline(__always)
     public mutating func combine(_ number: UInt64) {
-        if length & 7 == 0 {
-            absorb(number)
-            length += 8
-            return
-        }
-        for shift in stride(from: UInt64(0), to: 64, by: 8) {
-            combine(byte: UInt8(truncatingIfNeeded: number >> shift))
-        }
+        let filledBits = UInt64(length & 7) * 8
+        absorb(tail | number << filledBits)
+        tail = number >> (64 - filledBits)
+        length += 8
     }
 
     private mutating func combine(byte: UInt8) {

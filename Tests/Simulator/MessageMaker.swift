@@ -96,7 +96,7 @@ public struct MessageMaker {
 
     mutating func digestRequest() -> DigestRequest {
         let levels: [DigestRequest.Level] = [
-            .partitions, .buckets(partition: random.below(256)),
+            .partitions(isPaced: true), .partitions(isPaced: false), .buckets(partition: random.below(256)),
             .keys(partition: random.below(256), bucket: random.below(64)),
             .ranges(.init(database: 0, key: [107], count: 3 + random.below(300), wanted: Array(0..<random.below(3)))),
         ]

@@ -92,7 +92,9 @@ public enum ReplicationPage {
                 + "Else the versions of "
                 + "all 256 partitions are compared, and of those that lead only keys changed since are sent, with "
                 + "hashes of names so that deletions show. Where versions are equal, every repair-interval seconds "
-                + "and at A2.SYNC, fingerprints of the data are compared, down to single keys."
+                + "and at A2.SYNC, fingerprints of the data are compared, down to single keys. Only partitions that have "
+                + "changed are fingerprinted again. The periodic comparison uses about 1% of a core, so with millions of keys "
+                + "it takes minutes; A2.SYNC runs at full speed. Neither delays replication."
         ),
     ]
 

@@ -5,14 +5,11 @@ import Engine
 import Replication
 
 extension Executor {
-    /// Holds the partition for one slice at a time.
-    func complete(_ survey: inout PartitionSurvey, _ partition: Int) {
-        var isOver = false
-        while !isOver {
-            lending.acquire(partition)
-            isOver = survey.advance(partitions[partition], stepsMax: 1024)
-            lending.handOver(partition)
-        }
+    /// Holds the partition for one slice. Returns whether the survey is over.
+    func advance(_ survey: inout PartitionSurvey, _ partition: Int) -> Bool {
+        lending.acquire(partition)
+        defer { lending.handOver(partition) }
+        return survey.advance(partitions[partition], stepsMax: 1024)
     }
 
     func writeKeyStates(

@@ -1,24 +1,20 @@
-/// Looking for what should not be there: keys that differ although both sides have applied the same writes.
+/// Anti-entropy: finds keys that differ although both nodes have applied the same writes.
 ///
-/// The downstream asks for fingerprints of all partitions; where they differ under equal versions, for those of
-/// the partition's buckets, then of the bucket's keys, and then it exchanges the states of exactly the keys that
-/// differ. Of two states the later one stays, on both sides. A difference under unequal versions is a write on
-/// its way. No step remembers another: every answer says what it is about.
+/// The downstream asks for fingerprints of all partitions. Where they differ under equal versions, it asks for those of the
+/// partition's buckets, then of a bucket's keys, and then exchanges the states of the keys that differ. The later state stays
+/// on both sides. A difference under unequal versions is a write in flight. Every answer names its subject, so no step
+/// depends on an earlier one.
 ///
 /// A large collection takes one more step: the sums of ranges of its cells, and the states of the ranges that differ.
+/// Each step needs a `PartitionSurvey`, which `SurveyScheduler` runs in slices.
 import Base
 import Commands
 import Engine
 import Replication
 
-struct DigestComparison {
-    var rounds: UInt64 = 0
-    var nextRequest: UInt64 = 1
-
-    /// A range costs four bytes, and its cells if it differs.
-    static let cellsPerRange = 64
-    static let cellsOfWholeKeyMax = 256
-}
+/// A range costs four bytes, and its cells if it differs.
+private let cellsPerRange = 64
+private let cellsOfWholeKeyMax = 256
 
 extension Int64 {
     /// Keys about to expire are left out on both sides; whole minutes, so that sums can be kept for a while.
@@ -28,6 +24,39 @@ extension Int64 {
 /// What stands in front of every answer.
 private enum Level: UInt8 {
     case partitions, buckets, keys, ranges
+
+    /// Reads the fields that name the subject of an answer. Nil if they are invalid.
+    func subject(_ reader: inout ByteReader) -> (DigestRequest.Level, partition: Int)? {
+        if self == .ranges {
+            let (database, key) = (reader.byte(), reader.lengthPrefixed().array)
+            let ranges = DigestRequest.Ranges(database: database, key: key, count: (reader.remaining - 8) / 4)
+            return 1...DigestRequest.Ranges.countMax ~= ranges.count ? (.ranges(ranges), ranges.partition) : nil
+        }
+        let partition = Int(clamping: reader.varint())
+        let bucket = self == .keys ? Int(clamping: reader.varint()) : 0
+        guard partition < Slots.partitionCount, bucket < Slots.perPartition else { return nil }
+        switch self {
+        case .buckets: return (.buckets(partition: partition), partition)
+        case .keys: return (.keys(partition: partition, bucket: bucket), partition)
+        case .partitions, .ranges: return (.partitions(isPaced: false), partition)
+        }
+    }
+}
+
+/// The sums of the partitions that one turn has surveyed, grouped into messages.
+private struct RoundAnswers {
+    private(set) var batches: [(link: Int, expiry: Int64, sums: [UInt8])] = []
+
+    mutating func add(_ job: SurveyScheduler.Job) {
+        let expiry = job.expiryUnixMilliseconds
+        let index = batches.firstIndex { $0.link == job.link && $0.expiry == expiry } ?? batches.count
+        if index == batches.count { batches.append((job.link, expiry, [])) }
+        var sum = ByteBuffer(capacity: 32)
+        sum.append(varint: job.partition)
+        sum.append(littleEndian: job.survey.digest.versions)
+        sum.append(littleEndian: job.survey.digest.sum)
+        batches[index].sums += sum.view.raw
+    }
 }
 
 extension Replicator {
@@ -40,16 +69,16 @@ extension Replicator {
             guard settings.timing.antiEntropyMilliseconds > 0,
                 link.receiving.nextDigestMilliseconds <= now.monotonicMilliseconds
             else { continue }
-            startComparison(link, now)
+            startComparison(link, isPaced: true, now)
         }
     }
 
-    /// Also what A2.SYNC asks for.
-    func startComparison(_ link: PeerLink, _ now: Moment) {
+    /// A2.SYNC asks for one that is not paced.
+    func startComparison(_ link: PeerLink, isPaced: Bool, _ now: Moment) {
         link.receiving.nextDigestMilliseconds = now.monotonicMilliseconds + settings.timing.antiEntropyMilliseconds
-        comparison.rounds &+= 1
+        surveys.noteRoundStarted()
         link.send(.versionsRequest)
-        ask(.partitions, expiry: comparable(now.unixMilliseconds.nearFutureMinute), link)
+        ask(.partitions(isPaced: isPaced), expiry: comparable(now.unixMilliseconds.nearFutureMinute), link)
     }
 
     /// A time that both sides can speak of: what expired up to the settle cut may have been forgotten, by one of them
@@ -59,8 +88,7 @@ extension Replicator {
     }
 
     private func ask(_ level: DigestRequest.Level, expiry: Int64, _ link: PeerLink) {
-        let request = comparison.nextRequest
-        comparison.nextRequest += 1
+        let request = surveys.makeRequestNumber()
         link.send(.digestRequest(DigestRequest(request: request, expiryUnixMilliseconds: expiry, level: level)))
     }
 
@@ -69,72 +97,116 @@ extension Replicator {
         settings.cluster.withBytes { Fingerprint.key(named: $0) }
     }
 
-    private func survey(_ subject: PartitionSurvey.Subject, _ partition: Int, _ expiry: Int64) -> PartitionSurvey {
-        var survey = PartitionSurvey(subject, before: expiry, key: clusterKey)
-        executor.complete(&survey, partition)
-        return survey
+    // MARK: surveys
+
+    private func job(
+        _ purpose: SurveyScheduler.Purpose, _ level: DigestRequest.Level, partition: Int, expiry: Int64, link: Int
+    ) -> SurveyScheduler.Job {
+        SurveyScheduler.Job(
+            link: link, partition: partition, expiryUnixMilliseconds: expiry, purpose: purpose,
+            survey: PartitionSurvey(level.subject, before: expiry, key: clusterKey))
     }
 
-    private func survey(_ ranges: DigestRequest.Ranges, _ expiry: Int64) -> PartitionSurvey {
-        survey(
-            .ranges(database: Int(ranges.database), key: ranges.key, count: ranges.count, wanted: Set(ranges.wanted)),
-            ranges.partition, expiry)
+    /// Does one turn's share of the surveys.
+    func advanceSurveys(_ now: Moment) {
+        var left = SurveyScheduler.stepsPerTurn
+        var sums = RoundAnswers()
+        while left > 0, var job = surveys.takeJob() ?? nextJobOfRound(now) {
+            let before = job.survey.stepCount
+            let isOver = executor.advance(&job.survey, job.partition)
+            left -= job.survey.stepCount - before + 1
+            surveys.charge(steps: job.survey.stepCount - before)
+            guard isOver else {
+                surveys.resume(job)
+                continue
+            }
+            // The settle cut may have passed the expiry meanwhile, and expired keys are gone then.
+            guard let link = link(job.link), job.survey.digest.versions != 0,
+                stability.settleCut.unixMilliseconds < job.expiryUnixMilliseconds
+            else { continue }
+            switch job.purpose {
+            case .round: sums.add(job)
+            case .answer(let request, let level): answer(request, level, with: job, link)
+            case .compare(let level, let versions, let theirs):
+                if job.survey.digest.versions == versions { theirs.withView { compare(level, job, with: $0, link) } }
+            }
+        }
+        for batch in sums.batches {
+            guard let link = link(batch.link) else { continue }
+            reply(.partitions, request: 0, expiry: batch.expiry, link) { $0.append(batch.sums) }
+        }
+    }
+
+    private func nextJobOfRound(_ now: Moment) -> SurveyScheduler.Job? {
+        surveys.takeRoundStep(now).map {
+            job(
+                .round, .partitions(isPaced: $0.isPaced), partition: $0.nextPartition,
+                expiry: comparable($0.expiryUnixMilliseconds), link: $0.link)
+        }
     }
 
     // MARK: answering
 
     func answer(_ request: DigestRequest, _ link: PeerLink) {
-        if case .ranges(let ranges) = request.level, !ranges.wanted.isEmpty { return sendStates(of: ranges, link) }
-        let output = link.bulk.waiting
-        let mark = output.pointee.beginReply(.digestReply, request: request.request)
-        let expiry = comparable(request.expiryUnixMilliseconds)
-        output.pointee.append(zigzag: expiry)
+        let partition: Int
         switch request.level {
-        case .partitions:
-            output.pointee.append(Level.partitions.rawValue)
-            for partition in 0..<Slots.partitionCount {
-                let digest = survey(.buckets, partition, expiry).digest
-                guard digest.versions != 0 else { continue }
-                output.pointee.append(varint: partition)
-                output.pointee.append(littleEndian: digest.versions)
-                output.pointee.append(littleEndian: digest.sum)
-            }
-        case .buckets(let partition):
-            let digest = survey(.buckets, partition, expiry).digest
-            output.pointee.append(Level.buckets.rawValue)
-            output.pointee.append(varint: partition)
-            output.pointee.append(littleEndian: digest.versions)
-            for sum in digest.buckets { output.pointee.append(littleEndian: sum) }
-        case .keys(let partition, let bucket):
-            output.pointee.append(Level.keys.rawValue)
-            output.pointee.append(varint: partition)
-            output.pointee.append(varint: bucket)
-            let found = survey(.keys(bucket: bucket), partition, expiry)
-            output.pointee.append(littleEndian: found.digest.versions)
-            for key in found.keys {
-                key.name.withView { output.pointee.appendKeyName(database: UInt8(key.database), $0) }
-                output.pointee.append(littleEndian: key.fingerprint)
-                output.pointee.append(littleEndian: key.modified.rawValue)
-            }
-        case .ranges(let ranges):
-            let found = survey(ranges, expiry)
-            output.pointee.append(Level.ranges.rawValue)
-            ranges.key.withView { output.pointee.appendKeyName(database: ranges.database, $0) }
-            output.pointee.append(littleEndian: found.digest.versions)
-            for sum in found.ranges { output.pointee.append(littleEndian: sum) }
+        case .partitions(let isPaced):
+            return surveys.begin(
+                .init(link: link.number, expiryUnixMilliseconds: request.expiryUnixMilliseconds, isPaced: isPaced))
+        case .buckets(let named), .keys(let named, _): partition = named
+        case .ranges(let ranges): partition = ranges.partition
         }
+        surveys.add(
+            job(
+                .answer(request: request.request, request.level), request.level, partition: partition,
+                expiry: comparable(request.expiryUnixMilliseconds), link: link.number))
+    }
+
+    private func reply(
+        _ level: Level, request: UInt64, expiry: Int64, _ link: PeerLink, _ body: (inout ByteBuffer) -> Void
+    ) {
+        let output = link.bulk.waiting
+        let mark = output.pointee.beginReply(.digestReply, request: request)
+        output.pointee.append(zigzag: expiry)
+        output.pointee.append(level.rawValue)
+        body(&output.pointee)
         output.pointee.endMessage(mark)
     }
 
-    private func sendStates(of ranges: DigestRequest.Ranges, _ link: PeerLink) {
-        let found = survey(ranges, .min)
-        guard found.digest.versions != 0 else { return }
-        let output = link.bulk.waiting
-        let mark = output.pointee.beginReply(.keyStates, request: 0)
-        output.pointee.append(varint: ranges.partition)
-        output.pointee.append(found.states)
-        output.pointee.endMessage(mark)
-        link.bulk.tellsUpTo = node.window.end
+    private func answer(_ request: UInt64, _ level: DigestRequest.Level, with job: SurveyScheduler.Job, _ link: PeerLink) {
+        let (found, expiry) = (job.survey, job.expiryUnixMilliseconds)
+        switch level {
+        case .partitions: preconditionFailure("a round is answered in batches")
+        case .buckets:
+            reply(.buckets, request: request, expiry: expiry, link) { output in
+                output.append(varint: job.partition)
+                output.append(littleEndian: found.digest.versions)
+                for sum in found.digest.buckets { output.append(littleEndian: sum) }
+            }
+        case .keys(_, let bucket):
+            reply(.keys, request: request, expiry: expiry, link) { output in
+                output.append(varint: job.partition)
+                output.append(varint: bucket)
+                output.append(littleEndian: found.digest.versions)
+                for key in found.keys {
+                    key.name.withView { output.appendKeyName(database: UInt8(key.database), $0) }
+                    output.append(littleEndian: key.fingerprint)
+                }
+            }
+        case .ranges(let ranges) where ranges.wanted.isEmpty:
+            reply(.ranges, request: request, expiry: expiry, link) { output in
+                ranges.key.withView { output.appendKeyName(database: ranges.database, $0) }
+                output.append(littleEndian: found.digest.versions)
+                for sum in found.ranges { output.append(littleEndian: sum) }
+            }
+        case .ranges:
+            let output = link.bulk.waiting
+            let mark = output.pointee.beginReply(.keyStates, request: 0)
+            output.pointee.append(varint: job.partition)
+            output.pointee.append(found.states)
+            output.pointee.endMessage(mark)
+            link.bulk.tellsUpTo = node.window.end
+        }
     }
 
     func answerKeyStates(_ link: PeerLink, request: UInt64, partition: Int, _ keys: KeyNames) {
@@ -152,50 +224,48 @@ extension Replicator {
     func receiveDigests(_ link: PeerLink, request: UInt64, _ body: ByteView, _ now: Moment) {
         var reader = ByteReader(body)
         let expiry = reader.zigzag()
-        switch Level(rawValue: reader.byte()) {
-        case .partitions: comparePartitions(link, &reader, expiry)
-        case .buckets: compareBuckets(link, &reader, expiry)
-        case .keys: compareKeys(link, &reader, expiry)
-        case .ranges: compareRanges(link, &reader, expiry)
-        case nil: reader.fail()
+        let level = Level(rawValue: reader.byte())
+        repeat {
+            guard let (subject, partition) = level?.subject(&reader) else {
+                return fail(link, "a digest that cannot be read")
+            }
+            let versions = reader.littleEndian(UInt64.self)
+            let sums = reader.view(level == .partitions ? MemoryLayout<UInt128>.size : reader.remaining)
+            guard reader.isValid else { return fail(link, "a digest that cannot be read") }
+            // Under unequal versions a difference means nothing, so the survey is not worth starting.
+            guard PartitionDigest.name(of: executor.versions(partition), key: clusterKey) == versions else { continue }
+            surveys.add(
+                job(
+                    .compare(subject, versions: versions, sums: sums.array), subject, partition: partition,
+                    expiry: expiry, link: link.number))
+        } while !reader.isAtEnd
+    }
+
+    /// Both sides have surveyed the same versions.
+    private func compare(_ level: DigestRequest.Level, _ job: SurveyScheduler.Job, with sums: ByteView, _ link: PeerLink) {
+        var reader = ByteReader(sums)
+        let (here, partition, expiry) = (job.survey, job.partition, job.expiryUnixMilliseconds)
+        switch level {
+        case .partitions:
+            if here.digest.sum != reader.littleEndian(UInt128.self) {
+                ask(.buckets(partition: partition), expiry: expiry, link)
+            }
+        case .buckets:
+            for (bucket, sum) in here.digest.buckets.enumerated() where sum != reader.littleEndian(UInt128.self) {
+                if reader.isValid { ask(.keys(partition: partition, bucket: bucket), expiry: expiry, link) }
+            }
+        case .keys: compareKeys(job, &reader, link)
+        case .ranges(var ranges):
+            ranges.wanted = here.ranges.indices.filter { here.ranges[$0] != reader.littleEndian(UInt32.self) }
+            guard !ranges.wanted.isEmpty else { break }
+            ask(.ranges(ranges), expiry: expiry, link)
+            answer(DigestRequest(request: 0, expiryUnixMilliseconds: expiry, level: .ranges(ranges)), link)
         }
         if !reader.isValid { fail(link, "a digest that cannot be read") }
     }
 
-    private func comparePartitions(_ link: PeerLink, _ reader: inout ByteReader, _ expiry: Int64) {
-        while reader.isValid, !reader.isAtEnd {
-            let partition = Int(truncatingIfNeeded: reader.varint())
-            let versions = reader.littleEndian(UInt64.self)
-            let sum = reader.littleEndian(UInt128.self)
-            guard reader.isValid, 0..<Slots.partitionCount ~= partition else { return reader.fail() }
-            let here = survey(.buckets, partition, expiry).digest
-            if here.versions == versions, here.sum != sum { ask(.buckets(partition: partition), expiry: expiry, link) }
-        }
-    }
-
-    private func compareBuckets(_ link: PeerLink, _ reader: inout ByteReader, _ expiry: Int64) {
-        let partition = Int(truncatingIfNeeded: reader.varint())
-        let versions = reader.littleEndian(UInt64.self)
-        guard reader.isValid, 0..<Slots.partitionCount ~= partition else { return reader.fail() }
-        let here = survey(.buckets, partition, expiry).digest
-        for bucket in 0..<Slots.perPartition {
-            let sum = reader.littleEndian(UInt128.self)
-            guard reader.isValid else { return }
-            if versions != 0, here.versions == versions, here.buckets[bucket] != sum {
-                ask(.keys(partition: partition, bucket: bucket), expiry: expiry, link)
-            }
-        }
-    }
-
-    private func compareKeys(_ link: PeerLink, _ reader: inout ByteReader, _ expiry: Int64) {
-        let partition = Int(truncatingIfNeeded: reader.varint())
-        let bucket = Int(truncatingIfNeeded: reader.varint())
-        let versions = reader.littleEndian(UInt64.self)
-        guard reader.isValid, 0..<Slots.partitionCount ~= partition, 0..<Slots.perPartition ~= bucket else {
-            return reader.fail()
-        }
-        let found = survey(.keys(bucket: bucket), partition, expiry)
-        let here = found.keys
+    private func compareKeys(_ job: SurveyScheduler.Job, _ reader: inout ByteReader, _ link: PeerLink) {
+        let here = job.survey.keys
         var byName: [DatabaseKeyName: UInt128] = [:]
         for key in here { byName[DatabaseKeyName(database: key.database, name: key.name)] = key.fingerprint }
         var differing: [DatabaseKeyName] = []
@@ -203,7 +273,6 @@ extension Replicator {
             let database = Int(reader.byte())
             let name = DatabaseKeyName(database: database, name: reader.lengthPrefixed().array)
             let fingerprint = reader.littleEndian(UInt128.self)
-            _ = reader.littleEndian(UInt64.self)
             guard reader.isValid else { return }
             if byName.removeValue(forKey: name) != fingerprint { differing.append(name) }
         }
@@ -212,29 +281,19 @@ extension Replicator {
             let name = DatabaseKeyName(database: key.database, name: key.name)
             if byName[name] != nil { differing.append(name) }
         }
-        guard !differing.isEmpty, versions != 0, found.digest.versions == versions else { return }
-        report(differing, partition, link)
-        for key in here where key.cellCount > DigestComparison.cellsOfWholeKeyMax {
+        guard !differing.isEmpty else { return }
+        report(differing, job.partition, link)
+        for key in here where key.cellCount > cellsOfWholeKeyMax {
             guard let index = differing.firstIndex(of: DatabaseKeyName(database: key.database, name: key.name)) else {
                 continue
             }
             differing.remove(at: index)
-            let count = min(key.cellCount / DigestComparison.cellsPerRange, DigestRequest.Ranges.countMax)
-            ask(.ranges(.init(database: UInt8(key.database), key: key.name, count: count)), expiry: expiry, link)
+            let count = min(key.cellCount / cellsPerRange, DigestRequest.Ranges.countMax)
+            ask(
+                .ranges(.init(database: UInt8(key.database), key: key.name, count: count)),
+                expiry: job.expiryUnixMilliseconds, link)
         }
-        if !differing.isEmpty { exchange(differing, partition, link) }
-    }
-
-    private func compareRanges(_ link: PeerLink, _ reader: inout ByteReader, _ expiry: Int64) {
-        let (database, key) = (reader.byte(), reader.lengthPrefixed().array)
-        let versions = reader.littleEndian(UInt64.self)
-        var ranges = DigestRequest.Ranges(database: database, key: key, count: reader.remaining / 4)
-        guard reader.isValid, 1...DigestRequest.Ranges.countMax ~= ranges.count else { return reader.fail() }
-        let here = survey(ranges, expiry)
-        ranges.wanted = here.ranges.indices.filter { here.ranges[$0] != reader.littleEndian(UInt32.self) }
-        guard !ranges.wanted.isEmpty, versions != 0, here.digest.versions == versions else { return }
-        ask(.ranges(ranges), expiry: expiry, link)
-        sendStates(of: ranges, link)
+        if !differing.isEmpty { exchange(differing, job.partition, link) }
     }
 
     private func report(_ names: [DatabaseKeyName], _ partition: Int, _ link: PeerLink) {
@@ -250,8 +309,7 @@ extension Replicator {
 
     /// Sends our states of keys that differ, and asks for the peer's.
     private func exchange(_ names: [DatabaseKeyName], _ partition: Int, _ link: PeerLink) {
-        let request = comparison.nextRequest
-        comparison.nextRequest += 1
+        let request = surveys.makeRequestNumber()
         let output = link.bulk.waiting
         let mark = output.pointee.beginKeyStatesRequest(request: request, partition: partition)
         for name in names {
@@ -281,6 +339,17 @@ extension Replicator {
         // The next comparison finds them again.
         case .ahead: counters.heldAhead &+= 1
         case .malformed, .unknownVersion: fail(link, "states of keys that cannot be read")
+        }
+    }
+}
+
+extension DigestRequest.Level {
+    fileprivate var subject: PartitionSurvey.Subject {
+        switch self {
+        case .partitions, .buckets: .buckets
+        case .keys(_, let bucket): .keys(bucket: bucket)
+        case .ranges(let ranges):
+            .ranges(database: Int(ranges.database), key: ranges.key, count: ranges.count, wanted: Set(ranges.wanted))
         }
     }
 }

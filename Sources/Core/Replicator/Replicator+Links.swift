@@ -122,6 +122,7 @@ extension Replicator {
     /// Nothing more is to be expected of a link.
     private func forget(_ link: PeerLink) {
         repair.removeAll(link: link.number)
+        surveys.removeAll(link: link.number)
         forgetListeners(link)
         endLogService(link)
         guard let identity = link.peer else { return }

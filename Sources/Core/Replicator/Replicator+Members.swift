@@ -186,7 +186,7 @@ extension Replicator {
         switch request {
         case .sync(let number):
             for link in links where link.isEstablished && !link.isUpstream {
-                if number == nil || link.peer?.replica.node == number { startComparison(link, now) }
+                if number == nil || link.peer?.replica.node == number { startComparison(link, isPaced: false, now) }
             }
         case .link(let number, let policy): setPolicy(number, policy, now)
         case .expel(let number, let isForced, let isDead):

@@ -38,7 +38,7 @@ extension Replicator {
         report.bytesServedFromLog = counters.bytesServedFromLog
         report.keysRepaired = counters.keysRepaired
         report.divergedKeys = counters.divergedKeys
-        report.digestRounds = comparison.rounds
+        report.digestRounds = surveys.roundsStarted
         report.refusals = counters.refusals
         report.evictionWarning = watchEvictions(now)
         for other in members.replicas where other != replica {

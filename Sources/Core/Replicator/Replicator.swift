@@ -56,7 +56,7 @@ public final class Replicator<Lending: PartitionLending> {
 
     var held: HeldFrames
     var repair = RepairPlan()
-    var comparison = DigestComparison()
+    var surveys = SurveyScheduler()
     var eviction = EvictionWatch()
     /// The one of our directory under which we are known.
     var incarnation: UInt128
@@ -132,6 +132,7 @@ public final class Replicator<Lending: PartitionLending> {
         if now.monotonicMilliseconds >= pace.nextMilliseconds { beat(now) }
         settle()
         compareWhatIsDue(now)
+        advanceSurveys(now)
         askForStates(now)
         checkPast(now)
         checkStanding(now)
@@ -177,6 +178,7 @@ public final class Replicator<Lending: PartitionLending> {
             next = min(next, now.monotonicMilliseconds + 1)
         }
         if let due = repair.nextDueMilliseconds(after: now.monotonicMilliseconds) { next = min(next, due) }
+        if let due = surveys.nextMilliseconds(now) { next = min(next, due) }
         return max(next, now.monotonicMilliseconds)
     }
 

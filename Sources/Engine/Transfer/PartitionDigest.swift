@@ -12,6 +12,14 @@ public struct PartitionDigest: Equatable, Sendable {
     public var sum: UInt128 = 0
     /// By slot within the partition.
     public var buckets: [UInt128] = []
+
+    /// The value of `versions` for a version vector.
+    public static func name(of versions: Versions, key: (UInt64, UInt64)) -> UInt64 {
+        if versions.stamps.isEmpty { return 0 }
+        var fingerprint = Fingerprint(key: key)
+        for stamp in versions.stamps { fingerprint.combine(stamp.rawValue) }
+        return max(UInt64(truncatingIfNeeded: fingerprint.finish()), 1)
+    }
 }
 
 public struct KeyDigest: Equatable, Sendable {
@@ -23,20 +31,24 @@ public struct KeyDigest: Equatable, Sendable {
     public var cellCount = 0
 }
 
-/// The sums last worked out, and what they hold for.
+/// The sums that were computed last, and when they are valid.
 struct DigestCache {
     var versions = Versions()
     var digest: PartitionDigest?
     var key: (UInt64, UInt64) = (0, 0)
-    /// Nil if no cell had a deadline: then the time does not matter.
-    var beforeMilliseconds: Int64?
+    /// No cell expires within these Unix milliseconds, so the sums are the same for all of them.
+    var times = Int64.min...Int64.max
+    /// Counts the changes of data that the versions do not show, so that a survey under way notices them.
+    private(set) var invalidations = 0
 
     func digest(of versions: Versions, before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest? {
-        self.versions == versions && self.key == key && beforeMilliseconds ?? milliseconds == milliseconds
-            ? digest : nil
+        self.versions == versions && self.key == key && times.contains(milliseconds) ? digest : nil
     }
 
-    mutating func invalidate() { digest = nil }
+    mutating func invalidate() {
+        digest = nil
+        invalidations += 1
+    }
 }
 
 extension Partition {
@@ -91,9 +103,9 @@ extension Entry {
         if let deadline, deadline <= milliseconds { return nil }
         switch kind {
         case .integer:
-            return Array(String(integer).utf8).withView {
-                Fingerprint.ofString($0, place, deadline: deadline, key: clusterKey)
-            }
+            var text = ByteBuffer(capacity: 24)
+            text.append(decimal: integer)
+            return Fingerprint.ofString(text.view, place, deadline: deadline, key: clusterKey)
         case .shared:
             return Fingerprint.ofString(block.view, place, deadline: deadline, key: clusterKey)
         case .bytes, .general, .counter:

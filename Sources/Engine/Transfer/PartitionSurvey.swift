@@ -21,6 +21,8 @@ public struct PartitionSurvey {
     public private(set) var ranges: [UInt32] = []
     /// As `writeKeyStates` writes them.
     public private(set) var states: [UInt8] = []
+    /// The work so far: buckets, cells, and 256 bytes of a large value count one each.
+    public private(set) var stepCount = 0
 
     private let subject: Subject
     private let milliseconds: Int64
@@ -30,7 +32,9 @@ public struct PartitionSurvey {
     private var open = KeySum()
     private var openModified = Stamp.zero
     private var keyPlaces: [DatabaseKey: Int] = [:]
-    private var isTimeless = true
+    private var invalidations = 0
+    /// See `DigestCache.times`.
+    private var times = Int64.min...Int64.max
 
     /// Of the keys that are there at `before`, Unix milliseconds. `key` is the cluster's.
     public init(_ subject: Subject, before milliseconds: Int64, key: (UInt64, UInt64)) {
@@ -44,7 +48,7 @@ public struct PartitionSurvey {
     /// Looks at about so many buckets and cells. Returns whether the survey is over.
     public mutating func advance(_ partition: UnsafeMutablePointer<Partition>, stepsMax: Int) -> Bool {
         let present = partition.pointee.versions
-        if let versions, versions != present { return true }
+        if let versions, versions != present || invalidations != partition.pointee.digestCache.invalidations { return true }
         if versions == nil, case .buckets = subject,
             let kept = partition.pointee.digestCache.digest(of: present, before: milliseconds, key: clusterKey)
         {
@@ -52,17 +56,19 @@ public struct PartitionSurvey {
             return true
         }
         versions = present
-        var (cursor, left) = (cursor, stepsMax)
+        invalidations = partition.pointee.digestCache.invalidations
+        var (cursor, steps) = (cursor, 0)
         let subject = subject
-        while left > 0, !cursor.isAtEnd(partition) {
-            left -= 1
+        while steps < stepsMax, !cursor.isAtEnd(partition) {
+            steps += 1
             cursor.step(
                 partition, wants: { subject.includes($0, $1) },
                 { place, entry in
-                    left -= 1
+                    steps += 1 + entry.footprintBytes / 256
                     add(place, entry)
                 })
         }
+        stepCount += steps
         self.cursor = cursor
         guard cursor.isAtEnd(partition) else { return false }
         finish(partition, present)
@@ -70,7 +76,12 @@ public struct PartitionSurvey {
     }
 
     private mutating func add(_ place: CellPlace, _ entry: Entry) {
-        if entry.hasDeadline || place.part == .deadline { isTimeless = false }
+        if place.part == .deadline, let deadline = entry.collectionDeadline { noteChange(at: deadline) }
+        if entry.hasDeadline { noteChange(at: entry.deadlineMilliseconds) }
+        // Writes that outlive a deadline may have deadlines of their own.
+        if entry.hasDeadline, entry.isUnsettled, entry.deadlineMilliseconds <= milliseconds {
+            times = milliseconds...milliseconds
+        }
         if case .ranges(_, _, let count, let wanted) = subject {
             let range = Int(StateExport.nameHash(place, salt: clusterKey.0) % UInt64(count))
             if wanted.isEmpty {
@@ -93,6 +104,10 @@ public struct PartitionSurvey {
         openModified = max(openModified, entry.stamp)
     }
 
+    private mutating func noteChange(at deadline: Int64) {
+        times = times.clamped(to: deadline <= milliseconds ? deadline...Int64.max : Int64.min...deadline - 1)
+    }
+
     private mutating func closeKey() {
         guard open.isThere(at: milliseconds) else { return }
         let bucket = open.name.withView { Partition.digestBucket(of: $0) }
@@ -111,16 +126,13 @@ public struct PartitionSurvey {
 
     private mutating func finish(_ partition: UnsafeMutablePointer<Partition>, _ versions: Versions) {
         closeKey()
-        if !versions.stamps.isEmpty {
-            var fingerprint = Fingerprint(key: clusterKey)
-            for stamp in versions.stamps { fingerprint.combine(stamp.rawValue) }
-            digest.versions = max(UInt64(truncatingIfNeeded: fingerprint.finish()), 1)
-        }
+        digest.versions = PartitionDigest.name(of: versions, key: clusterKey)
         switch subject {
         case .buckets:
-            partition.pointee.digestCache = DigestCache(
-                versions: versions, digest: digest, key: clusterKey, beforeMilliseconds: isTimeless ? nil : milliseconds
-            )
+            partition.pointee.digestCache.versions = versions
+            partition.pointee.digestCache.digest = digest
+            partition.pointee.digestCache.key = clusterKey
+            partition.pointee.digestCache.times = times
         case .keys: break
         case .ranges:
             // The head comes last: its settle cut has to cover what has settled during the walk.

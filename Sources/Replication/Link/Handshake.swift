@@ -34,8 +34,8 @@ public enum HandshakeRole: Sendable {
 }
 
 public struct Handshake: Sendable {
-    public static let lowestProtocol: UInt8 = 8
-    public static let highestProtocol: UInt8 = 8
+    public static let lowestProtocol: UInt8 = 9
+    public static let highestProtocol: UInt8 = 9
 
     private enum State: Sendable {
         case start

@@ -308,7 +308,8 @@ public struct PartitionVersions: Equatable, Sendable {
 
 public struct DigestRequest: Equatable, Sendable {
     public enum Level: Equatable, Sendable {
-        case partitions
+        /// The periodic round is paced; that of A2.SYNC is not.
+        case partitions(isPaced: Bool)
         case buckets(partition: Int)
         case keys(partition: Int, bucket: Int)
         case ranges(Ranges)

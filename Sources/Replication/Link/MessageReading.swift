@@ -318,7 +318,8 @@ extension ByteReader {
         let expiry = zigzag()
         let level: DigestRequest.Level
         switch byte() {
-        case 0: level = .partitions
+        case 0: level = .partitions(isPaced: true)
+        case 4: level = .partitions(isPaced: false)
         case 1:
             guard let partition = partition() else { return nil }
             level = .buckets(partition: partition)

@@ -329,7 +329,7 @@ extension ByteBuffer {
         append(varint: digest.request)
         append(zigzag: digest.expiryUnixMilliseconds)
         switch digest.level {
-        case .partitions: append(UInt8(0))
+        case .partitions(let isPaced): append(UInt8(isPaced ? 0 : 4))
         case .buckets(let partition):
             append(UInt8(1))
             append(varint: partition)

@@ -1,0 +1,110 @@
+/// Decides which part of a digest comparison runs when.
+///
+/// Fingerprinting a large database takes seconds, on the thread that also applies frames and sends heartbeats. So the work is
+/// done in slices, one for each turn of that thread. The periodic round is also paced to about 1% of a core. It pauses
+/// between partitions and not inside one, because a write to the partition would void a paused survey.
+import Base
+import Engine
+import Replication
+
+struct SurveyScheduler {
+    /// The use of a finished survey.
+    enum Purpose {
+        /// The next partition of the link's `Round`.
+        case round
+        case answer(request: UInt64, DigestRequest.Level)
+        /// With the fields of the peer's answer that follow its versions.
+        case compare(DigestRequest.Level, versions: UInt64, sums: [UInt8])
+    }
+
+    struct Job {
+        let link: Int
+        let partition: Int
+        let expiryUnixMilliseconds: Int64
+        let purpose: Purpose
+        var survey: PartitionSurvey
+    }
+
+    /// A peer's request for the sums of all partitions.
+    struct Round {
+        let link: Int
+        let expiryUnixMilliseconds: Int64
+        let isPaced: Bool
+        var nextPartition = 0
+    }
+
+    /// A step is one bucket or one small cell, and takes about 0.2 µs.
+    static let stepsPerTurn = 4096
+    static let pacedStepsPerMillisecond = 40
+    /// A small database is compared without any pause.
+    private static let burstSteps = 250_000
+    /// Enough for every slot to differ on two links. The next round finds again what is dropped beyond that.
+    private static let jobsMax = 2 * Slots.partitionCount * Slots.perPartition
+
+    private(set) var roundsStarted: UInt64 = 0
+    private var lastRequest: UInt64 = 0
+    private var current: Job?
+    private var jobs: ArraySlice<Job> = []
+    private var rounds: [Round] = []
+    /// Steps that paced rounds may still take; negative while they pause.
+    private var creditSteps = burstSteps
+    private var creditedMilliseconds: Int64?
+
+    mutating func noteRoundStarted() { roundsStarted &+= 1 }
+
+    mutating func makeRequestNumber() -> UInt64 {
+        lastRequest &+= 1
+        return lastRequest
+    }
+
+    mutating func add(_ job: Job) {
+        if jobs.count < Self.jobsMax { jobs.append(job) }
+    }
+
+    /// A periodic round may take longer than its interval. It is not restarted then, or it would never reach the end.
+    mutating func begin(_ round: Round) {
+        if round.isPaced, rounds.contains(where: { $0.link == round.link }) { return }
+        rounds.removeAll { $0.link == round.link }
+        rounds.append(round)
+    }
+
+    mutating func removeAll(link: Int) {
+        if current?.link == link { current = nil }
+        jobs.removeAll { $0.link == link }
+        rounds.removeAll { $0.link == link }
+    }
+
+    /// The job to work on. An unfinished one goes back with `resume`.
+    mutating func takeJob() -> Job? { current.take() ?? jobs.popFirst() }
+
+    mutating func resume(_ job: Job) { current = job }
+
+    /// A round that may survey its `nextPartition` now. The rounds of several links take turns.
+    mutating func takeRoundStep(_ now: Moment) -> Round? {
+        let passed = now.monotonicMilliseconds - (creditedMilliseconds ?? now.monotonicMilliseconds)
+        creditedMilliseconds = now.monotonicMilliseconds
+        creditSteps = min(creditSteps + Int(passed) * Self.pacedStepsPerMillisecond, Self.burstSteps)
+        guard let index = rounds.firstIndex(where: { !$0.isPaced || creditSteps > 0 }) else { return nil }
+        let round = rounds.remove(at: index)
+        var rest = round
+        rest.nextPartition += 1
+        if rest.nextPartition < Slots.partitionCount { rounds.append(rest) }
+        return round
+    }
+
+    /// Surveys for comparisons count too: a peer's round makes this node do the same work.
+    mutating func charge(steps: Int) {
+        // Work that the operator asked for must not silence the periodic round for long.
+        creditSteps = max(creditSteps - steps, -Self.pauseMillisecondsMax * Self.pacedStepsPerMillisecond)
+    }
+
+    private static let pauseMillisecondsMax = 600_000
+
+    /// When there is work again; nil for never.
+    func nextMilliseconds(_ now: Moment) -> Int64? {
+        if current != nil || !jobs.isEmpty || rounds.contains(where: { !$0.isPaced }) { return now.monotonicMilliseconds }
+        if rounds.isEmpty { return nil }
+        let pause = creditSteps > 0 ? 0 : -creditSteps / Self.pacedStepsPerMillisecond + 1
+        return (creditedMilliseconds ?? now.monotonicMilliseconds) + Int64(pause)
+    }
+}
