@@ -162,3 +162,15 @@ extension RecordCodec {
         return PatchOperation(kind, offset: Int(offset), bytes: kind.hasBytes ? reader.lengthPrefixed().array : [])
     }
 }
+
+extension RecordCodec {
+    /// Whether any of a frame's records removes something and writes nothing in its place.
+    public static func containsRemoval(_ records: ByteView) -> Bool {
+        var reader = ByteReader(records)
+        while !reader.isAtEnd, let record = decode(&reader) {
+            guard case .key(_, let delta) = record else { return true }
+            if delta.clears, delta.base == nil, delta.increment == nil, delta.patches == nil { return true }
+        }
+        return false
+    }
+}

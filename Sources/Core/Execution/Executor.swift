@@ -139,9 +139,18 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         written.forEach { if !partitions[$0].pointee.draftStamp.isZero { count += 1 } }
         if count > 0 {
             let isLimited = node.memoryLimitBytes.load(ordering: .relaxed) > 0
+            // A peer applies the frames one by one, and the destination of a RENAME has to come before its source.
+            var (mixed, removing) = (PartitionSet(), PartitionSet())
             written.forEach {
-                frames.commit(partitions[$0], context, isGrouped: count > 1)
-                if isLimited { node.report(partitions[$0]) }
+                switch count > 1 ? partitions[$0].pointee.draftKind(&context.pointee) : .writes {
+                case .writes: commit($0, isGrouped: count > 1, isLimited: isLimited)
+                case .writesAndRemoves: mixed.insert($0)
+                case .removes: removing.insert($0)
+                }
+            }
+            if count > 1 {
+                mixed.forEach { commit($0, isGrouped: true, isLimited: isLimited) }
+                removing.forEach { commit($0, isGrouped: true, isLimited: isLimited) }
             }
             frames.endGroup()
         } else {
@@ -151,6 +160,12 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         if !served.isEmpty { postServed() }
         tellListeners(hasServed: serves)
         written.forEach { lending.release($0) }
+    }
+
+    @inline(__always)
+    private mutating func commit(_ index: Int, isGrouped: Bool, isLimited: Bool) {
+        frames.commit(partitions[index], context, isGrouped: isGrouped)
+        if isLimited { node.report(partitions[index]) }
     }
 
     @inline(__always)

@@ -48,7 +48,11 @@ struct FrameWriter: ~Copyable {
             dependencies: dependencies, hasAllDependencies: tellsAll, isElided: isElided,
             isGrouped: isGrouped, records: context.pointee.records.view, into: &header)
         if let large = large.take() {
-            if isGrouped { beginLargeGroup() }
+            if isGrouped {
+                beginLargeGroup()
+                // The frames of a group keep their order: see `commitHeld`.
+                appendPiece()
+            }
             window.append(header.view, beside: large, .ownLarge)
         } else if isGrouped {
             appendToGroup(context.pointee.records.view)

@@ -2,8 +2,13 @@
 /// cut promises. They wait here, each origin's in order of stamp, until it has arrived or been repaired: while the first
 /// of an origin cannot be applied, none behind it can, so only that one is looked at.
 ///
+/// The frames of a transaction that spans partitions are ordered too. One that removes something waits for the held frames
+/// of earlier transactions and of its own, so a RENAME loses its source only when its destination is here.
+///
 /// Bounded: what does not fit is let go, and its partition is repaired from its origin's state instead.
 import Base
+import CRDT
+import Replication
 
 struct HeldFrames {
     private struct Frame {
@@ -38,6 +43,8 @@ struct HeldFrames {
     private var partitions: [[Queue]] = Array(repeating: [], count: Slots.partitionCount)
     /// Frames held of each origin; few origins, so a list.
     private var counts: [(replica: Replica, count: Int)] = []
+    /// The held frames of transactions, by origin and in the order of arrival. The first of each is still held.
+    private var grouped: [(origin: Replica, frames: ArraySlice<(partition: Int, stamp: Stamp)>)] = []
     private(set) var byteCount = 0
     private let bytesMax: Int
 
@@ -53,8 +60,8 @@ struct HeldFrames {
     func count(origin: Replica) -> Int { counts.first { $0.replica == origin }?.count ?? 0 }
 
     /// False where there is no room.
-    mutating func insert(_ bytes: ByteView, _ stamp: Stamp, partition: Int) -> Bool {
-        let origin = stamp.replica
+    mutating func insert(_ bytes: ByteView, _ header: FrameHeader) -> Bool {
+        let (stamp, origin, partition) = (header.stamp, header.origin, header.partition)
         let known = partitions[partition].firstIndex { $0.origin == origin }
         let place = known.map { partitions[partition][$0].place(of: stamp) } ?? 0
         // A link that broke sends again what has been held since.
@@ -65,8 +72,66 @@ struct HeldFrames {
         partitions[partition][index].frames.insert(Frame(stamp: stamp, bytes: bytes.array), at: place)
         byteCount += bytes.count
         change(origin, by: 1)
+        guard header.isGrouped else { return true }
+        if !hasGrouped(origin: origin) { grouped.append((origin, [])) }
+        for index in grouped.indices where grouped[index].origin == origin {
+            grouped[index].frames.append((partition, stamp))
+        }
         return true
     }
+
+    // MARK: transactions
+
+    func hasGrouped(origin: Replica) -> Bool { grouped.contains { $0.origin == origin } }
+
+    /// The first held frame of each origin's transactions. Every later frame that removes something waits for it.
+    struct Barriers {
+        fileprivate var firsts: [(partition: Int, stamp: Stamp)]
+
+        func stop(_ header: FrameHeader, records: ByteView) -> Bool {
+            guard header.isGrouped, let first = firsts.first(where: { $0.stamp.replica == header.origin }) else {
+                return false
+            }
+            // Within a partition the chain of stamps keeps the order.
+            return first.partition != header.partition && RecordCodec.containsRemoval(records)
+        }
+    }
+
+    var barriers: Barriers { Barriers(firsts: grouped.compactMap(\.frames.first)) }
+
+    /// Whether an origin's first frame in a partition waits behind a barrier. Nothing is missing there then, and the partition's
+    /// state must not be fetched: it would contain the removal.
+    func isBehindBarrier(partition: Int, origin: Replica) -> Bool {
+        guard hasGrouped(origin: origin), let queue = partitions[partition].first(where: { $0.origin == origin }) else {
+            return false
+        }
+        return queue.frames[queue.first].bytes.withView { bytes in
+            (try? FrameCodec.decode(bytes)).map { barriers.stop($0.header, records: $0.records) } ?? false
+        }
+    }
+
+    /// Moves a barrier past the frames that are no longer held. Returns the partition where it is then, whose frames are
+    /// to be offered; nil if none has moved.
+    mutating func advanceBarrier() -> Int? {
+        for index in grouped.indices.reversed() {
+            let countBefore = grouped[index].frames.count
+            while let first = grouped[index].frames.first, !isHeld(first.stamp, partition: first.partition) {
+                grouped[index].frames.removeFirst()
+            }
+            guard let first = grouped[index].frames.first else {
+                grouped.remove(at: index)
+                continue
+            }
+            if grouped[index].frames.count < countBefore { return first.partition }
+        }
+        return nil
+    }
+
+    private func isHeld(_ stamp: Stamp, partition: Int) -> Bool {
+        partitions[partition].contains { $0.origin == stamp.replica && $0.frames[$0.first].stamp <= stamp }
+    }
+
+    // MARK: applying
 
     /// Offers the first frame of each origin in a partition; those that `isDone` settles go and make room for the next
     /// one, until nothing moves any more.
@@ -104,6 +169,7 @@ struct HeldFrames {
             for frame in queue.frames[queue.first...] { byteCount -= frame.bytes.count }
         }
         counts.removeAll { $0.replica == origin }
+        grouped.removeAll { $0.origin == origin }
     }
 
     private mutating func change(_ origin: Replica, by amount: Int) {

@@ -7,7 +7,11 @@ import Replication
 extension Replicator {
     /// The handshake is over: what comes next is the peer's stream.
     func startReceiving(_ link: PeerLink, resume: UInt64?) {
-        if let peer = link.peer { node.interest.forget(peer.replica.node) }
+        if let origin = link.peer?.replica {
+            node.interest.forget(origin.node)
+            // The new stream repeats them, and only then is their order complete: some may have been dropped for lack of room.
+            if held.hasGrouped(origin: origin) { held.removeAll(origin: origin) }
+        }
         link.receiving.isResumed = resume != nil
         link.receiving.receivedPosition = resume ?? 0
         link.receiving.appliedPosition = resume ?? 0
@@ -57,6 +61,18 @@ extension Replicator {
             hold(header, bytes, link, now)
             return true
         }
+        if header.isGrouped, held.barriers.stop(header, records: records),
+            !executor.versions(header.partition).covers(header.stamp)
+        {
+            hold(header, bytes, link, now)
+            return true
+        }
+        return apply(header, records, bytes, link, now)
+    }
+
+    private func apply(
+        _ header: FrameHeader, _ records: ByteView, _ bytes: ByteView, _ link: PeerLink, _ now: Moment
+    ) -> Bool {
         var header = header
         if faults.contains(.ignoresPrevious) { header.prev = executor.versions(header.partition)[header.origin] }
         switch executor.receive(header, records: records, bytes: bytes) {
@@ -72,7 +88,9 @@ extension Replicator {
         case .gap:
             counters.gaps &+= 1
             hold(header, bytes, link, now)
-            need(header.partition, link, renews: false, now)
+            if !held.isBehindBarrier(partition: header.partition, origin: header.origin) {
+                need(header.partition, link, renews: false, now)
+            }
         case .waitsForCut:
             hold(header, bytes, link, now)
         case .fork:
@@ -99,7 +117,7 @@ extension Replicator {
 
     private func hold(_ header: FrameHeader, _ bytes: ByteView, _ link: PeerLink, _ now: Moment) {
         counters.framesHeld &+= 1
-        if !held.insert(bytes, header.stamp, partition: header.partition) {
+        if !held.insert(bytes, header) {
             // Let go: the state asked for from here on includes it.
             need(header.partition, link, renews: true, now)
         }
@@ -108,12 +126,22 @@ extension Replicator {
     /// Offers a partition's held frames again: something they wait for may have come.
     func retry(_ partition: Int, _ now: Moment) {
         guard !held.isEmpty(partition: partition) else { return }
+        offerHeldFrames(partition, now)
+        while let released = held.advanceBarrier() {
+            offerHeldFrames(released, now)
+            askForWhatIsHeldFor(released, answeredBy: nil, now)
+        }
+    }
+
+    private func offerHeldFrames(_ partition: Int, _ now: Moment) {
         var dropped: [Replica] = []
+        let barriers = held.barriers
         held.offer(partition: partition) { bytes in
             bytes.withView { bytes in
                 guard let frame = try? FrameCodec.decode(bytes) else { return true }
                 if executor.versions(partition).covers(frame.header.stamp) { return true }
                 if isTooFarAhead(frame.header.stamp, now) { return false }
+                if barriers.stop(frame.header, records: frame.records) { return false }
                 switch executor.receive(frame.header, records: frame.records, bytes: bytes) {
                 case .applied:
                     counters.framesApplied &+= 1

@@ -152,14 +152,15 @@ extension Replicator {
         link.receiving.stateRequest = nil
         _ = repair.finish(request: request, link: link.number)
         retry(partition, now)
-        askForWhatIsHeldFor(partition, link, now)
+        askForWhatIsHeldFor(partition, answeredBy: link, now)
         finishComparison(link, now)
         for other in links where other.isEstablished && !other.isUpstream { noteProgress(other, now) }
     }
 
     /// What is still held after a state has been joined: where the frame before it is missing, its origin has that.
-    private func askForWhatIsHeldFor(_ partition: Int, _ link: PeerLink, _ now: Moment) {
-        for head in held.heads(partition: partition) {
+    func askForWhatIsHeldFor(_ partition: Int, answeredBy link: PeerLink?, _ now: Moment) {
+        for head in held.heads(partition: partition)
+        where !held.isBehindBarrier(partition: partition, origin: head.origin) {
             let isGap = head.bytes.withView { bytes in
                 guard let header = try? FrameCodec.decode(bytes).header else { return false }
                 return header.isElided || executor.versions(partition)[header.origin] < header.prev

@@ -6,7 +6,32 @@ import Base
 import CIntrinsics
 import CRDT
 
+/// The net effect of a draft on one partition.
+public enum DraftKind {
+    case writes, writesAndRemoves, removes
+}
+
 extension Partition {
+    public mutating func draftKind(_ context: inout ExecutionContext) -> DraftKind {
+        var (writes, removes) = (false, false)
+        func add(_ keys: Chain) {
+            var number = keys.first
+            while number != Chain.end, !writes || !removes {
+                let key = context.draft.keys[number]
+                number = context.draft.keys.next(number)
+                if key.pointee.isDropped { continue }
+                if key.pointee.effect == .clears { removes = true } else { writes = true }
+            }
+        }
+        add(draftedKeys)
+        for collection in collections.touched {
+            add(collection.pointee.draftedCells)
+            guard collection.pointee.isFlushed else { continue }
+            if collection.count == 0 { removes = true } else { writes = true }
+        }
+        return !removes ? .writes : writes ? .writesAndRemoves : .removes
+    }
+
     /// Writes the records of this partition's part of the draft, and makes what they say final.
     public mutating func commitDraft(_ context: inout ExecutionContext) {
         if context.draft.isEmpty { return }
