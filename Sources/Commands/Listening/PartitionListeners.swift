@@ -67,6 +67,13 @@ public final class PartitionListeners: @unchecked Sendable {
             .look(key, first.destination.map { PartitionSet($0.partition) } ?? PartitionSet()), to: first.client.loop)
     }
 
+    /// Any frame of a peer may be the one that an ordered reader of a stream waits for.
+    public func wakeStalledReaders(_ post: PostOffice) {
+        if stalled.isEmpty { return }
+        let streams = stalled.filter { queues[$0].map { $0.hasReaders && !$0.hasLetter } == true }
+        for key in streams.sorted(by: { $0.name.lexicographicallyPrecedes($1.name) }) { askToLook(at: key, post) }
+    }
+
     func noteUse(of queue: Topic, _ key: WaitedKey, _ nowMilliseconds: Int64, _ interest: PeerInterest) {
         if handedOut.updateValue((key, nowMilliseconds), forKey: queue) == nil {
             interest.begin(queue, nowMilliseconds: nowMilliseconds)

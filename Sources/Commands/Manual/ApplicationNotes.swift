@@ -51,8 +51,11 @@ enum ApplicationNotes {
                 "Let XADD choose the ids. An id that two regions give is two entries, with one place among the pending. DEL and SET of the key "
                     + "beat what other regions do to its groups at the same time; their new entries stay. A region that catches up by a "
                     + "state, after a cut that has outlasted the log, keeps its groups and their stream: delete the key again.",
-                "XREAD passes over an entry that arrives behind one with a higher id. XREAD ORDERED, or stream-read ordered, waits "
-                    + "until no region can add an earlier one.",
+                "Once a second node has added to a stream, XREAD returns an entry only when no node can add one with a lower id. "
+                    + "That takes about one round trip, also for an entry of the reader's own node. A reader can miss entries of the "
+                    + "first round trip after the second node begins, and entries of a node that is unreachable for longer than "
+                    + "stream-ordered-wait. XREAD ORDERED, or stream-read ordered, closes the first gap by holding back every stream. "
+                    + "With stream-read eager nothing is held back, and a reader misses most entries of other regions.",
             ]
         ),
         (

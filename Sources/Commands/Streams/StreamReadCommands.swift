@@ -3,7 +3,6 @@ import Base
 import CRDT
 import Engine
 import RESP
-import Synchronization
 
 let streamReadCommands: [Command] = [
     streamRow(
@@ -11,7 +10,7 @@ let streamReadCommands: [Command] = [
         "[COUNT count] [BLOCK milliseconds] [ORDERED] STREAMS key [key ...] id [id ...]",
         "Returns messages from multiple streams with IDs greater than the ones requested. Blocks until one is available.",
         conflict:
-            "may pass over an entry that another region sends late; ORDERED waits for all regions and passes over none",
+            "a stream that several nodes write is read in id order, about one round trip late; ORDERED does so for any stream",
         read),
     streamRow(
         "XREADGROUP", -7, [.write, .blocking, .movableKeys], KeySpec(streamsFrom: 4, "RO ACCESS"),
@@ -129,7 +128,7 @@ private struct StreamsReply {
 @Sendable
 private func read(_ call: inout Invocation) throws(CommandError) {
     let (request, arguments) = (try ReadRequest(call, isOfGroup: false), call.arguments)
-    var sources: [(stream: StreamHandle?, after: StreamID)] = []
+    var sources: [(stream: StreamHandle?, after: StreamID, wantsLast: Bool)] = []
     for index in request.keys where call.mayLook(at: index) {
         let (stream, place) = (
             call.serving == nil ? try call.stream(index) : try? call.stream(index), index + request.keys.count
@@ -138,22 +137,21 @@ private func read(_ call: inout Invocation) throws(CommandError) {
             throw .fixed(
                 "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
         } else if arguments.isWord(place, "+") {
-            sources.append((stream, stream?.entries(limit: 1, reversed: true).first?.id.previous ?? .zero))
+            sources.append((stream, stream?.entries(limit: 1, reversed: true).first?.id.previous ?? .zero, true))
         } else {
-            sources.append(
-                (stream, arguments.isWord(place, "$") ? stream?.ledger.top ?? .zero : try arguments.streamID(place)))
+            let after = arguments.isWord(place, "$") ? stream?.ledger.top ?? .zero : try arguments.streamID(place)
+            sources.append((stream, after, false))
         }
     }
-    let isOrdered = request.isOrdered || call.node.readsStreamsOrdered.load(ordering: .relaxed)
-    let patience = call.node.orderedWaitMilliseconds.load(ordering: .relaxed)
     var reply = StreamsReply(request)
-    for case (let stream?, let after) in sources {
+    for case (let stream?, let after, let wantsLast) in sources {
         guard let from = after.next else { continue }
         var entries = stream.entries(from...StreamID.max, limit: request.limit)
-        if isOrdered, !entries.isEmpty {
-            let highest = stream.orderedUpTo(patienceMilliseconds: patience)
-            entries.removeAll { $0.id > highest }
-            call.lookAgain(at: stream.cells.key)
+        // `+` asks for the newest entry that is here.
+        if !entries.isEmpty, request.isOrdered || !wantsLast && call.node.streamReading.isOrdered(stream) {
+            let count = call.node.streamReading.orderedCount(of: entries, in: stream, call.node)
+            if count < entries.count { call.lookAgain(at: stream.cells.key) }
+            entries.removeLast(entries.count - count)
         }
         guard !entries.isEmpty, call.claim() else { continue }
         reply.begin(stream.cells.key.name, &call.reply)

@@ -1,6 +1,7 @@
 /// The two sides of replication that need a partition: telling peers what has been applied here, and taking in
 /// what they wrote.
 import Base
+import CRDT
 import Commands
 import Engine
 import Replication
@@ -34,9 +35,24 @@ extension Executor {
             &context.pointee)
         if outcome == .applied, node.window.log != nil { enter(.foreign, .empty, bytes) }
         tellListeners()
+        if partitions[header.partition].pointee.hasWaiters { node.listeners[header.partition].wakeStalledReaders(node.post) }
         // Before any peer hears that the deadline is known here: then it could forget the collection.
         writeAmendments(header.partition)
         return outcome
+    }
+
+    /// Lets ordered readers on other nodes see the stream entries that have arrived here: see `StreamOrder`.
+    mutating func writeStreamReceipts() {
+        guard let streams = context.pointee.streamReceipts?.takeAll(), !streams.isEmpty, node.shutGate == nil else {
+            return
+        }
+        for stream in streams {
+            let partition = stream.key.withView { Slots.partition(of: $0) }
+            lending.acquire(partition)
+            if partitions[partition].pointee.draftReceipt(for: stream, &context.pointee) { commitOne(partition) }
+            tellListeners()
+            lending.release(partition)
+        }
     }
 
     /// Takes back deadlines that came after this node's clients had gone on writing, and groups that a peer has removed.

@@ -40,6 +40,7 @@ extension Replicator {
                 return fail(link, "a frame that cannot be read: \(error)")
             }
         }
+        executor.writeStreamReceipts()
         guard position >= link.receiving.receivedPosition else { return fail(link, "a window that runs backwards") }
         link.receiving.receivedPosition = position
         link.receiving.owesAcknowledgement = true

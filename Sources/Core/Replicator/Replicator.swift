@@ -77,6 +77,7 @@ public final class Replicator<Lending: PartitionLending> {
         var random = random
         executor = Executor(
             node: node, lending: lending, statistics: statistics, random: SeededRandom(seed: random.next()))
+        executor.context.pointee.streamReceipts = StreamReceipts()
         detector = FailureDetector(
             own: node.replica, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
         held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)

@@ -18,6 +18,8 @@ public struct ExecutionContext: ~Copyable {
     var draft = Draft()
     public var quotas = QuotaContext()
     public var announcements: [Announcement] = []
+    /// Nil unless the context takes in the frames of linked peers.
+    public var streamReceipts: StreamReceipts?
     public let audience: Audience
     public var random: SeededRandom
     public var access = AccessClock()

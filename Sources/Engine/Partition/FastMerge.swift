@@ -55,6 +55,7 @@ extension Partition {
         _ record: PlainRecord, _ frame: borrowing FrameContext, _ context: inout ExecutionContext
     ) -> Bool {
         if record.place.part == .whole || record.place.groupName != nil { return false }
+        if record.place.type == .stream, record.setsBase { context.streamReceipts?.note(record.place) }
         guard receiver.pendingClears.isEmpty, frame.isCovered(by: receiver.versions) else {
             return takeOutOfOrder(record, frame, &context)
         }

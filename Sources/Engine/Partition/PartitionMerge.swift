@@ -168,6 +168,7 @@ extension Partition {
         _ delta: Delta, _ key: DatabaseKey, _ frame: FrameContext, _ context: inout ExecutionContext
     ) {
         if key.part == .whole { return mergeClear(of: key, delta, frame, &context) }
+        if key.type == .stream, delta.base != nil { key.withPlace { context.streamReceipts?.note($0) } }
         withHandle(key, &context) { handle in
             if delta.base == nil, let group = handle.place.groupName, let stream = handle.collection {
                 handle.partition.pointee.noteOvertaken(group.array, in: stream, by: frame)

@@ -135,15 +135,6 @@ public struct StreamHandle {
         return ledger
     }
 
-    /// No other node will add an entry with `*` at or below this id, but for one that has been silent for so long.
-    public func orderedUpTo(patienceMilliseconds: Int64) -> StreamID {
-        let (partition, now) = (cells.key.partition, cells.key.context.pointee.nowMilliseconds)
-        let heard = partition.pointee.fences.stamps.filter {
-            $0.replica != partition.pointee.replica && now - $0.unixMilliseconds < patienceMilliseconds
-        }
-        return heard.map { StreamID(UInt64($0.unixMilliseconds - 1), .max) }.min() ?? .max
-    }
-
     // MARK: changing entries
 
     public func add(_ id: StreamID, _ value: ByteView) {

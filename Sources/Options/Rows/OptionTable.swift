@@ -309,8 +309,9 @@ public enum OptionTable {
             .streamNodeMaxEntries, section: "server", .integer(0...1 << 30), "100", changeable: true,
             "Entries that XADD and XTRIM with ~ remove at a time."),
         OptionRow(
-            .streamRead, section: "server", .choice(["eager", "ordered"]), "eager", changeable: true,
-            "With ordered, every XREAD shows an entry only when no other region can add one before it."),
+            .streamRead, section: "server", .choice(["auto", "eager", "ordered"]), "auto", changeable: true,
+            "When XREAD holds an entry back until no other node can add one before it: auto does so for streams that "
+                + "several nodes write, ordered for all, eager for none."),
         OptionRow(
             .streamOrderedWait, section: "server", .integer(0...natural.upperBound), "5000", changeable: true,
             "Milliseconds for which an ordered XREAD waits for a silent region."),

@@ -1,0 +1,84 @@
+/// Reading a stream that several nodes write, without missing an entry.
+///
+/// XREAD continues after the last id that it returned, so it would miss an entry with a lower id that arrives later. An ordered
+/// reader therefore sees an entry only when no other node can add one before it. Either of two things proves that of a node:
+///
+/// - One of its frames depends on the entry. It had the entry then, so its later ids are higher, and its earlier entries
+///   are here. A node that receives an entry answers with an empty frame, a *receipt*, so this takes one round trip.
+/// - Its fence has passed the entry's id. That takes until its next heartbeat, and needs no receipt.
+import Base
+import CRDT
+
+extension StreamHandle {
+    /// Whether entries, trimmed ones included, were added by more than one node.
+    public var hasSeveralWriters: Bool {
+        if cells.key.partition.pointee.isSole { return false }
+        let nodes = ledger.numbers.lazy.map { Replica(rawValue: $0.lane & 1023).node }
+        return nodes.contains { $0 != nodes.first }
+    }
+
+    /// How many of `entries`, which ascend, an ordered reader may see. It does not wait for a node that has been silent for
+    /// `patienceMilliseconds`, nor for one that `isMember` denies.
+    public func orderedCount(
+        of entries: [StreamEntry], patienceMilliseconds: Int64, isMember: (_ node: UInt8) -> Bool
+    ) -> Int {
+        let (partition, now) = (cells.key.partition, cells.key.context.pointee.nowMilliseconds)
+        let heard = partition.pointee.fences.stamps.filter {
+            $0.replica.node != partition.pointee.replica.node && now - $0.unixMilliseconds < patienceMilliseconds
+        }
+        let fenced = heard.map { UInt64($0.unixMilliseconds) }.min() ?? .max
+        guard let first = entries.firstIndex(where: { $0.id.milliseconds >= fenced }) else { return entries.count }
+        let awaited = Set(heard.map(\.replica.node)).filter(isMember)
+        let firstHidden = entries[first...].firstIndex { entry in
+            let stamp = stamp(of: entry)
+            // No fence ever passes an id that a client chose far in the future.
+            if now - stamp.unixMilliseconds >= patienceMilliseconds { return false }
+            return !awaited.allSatisfy { node in
+                node == stamp.replica.node || partition.pointee.hasFrame(of: node, dependingOn: stamp)
+                    || heard.contains { $0.replica.node == node && UInt64($0.unixMilliseconds) > entry.id.milliseconds }
+            }
+        }
+        return firstHidden ?? entries.count
+    }
+
+    private func stamp(of entry: StreamEntry) -> Stamp {
+        StreamName.withEntry(entry.id, lane: entry.lane) { name in
+            guard let cell = cells.element(name).slot?.entry else { return .zero }
+            return cell.isDrafted ? cells.key.partition.pointee.draftStamp : cell.stamp
+        }
+    }
+}
+
+/// The streams to which peers' frames have added entries since the last receipts were written.
+public struct StreamReceipts {
+    private var streams: [DatabaseKey] = []
+
+    public init() {}
+
+    mutating func note(_ place: CellPlace) {
+        guard StreamName.isOfEntry(place.element) else { return }
+        if let last = streams.last, last.database == place.database, last.key.withView({ $0 == place.key }) { return }
+        streams.append(DatabaseKey(CellPlace(database: place.database, key: place.key)))
+    }
+
+    public mutating func takeAll() -> [DatabaseKey] { exchange(&streams, with: []) }
+}
+
+extension Partition {
+    fileprivate func hasFrame(of node: UInt8, dependingOn stamp: Stamp) -> Bool {
+        dependencyChain.origins.contains { $0.replica.node == node && $0.versions.covers(stamp) }
+    }
+
+    /// Begins an empty frame if the stream has several writers and no frame of this node depends on its latest entries yet.
+    /// Returns whether it did.
+    public mutating func draftReceipt(for key: DatabaseKey, _ context: inout ExecutionContext) -> Bool {
+        guard hasDependenciesToTell else { return false }
+        var isNeeded = false
+        withHandle(key, &context) { key in
+            guard case .found(let cells) = key.peekCollection(.stream) else { return }
+            isNeeded = StreamHandle(cells).hasSeveralWriters
+        }
+        if isNeeded { _ = stampForWrite(&context) }
+        return isNeeded
+    }
+}
