@@ -54,10 +54,10 @@ let package = Package(
     targets: [
         .target(name: "CIntrinsics"),
         .target(name: "CLinux"),
-        // LuaJIT's static library, with its compiler off: Debian keeps it mended, and no longer the Lua that Redis has.
+        // LuaJIT with its compiler off. Linked dynamically, so that Debian's security updates reach it.
         .target(
             name: "CLua", dependencies: ["CIntrinsics"],
-            linkerSettings: [.linkedLibrary(":libluajit-5.1.a"), .linkedLibrary("m"), .linkedLibrary("dl")]),
+            linkerSettings: [.linkedLibrary("luajit-5.1"), .linkedLibrary("m")]),
         module("Base", ["CIntrinsics"]),
         module("CRDT", ["Base"]),
         module("RESP", ["Base"]),

@@ -48,7 +48,7 @@ private func debianFiles() throws(UsageError) -> [GeneratedFile] {
         Maintainer: \(Environment.all["DEBFULLNAME"] ?? "Local build") <\(Environment.all["DEBEMAIL"] ?? "root@localhost")>
         Section: database
         Priority: optional
-        Depends: libc6 (>= 2.36), libedit2, libgcc-s1, libssl3, libstdc++6
+        Depends: libc6 (>= 2.36), libedit2, libgcc-s1, libluajit-5.1-2, libssl3, libstdc++6
         Description: Redis-compatible active-active database
          Every region takes every write, and nodes that have seen the same writes show
          the same data. Start it with: systemctl enable --now a2
