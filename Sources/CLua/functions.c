@@ -9,6 +9,9 @@
 // Places on the stack of register_function.
 enum { at_name = 1, at_callback, at_description, at_flags, at_table };
 
+// Many times the length of all known flags together.
+enum { flags_bytes_max = 1024 };
+
 static int refuse(lua_State *lua, const char *text) {
     a2_lua_push_error(lua, text);
     return lua_error(lua);
@@ -33,6 +36,7 @@ static void unpack_named(lua_State *lua) {
     lua_pushvalue(lua, 1);
     lua_remove(lua, 1);
     for (lua_pushnil(lua); lua_next(lua, at_table);) {
+        a2_lua_step(lua);
         if (lua_type(lua, -2) != LUA_TSTRING) {
             refuse(lua, "named argument key given to redis.register_function is not a string");
         }
@@ -59,7 +63,7 @@ static a2_script_bytes join_flags(lua_State *lua) {
     for (int index = 1; index <= count; index++) {
         lua_rawgeti(lua, at_flags, index);
         a2_script_bytes flag = bytes_at(lua, -1);
-        if (flag.count == 0) refuse(lua, "unknown flag given");
+        if (flag.count == 0 || text->count + flag.count > flags_bytes_max) refuse(lua, "unknown flag given");
         a2_lua_append(lua, text, flag.start, flag.count);
         a2_lua_append_byte(lua, text, ',');
         lua_pop(lua, 1);
@@ -112,11 +116,13 @@ void a2_lua_open_functions(lua_State *lua) {
 
 int a2_lua_load_library(lua_State *lua) {
     enum { at_globals = 2, at_metatable };
+    static const char timeout[] = "Error registering functions: ERR FUNCTION LOAD timeout";
     a2_script_state *state = a2_lua_state(lua);
     const a2_script_bytes *text = lua_touserdata(lua, 1);
     lua_getfield(lua, LUA_REGISTRYINDEX, "library globals");
     lua_getmetatable(lua, at_globals);
-    if (luaL_loadbufferx(lua, (const char *)text->start, text->count, "@user_function", "t") != 0) {
+    if (a2_lua_compile(lua, *text, "@user_function") != 0) {
+        if (state->outcome == a2_script_ended) return luaL_error(lua, timeout);
         return luaL_error(lua, "Error compiling function: %s", lua_tostring(lua, -1));
     }
     lua_pushvalue(lua, at_globals);
@@ -128,7 +134,7 @@ int a2_lua_load_library(lua_State *lua) {
     state->is_loading = false;
     lua_pushvalue(lua, LUA_GLOBALSINDEX);
     lua_setfield(lua, at_metatable, "__index");
-    if (state->outcome == a2_script_ended) return luaL_error(lua, "Error registering functions: ERR FUNCTION LOAD timeout");
+    if (state->outcome == a2_script_ended) return luaL_error(lua, timeout);
     if (status == 0) return 0;
     const char *code = lua_istable(lua, -1) ? "" : "ERR ";
     if (lua_istable(lua, -1)) lua_getfield(lua, -1, "err");

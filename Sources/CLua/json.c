@@ -21,6 +21,7 @@ static void write_string(lua_State *lua, const char *string, size_t count) {
     for (size_t index = 0; index < count; index++) {
         uint8_t byte = (uint8_t)string[index];
         if (byte >= 0x20 && byte != '"' && byte != '\\' && byte != '/' && byte != 0x7F) continue;
+        a2_lua_step(lua);
         a2_lua_append(lua, text, string + start, index - start);
         start = index + 1;
         static const char meanings[] = "\b\t\n\f\r\"\\/", names[] = "btnfr\"\\/";
@@ -55,6 +56,7 @@ static int64_t array_length(lua_State *lua, const a2_lua_json_settings *settings
     lua_Number highest = 0;
     int64_t count = 0;
     for (lua_pushnil(lua); lua_next(lua, -2); lua_pop(lua, 1)) {
+        a2_lua_step(lua);
         lua_Number key = lua_type(lua, -2) == LUA_TNUMBER ? lua_tonumber(lua, -2) : 0;
         if (!(key > 0) || key != floor(key)) {
             lua_pop(lua, 2);
@@ -119,6 +121,7 @@ static void write_value(lua_State *lua, const a2_lua_json_settings *settings, in
     a2_lua_buffer *text = &a2_lua_state(lua)->text;
     size_t count;
     const char *string;
+    a2_lua_step(lua);
     switch (lua_type(lua, -1)) {
     case LUA_TSTRING:
         string = lua_tolstring(lua, -1, &count);

@@ -100,6 +100,7 @@ static void push_string(reader *json, const char *expected) {
     text->count = 0;
     const char *opening = json->at - 1;
     for (;;) {
+        a2_lua_step(lua);
         const char *plain = json->at;
         while (json->at < json->end && *json->at != '"' && *json->at != '\\') json->at++;
         a2_lua_append(lua, text, plain, (size_t)(json->at - plain));
@@ -184,6 +185,7 @@ static void push_array(reader *json) {
 }
 
 static void push_value(reader *json) {
+    a2_lua_step(json->lua);
     skip_spaces(json);
     if (json->at == json->end) fail_here(json, "value");
     switch (*json->at) {

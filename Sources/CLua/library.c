@@ -150,7 +150,7 @@ static int choose_protocol(lua_State *lua) {
 // MARK: the rest
 
 static int hash(lua_State *lua) {
-    a2_lua_ask_host(lua);
+    a2_lua_check_limits(lua);
     if (lua_gettop(lua) != 1) return raise(lua, "wrong number of arguments");
     size_t count;
     const char *text = lua_tolstring(lua, 1, &count);

@@ -6,16 +6,18 @@
 
 void *a2_lua_allocate(void *context, void *old, size_t old_count, size_t count) {
     a2_script_state *state = context;
+    if (count > old_count && count - old_count > state->memory_max - state->memory) return NULL;
+    void *bytes = NULL;
     if (count == 0) {
         free(old);
-        state->memory -= old_count;
-        return NULL;
+    } else if ((bytes = realloc(old, count)) == NULL) {
+        // Lua relies on getting less whenever it asks for less.
+        if (count > old_count) return NULL;
+        bytes = old;
     }
-    if (count > old_count && count - old_count > state->memory_max - state->memory) return NULL;
-    void *bytes = realloc(old, count);
-    // Lua relies on getting less whenever it asks for less.
-    if (bytes == NULL) return count <= old_count ? old : NULL;
     state->memory += count - old_count;
+    if (old_count >= a2_lua_large_bytes) a2_lua_count_large_block(state, old_count, -1);
+    if (count >= a2_lua_large_bytes) a2_lua_count_large_block(state, count, 1);
     return bytes;
 }
 

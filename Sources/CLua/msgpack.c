@@ -76,6 +76,7 @@ static int64_t array_length(lua_State *lua, int64_t *pairs) {
     bool is_array = true;
     *pairs = 0;
     for (lua_pushnil(lua); lua_next(lua, -2); lua_pop(lua, 1)) {
+        a2_lua_step(lua);
         *pairs += 1;
         lua_Number key = lua_type(lua, -2) == LUA_TNUMBER ? lua_tonumber(lua, -2) : 0;
         if (!(key > 0) || key != floor(key)) is_array = false;
@@ -87,7 +88,6 @@ static int64_t array_length(lua_State *lua, int64_t *pairs) {
 static void pack_value(lua_State *lua, int depth);
 
 static void pack_table(lua_State *lua, int depth) {
-    a2_lua_ask_host(lua);
     int64_t pairs;
     int64_t length = array_length(lua, &pairs);
     uint64_t count = (uint64_t)pairs;
@@ -115,6 +115,7 @@ static void pack_table(lua_State *lua, int depth) {
 
 // Takes the value off the stack.
 static void pack_value(lua_State *lua, int depth) {
+    a2_lua_step(lua);
     luaL_checkstack(lua, 5, "too many levels");
     size_t count;
     const char *bytes;
@@ -239,6 +240,7 @@ static void unpack_long(lua_State *lua, reader *input, uint8_t type) {
 }
 
 static void unpack_value(lua_State *lua, reader *input) {
+    a2_lua_step(lua);
     luaL_checkstack(lua, 5, "too many levels");
     if (++input->depth > unpacked_depth_max) luaL_error(lua, "too many levels");
     uint8_t type = *take(lua, input, 1);

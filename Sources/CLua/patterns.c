@@ -23,7 +23,7 @@ typedef struct {
 static void spend(search *in, long steps) {
     if ((in->steps += steps) < steps_between_looks) return;
     in->steps = 0;
-    a2_lua_ask_host(in->lua);
+    a2_lua_check_limits(in->lua);
 }
 
 // MARK: one byte
@@ -257,6 +257,7 @@ static void add_replacement(search *in, luaL_Buffer *out, long from, long to) {
         }
     }
     if (form != NULL) return;
+    a2_lua_step(lua);
     if (lua_istable(lua, 3)) {
         push_capture(in, 0, from, to);
         lua_gettable(lua, 3);

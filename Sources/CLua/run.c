@@ -10,49 +10,13 @@
 // Places at the bottom of the stack.
 enum { on_error = 1, on_run, on_failure, on_compile, on_load, bottom = on_load };
 
-// Instructions between two looks at the time. One of them may take milliseconds, as string.rep does.
-enum { instructions_between_looks = 1000 };
-
 // Above this, what a run has taken for its texts goes back.
 enum { buffer_kept = 65536 };
-
-// Threads that run scripts have many times this much: the hook looks only now and then.
-enum { stack_bytes_max = 256 << 10 };
-
-void a2_lua_check_stack(lua_State *lua) {
-    uintptr_t used = a2_lua_state(lua)->stack_start - (uintptr_t)__builtin_frame_address(0);
-    if (used > stack_bytes_max) luaL_error(lua, "C stack overflow");
-}
-
-void a2_lua_ask_time(lua_State *lua) {
-    a2_script_state *state = a2_lua_state(lua);
-    if (state->run == NULL && !state->is_loading) return;
-    if (state->outcome == a2_script_ended || !state->host.goes_on(state->host.context)) a2_lua_end(lua);
-}
-
-void a2_lua_ask_host(lua_State *lua) {
-    a2_script_state *state = a2_lua_state(lua);
-    a2_lua_ask_time(lua);
-    if (state->run != NULL || state->is_loading) a2_lua_check_stack(lua);
-}
-
-static void look_up(lua_State *lua, lua_Debug *place) {
-    (void)place;
-    a2_lua_ask_host(lua);
-}
-
-int a2_lua_end(lua_State *lua) {
-    a2_lua_state(lua)->outcome = a2_script_ended;
-    // From now on every instruction is one too many.
-    lua_sethook(lua, look_up, LUA_MASKCOUNT, 1);
-    lua_pushnil(lua);
-    return lua_error(lua);
-}
 
 // MARK: errors
 
 // The error as a table, with the line of the script that it came from. The first frame is the function that raised it; where
-// that is one of C, its caller is meant.
+// that is one of C, or one that the sandbox has wrapped in another, its caller is meant.
 static int place_error(lua_State *lua) {
     if (a2_lua_state(lua)->outcome == a2_script_ended) return 1;
     lua_settop(lua, 1);
@@ -70,7 +34,7 @@ static int place_error(lua_State *lua) {
         lua_replace(lua, 1);
     }
     lua_Debug place;
-    for (int level = 1; level <= 2 && lua_getstack(lua, level, &place); level++) {
+    for (int level = 1; level <= 3 && lua_getstack(lua, level, &place); level++) {
         lua_getinfo(lua, "Sl", &place);
         if (strcmp(place.what, "C") == 0) continue;
         // On a copy: a metatable of the script's own table would run its code here, where hooks may be off.
@@ -186,8 +150,7 @@ a2_script_outcome a2_script_execute(a2_script_state *state, const a2_script_run 
     static const char too_little[] = "-ERR Error running script: not enough memory\r\n";
     lua_State *lua = state->lua;
     state->run = run;
-    state->outcome = a2_script_replied;
-    state->stack_start = (uintptr_t)__builtin_frame_address(0);
+    a2_lua_begin(state);
     state->protocol = 2;
     state->random = run->seed;
     a2_lua_reset_json(state);
@@ -196,9 +159,7 @@ a2_script_outcome a2_script_execute(a2_script_state *state, const a2_script_run 
     lua_pushlightuserdata(lua, (void *)run);
     int status = lua_pcall(lua, 1, 0, on_error);
     reply->start = NULL;
-    if (state->outcome == a2_script_ended) {
-        lua_sethook(lua, look_up, LUA_MASKCOUNT, instructions_between_looks);
-    } else if (status != 0) {
+    if (status != 0 && state->outcome != a2_script_ended) {
         if (status == LUA_ERRMEM) collect(state);
         lua_pushvalue(lua, on_failure);
         lua_insert(lua, -2);
@@ -226,11 +187,9 @@ typedef struct {
     int32_t function;
 } compilation;
 
-// Bytecode is refused: a client that writes it by hand can write anywhere in memory.
 static int compile(lua_State *lua) {
     compilation *wanted = lua_touserdata(lua, 1);
-    const char *text = (const char *)wanted->text.start;
-    if (luaL_loadbufferx(lua, text, wanted->text.count, "@user_script", "t") != 0) return lua_error(lua);
+    if (a2_lua_compile(lua, wanted->text, "@user_script") != 0) return lua_error(lua);
     wanted->function = luaL_ref(lua, LUA_REGISTRYINDEX);
     return 0;
 }
@@ -238,6 +197,7 @@ static int compile(lua_State *lua) {
 int32_t a2_script_compile(a2_script_state *state, a2_script_bytes text, a2_script_bytes *failure) {
     lua_State *lua = state->lua;
     lua_settop(lua, bottom);
+    a2_lua_begin(state);
     compilation wanted = {text, -1};
     lua_pushvalue(lua, on_compile);
     lua_pushlightuserdata(lua, &wanted);
@@ -250,12 +210,10 @@ int32_t a2_script_compile(a2_script_state *state, a2_script_bytes text, a2_scrip
 bool a2_script_load_library(a2_script_state *state, a2_script_bytes text, a2_script_bytes *failure) {
     lua_State *lua = state->lua;
     lua_settop(lua, bottom);
-    state->outcome = a2_script_replied;
-    state->stack_start = (uintptr_t)__builtin_frame_address(0);
+    a2_lua_begin(state);
     lua_pushvalue(lua, on_load);
     lua_pushlightuserdata(lua, &text);
     int status = lua_pcall(lua, 1, 0, 0);
-    lua_sethook(lua, look_up, LUA_MASKCOUNT, instructions_between_looks);
     if (status != 0) failure->start = (const uint8_t *)lua_tolstring(lua, -1, &failure->count);
     return status == 0;
 }
@@ -290,10 +248,7 @@ a2_script_state *a2_script_open(a2_script_host host, size_t memory_max) {
     state->lua = lua_newstate(a2_lua_allocate, state);
     if (state->lua != NULL) {
         lua_pushcfunction(state->lua, open_state);
-        if (lua_pcall(state->lua, 0, bottom, 0) == 0) {
-            lua_sethook(state->lua, look_up, LUA_MASKCOUNT, instructions_between_looks);
-            return state;
-        }
+        if (lua_pcall(state->lua, 0, bottom, 0) == 0) return state;
     }
     a2_script_close(state);
     return NULL;

@@ -93,7 +93,7 @@ static int insert(lua_State *lua) {
         place = luaL_checkint(lua, 2);
         if (place > end) end = place;
         for (int index = end; index > place; index--) {
-            if (index % 65536 == 0) a2_lua_ask_host(lua);
+            a2_lua_step(lua);
             lua_rawgeti(lua, 1, index - 1);
             lua_rawseti(lua, 1, index);
         }
@@ -116,7 +116,7 @@ static int call_wrapped(lua_State *lua) {
 }
 
 static int ask_and_call(lua_State *lua) {
-    a2_lua_ask_host(lua);
+    a2_lua_check_limits(lua);
     return call_wrapped(lua);
 }
 
@@ -161,16 +161,23 @@ static int to_text(lua_State *lua) {
     return 1;
 }
 
-// load and loadstring, the function in the upvalue: texts only, and no globals but the script's.
-static int load_text(lua_State *lua) {
-    lua_settop(lua, 2);
-    watch_callback(lua, 1);
-    lua_pushliteral(lua, "t");
-    return ask_and_call(lua);
+// The function that coroutine.wrap returns resumes on the thread's stack. A chain of them runs no instruction in between.
+static int wrap_coroutine(lua_State *lua) {
+    luaL_checktype(lua, 1, LUA_TFUNCTION);
+    call_wrapped(lua);
+    lua_pushcclosure(lua, call_wrapped, 1);
+    return 1;
+}
+
+// A caller that catches the overflow of one coroutine must not be able to nest another.
+static int resume_coroutine(lua_State *lua) {
+    luaL_argcheck(lua, lua_isthread(lua, 1), 1, "coroutine expected");
+    return call_wrapped(lua);
 }
 
 // What redis.call raises is a table; pcall shows its text, as it did before Redis 7.
 static int protected_call(lua_State *lua) {
+    a2_lua_step(lua);
     a2_lua_check_stack(lua);
     luaL_checkany(lua, 1);
     int status = lua_pcall(lua, lua_gettop(lua) - 1, LUA_MULTRET, 0);
@@ -192,6 +199,7 @@ static int protected_call(lua_State *lua) {
 
 // The handler runs after the stack has unwound. Called where the hook raised the error, it would run with hooks off, for ever.
 static int protected_call_with_handler(lua_State *lua) {
+    a2_lua_step(lua);
     a2_lua_check_stack(lua);
     luaL_checkany(lua, 2);
     lua_pushvalue(lua, 2);
@@ -212,7 +220,7 @@ static int protected_call_with_handler(lua_State *lua) {
 
 // A script must not leave the collector stopped for the next one.
 static int collect_garbage(lua_State *lua) {
-    a2_lua_ask_host(lua);
+    a2_lua_check_limits(lua);
     const char *wish = luaL_optstring(lua, 1, "collect");
     if (strcmp(wish, "count") == 0) {
         lua_pushnumber(lua, lua_gc(lua, LUA_GCCOUNT, 0) + lua_gc(lua, LUA_GCCOUNTB, 0) / 1024.0);
@@ -291,17 +299,21 @@ static void adapt_libraries(lua_State *lua) {
     lua_getglobal(lua, "string");
     a2_lua_add_patterns(lua);
     rename_field(lua, "gmatch", "gfind");
-    lua_pop(lua, 3);
+    lua_getglobal(lua, "coroutine");
+    replace_field(lua, "wrap", wrap_coroutine);
+    replace_field(lua, "resume", resume_coroutine);
+    lua_pop(lua, 4);
+    a2_lua_replace_variadics(lua);
     static const char *const gone[] = {"print", "dofile", "loadfile", "newproxy", "getfenv", "setfenv", "module", "require"};
     for (size_t index = 0; index < sizeof gone / sizeof *gone; index++) {
         lua_pushnil(lua);
         lua_setglobal(lua, gone[index]);
     }
     lua_pushvalue(lua, LUA_GLOBALSINDEX);
-    replace_field(lua, "load", load_text);
-    replace_field(lua, "loadstring", load_text);
     replace_field(lua, "tostring", to_text);
     lua_pop(lua, 1);
+    lua_register(lua, "load", a2_lua_load);
+    lua_register(lua, "loadstring", a2_lua_load);
     lua_register(lua, "pcall", protected_call);
     lua_register(lua, "xpcall", protected_call_with_handler);
     lua_register(lua, "setmetatable", set_metatable);

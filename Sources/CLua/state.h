@@ -26,11 +26,20 @@ typedef struct {
     bool decode_invalid;
 } a2_lua_json_settings;
 
+// Blocks from this size on are counted by size class, each twice the size of the one before: see limits.c.
+enum { a2_lua_large_bytes = 128 << 10, a2_lua_size_class_count = 10 };
+
 struct a2_script_state {
     lua_State *lua;
     a2_script_host host;
     size_t memory;
     size_t memory_max;
+    int large_blocks[a2_lua_size_class_count];
+    // One bit for each size class that has a block.
+    uint32_t size_classes_used;
+    // Between two checks of the time, and until the next one by a loop in C. The hook counts instructions separately.
+    int interval_steps;
+    int steps_left;
     // What getmetatable shows of a table that scripts cannot change.
     const void *closed;
     // Nil between two runs.
@@ -76,6 +85,32 @@ static inline uint8_t *a2_lua_reserve(lua_State *lua, a2_lua_buffer *buffer, siz
 void a2_lua_append(lua_State *lua, a2_lua_buffer *buffer, const void *bytes, size_t count);
 void a2_lua_append_byte(lua_State *lua, a2_lua_buffer *buffer, uint8_t byte);
 
+// limits.c: `change` is 1 for a new block of at least a2_lua_large_bytes, and -1 for a freed one.
+void a2_lua_count_large_block(a2_script_state *state, size_t bytes, int change);
+// Must precede every entry into Lua: a run, a compilation, the load of a library.
+void a2_lua_begin(a2_script_state *state);
+// Ends the run with an error that the script cannot catch.
+int a2_lua_end(lua_State *lua);
+// Ends the run if the host says so.
+void a2_lua_check_time(lua_State *lua);
+// Raises an error if the run has used its share of the thread's stack. LuaJIT does not limit nested calls through C.
+void a2_lua_check_stack(lua_State *lua);
+// Both checks.
+void a2_lua_check_limits(lua_State *lua);
+
+// No hook fires inside a C function, so its loops call this for each value that they handle.
+static inline void a2_lua_step(lua_State *lua) {
+    if (--a2_lua_state(lua)->steps_left <= 0) a2_lua_check_time(lua);
+}
+
+// compile.c: pushes the function or an error, and returns the status of lua_load.
+int a2_lua_compile(lua_State *lua, a2_script_bytes text, const char *name);
+// `load` and `loadstring` for scripts.
+int a2_lua_load(lua_State *lua);
+
+// variadic.c: replaces functions in the global tables `math`, `bit` and `string`.
+void a2_lua_replace_variadics(lua_State *lua);
+
 // values.c: replies of commands as values, and values as replies.
 void a2_lua_push_reply(lua_State *lua, a2_script_bytes reply);
 // Takes the value off the stack.
@@ -98,14 +133,6 @@ void a2_lua_push_error(lua_State *lua, const char *text);
 
 // sandbox.c: a C function that opens all libraries and closes them off.
 int a2_lua_open_libraries(lua_State *lua);
-// Ends the run: whatever would catch that gets no further than its next instruction.
-int a2_lua_end(lua_State *lua);
-// Ends the run where the host says so: for loops of C, in which no hook fires.
-void a2_lua_ask_time(lua_State *lua);
-// That, and a2_lua_check_stack.
-void a2_lua_ask_host(lua_State *lua);
-// Raises an error where the run has used up its share of the thread's stack. LuaJIT itself sets no limit to calls through C.
-void a2_lua_check_stack(lua_State *lua);
 // Puts an empty table that shows it in the place of the one on top of the stack.
 void a2_lua_close_table(lua_State *lua);
 // Makes it an error to read a field that the table on top of the stack lacks.

@@ -67,6 +67,7 @@ static size_t size_of(lua_State *lua, format *wanted, char option) {
 // The next item that stands for bytes, and how many come before it so that it is aligned. False at the end.
 static bool next(lua_State *lua, format *wanted, item *found, size_t *padding) {
     while (*wanted->rest != '\0') {
+        a2_lua_step(lua);
         found->option = *wanted->rest++;
         if (obey(lua, wanted, found->option)) continue;
         found->size = size_of(lua, wanted, found->option);

@@ -120,6 +120,7 @@ static void push_failure(lua_State *lua, reader *reply) {
 }
 
 static void push_value(lua_State *lua, reader *reply) {
+    a2_lua_step(lua);
     luaL_checkstack(lua, 6, "a reply of too many levels");
     uint8_t type = reply->at < reply->end ? *reply->at++ : '_';
     int64_t count;
@@ -331,7 +332,7 @@ static bool write_special(lua_State *lua, int protocol, int depth) {
 
 static int64_t count_pairs(lua_State *lua) {
     int64_t count = 0;
-    for (lua_pushnil(lua); lua_next(lua, -2); lua_pop(lua, 1)) count++;
+    for (lua_pushnil(lua); lua_next(lua, -2); lua_pop(lua, 1), count++) a2_lua_step(lua);
     return count;
 }
 
@@ -357,6 +358,7 @@ static void write_pairs(lua_State *lua, int protocol, int depth, bool is_set) {
 static void write_array(lua_State *lua, int protocol, int depth) {
     int count = 0;
     for (;; count++) {
+        a2_lua_step(lua);
         lua_rawgeti(lua, -1, count + 1);
         bool is_end = lua_isnil(lua, -1);
         lua_pop(lua, 1);
@@ -370,8 +372,6 @@ static void write_array(lua_State *lua, int protocol, int depth) {
 }
 
 static void write_table(lua_State *lua, int protocol, int depth) {
-    // A table that contains itself twice has more paths than there is time for.
-    if (depth > 1) a2_lua_ask_time(lua);
     int top = lua_gettop(lua);
     if (write_special(lua, protocol, depth)) {
         lua_settop(lua, top);
@@ -388,6 +388,7 @@ static void write_table(lua_State *lua, int protocol, int depth) {
 
 // Takes the value off the stack. Metatables have no say in it.
 static void write_value(lua_State *lua, int protocol, int depth) {
+    a2_lua_step(lua);
     if (depth > depth_max || !lua_checkstack(lua, 8)) {
         static const char text[] = "ERR reached lua stack limit";
         a2_lua_write_line(lua, '-', text, sizeof text - 1);

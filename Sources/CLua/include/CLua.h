@@ -52,7 +52,7 @@ typedef struct {
     void *_Nullable context;
     // Runs a command. The reply's bytes stay valid until the next call. False ends the script, whatever it would catch.
     bool (*_Nonnull run)(void *_Nullable context, const a2_script_call *_Nonnull call, a2_script_bytes *_Nonnull reply);
-    // Asked again and again during a long run. False ends the script.
+    // Asked repeatedly while a text compiles or runs. False ends that.
     bool (*_Nonnull goes_on)(void *_Nullable context);
     // redis.log with Redis' levels, 0 to 3.
     void (*_Nonnull log)(void *_Nullable context, int32_t level, a2_script_bytes text);
