@@ -78,7 +78,15 @@ enum ApplicationNotes {
                 "A lock made of SET NX or of a script excludes on one node. Two regions can both get it within the lag, or while "
                     + "their link is cut.",
                 "While a script holds keys, its node neither sends nor applies writes of its peers. That is why script-time-limit "
-                    + "ends a script after a minute.",
+                    + "ends a script after a minute. The limit also covers compiling and built-in functions; a script can exceed it "
+                    + "by one operation on its largest value.",
+                "Each node runs the text of a new library once in the background to learn its functions, and each thread runs it "
+                    + "again at its first FCALL. A text may run for 500 ms and register about 16,000 functions; long names and "
+                    + "descriptions lower that number. Names and descriptions of all libraries together are limited by "
+                    + "script-memory-max.",
+                "A library that one node accepted may not load on another, for example with a lower script-memory-max. That node "
+                    + "logs the reason, counts the library in a2_library_troubles of INFO, and retries at growing intervals. "
+                    + "Other libraries keep working. FUNCTION DELETE, FLUSH and DUMP never run a text.",
             ]
         ),
     ]

@@ -156,7 +156,7 @@ struct InfoReport {
         let share = peak == 0 ? 0 : Double(used) * 100 / Double(peak)
         let data = node.usedBytes()
         let (lua, evaluated) = (node.scripts.memoryBytes.load(ordering: .relaxed), node.scripts.evaluated)
-        let code = node.scripts.census.withLock { $0 }
+        let code = node.scripts.libraries.census
         let dataShare = used == 0 ? 0 : Double(data) * 100 / Double(used)
         return [
             ("used_memory", "\(used)"), ("used_memory_human", String(humanBytes: used)),
@@ -174,7 +174,7 @@ struct InfoReport {
             ("used_memory_lua_human", String(humanBytes: lua)), ("used_memory_scripts_eval", "\(evaluated.bytes)"),
             ("number_of_cached_scripts", "\(evaluated.count + code.loadedScripts)"),
             ("number_of_functions", "\(code.functions)"), ("number_of_libraries", "\(code.libraries)"),
-            ("a2_library_troubles", "\(code.troubles.count)"), ("used_memory_vm_functions", "0"),
+            ("a2_library_troubles", "\(code.troubles)"), ("used_memory_vm_functions", "0"),
             ("used_memory_vm_total", "\(lua)"), ("used_memory_vm_total_human", String(humanBytes: lua)),
             ("used_memory_functions", "\(code.textBytes)"),
             ("used_memory_scripts", "\(evaluated.bytes + code.textBytes)"),

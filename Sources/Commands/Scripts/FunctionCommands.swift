@@ -55,11 +55,11 @@ private func load(_ call: inout Invocation) throws(CommandError) {
         throw .quoting("ERR Unknown option given: ", call.arguments[index], "")
     }
     let library = try LibraryText(call.arguments[last])
-    let present = try call.currentLibraries().all
-    let others = present.filter { $0.source.field != library.field }
-    if last == 2, others.count < present.count { throw .built("ERR Library '\(library.name)' already exists") }
-    try call.check([library], beside: others)
-    try call.store([library])
+    call.readLibraries()
+    if last == 2, call.catalog.library(library.field) != nil {
+        throw .built("ERR Library '\(library.name)' already exists")
+    }
+    try call.store(try call.examine([library], replacing: [library.field]))
     call.reply.bulk(library.name)
 }
 
@@ -71,14 +71,15 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
         throw .fixed("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
     }
     let libraries = try LibraryText.all(inPayload: call.arguments[2])
-    let fields = Set(libraries.map(\.field))
-    let present = policy == "flush" ? [] : try call.currentLibraries().all
-    if policy == "append", let twice = present.first(where: { fields.contains($0.source.field) }) {
+    call.readLibraries()
+    for library in libraries where policy == "append" {
+        guard let twice = call.catalog.library(library.field) else { continue }
         throw .built("ERR Library \(twice.source.name) already exists")
     }
-    try call.check(libraries, beside: present.filter { !fields.contains($0.source.field) })
+    let replaced = policy == "flush" ? call.catalog.all.map(\.source) : libraries
+    let examined = try call.examine(libraries, replacing: Set(replaced.map(\.field)))
     if policy == "flush" { call.key(.libraries).delete() }
-    try call.store(libraries)
+    try call.store(examined)
     call.reply.ok()
 }
 
@@ -103,30 +104,35 @@ private func flush(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Throws where one of the libraries does not load, or registers a function that another has.
-    fileprivate func check(_ libraries: [LibraryText], beside others: [Library]) throws(CommandError) {
-        var names = Set(others.flatMap(\.functions).map(\.foldedName))
-        for library in libraries {
-            let functions = try lua.load(library)
-            for function in functions { try lua.forget(function.code) }
-            for function in functions where !names.insert(function.foldedName).inserted {
+    fileprivate var catalog: LibraryCatalog { node.scripts.libraries }
+
+    /// Throws if one of the texts does not load, or registers a function of a library that stays.
+    fileprivate func examine(_ texts: [LibraryText], replacing fields: Set<String>) throws(CommandError) -> [Library] {
+        let loader = try lua.libraries
+        try loader.examineStored()
+        var (libraries, names) = ([Library](), Set<String>())
+        var bytes = catalog.registeredBytes(except: fields)
+        for text in texts {
+            var library = catalog.makeLibrary(text)
+            library.state = .loaded(try loader.functions(of: text))
+            bytes += library.registeredBytes
+            if bytes > loader.memoryBytesMax { throw Library.tooManyFunctions }
+            for function in library.functions {
+                let isFree = fields.isSuperset(of: catalog.owners(of: function.foldedName))
+                if isFree, names.insert(function.foldedName).inserted { continue }
                 throw .built("ERR Function \(String(decoding: function.name, as: UTF8.self)) already exists")
             }
+            libraries.append(library)
         }
+        return libraries
     }
 
-    fileprivate func store(_ libraries: [LibraryText]) throws(CommandError) {
-        for library in libraries {
+    fileprivate func store(_ libraries: [Library]) throws(CommandError) {
+        for library in libraries.map(\.source) {
             let stored = try collectionToFill(of: key(.libraries), .hash)
             library.field.withBytes { field in library.text.withView { stored.elementToChange(field).set(.bytes($0)) } }
         }
-        noteChangeOfCode()
-    }
-
-    /// For the next command of the same transaction, and for INFO.
-    func noteChangeOfCode() {
-        node.scripts.noteChange()
-        _ = try? currentLibraries()
+        noteChangeOfCode(examined: libraries)
     }
 }
 
@@ -135,7 +141,8 @@ extension Invocation {
 @Sendable
 private func dump(_ call: inout Invocation) throws(CommandError) {
     var payload = ByteBuffer()
-    for library in try call.currentLibraries().all {
+    call.readLibraries()
+    for library in call.catalog.all {
         payload.append(LibraryText.rdbCode)
         library.source.text.withView { RDBString.append($0, to: &payload) }
     }
@@ -159,15 +166,16 @@ private func list(_ call: inout Invocation) throws(CommandError) {
         }
         index += 1
     }
-    let set = try call.currentLibraries()
-    let shown = set.all.filter { $0.source.name.withBytes { pattern?.matches($0) ?? true } }
+    call.readLibraries()
+    try call.lua.libraries.examineStored()
+    let shown = call.catalog.all.filter { $0.source.name.withBytes { pattern?.matches($0) ?? true } }
     call.reply.array(shown.count)
     for library in shown {
         call.reply.map(withCode ? 4 : 3)
         for word in ["library_name", library.source.name, "engine", "LUA", "functions"] { call.reply.bulk(word) }
         call.reply.array(library.functions.count)
         for function in library.functions {
-            let owner = set.functions[function.foldedName].map { set.all[$0.library].source.name }
+            let owner = call.catalog.owner(of: function.foldedName)?.source.name
             call.reply.describe(function, shadowedBy: owner == library.source.name ? nil : owner)
         }
         guard withCode else { continue }
@@ -184,8 +192,8 @@ extension ReplyWriter {
         bulk("description")
         bulk(bytes: function.description)
         bulk("flags")
-        set(function.code.rules.words.count)
-        for word in function.code.rules.words { word.withBytes { simple($0) } }
+        set(function.rules.words.count)
+        for word in function.rules.words { word.withBytes { simple($0) } }
         guard let library else { return }
         bulk("shadowed_by")
         bulk(library)
@@ -209,7 +217,7 @@ private func statistics(_ call: inout Invocation) throws(CommandError) {
     } else {
         call.reply.null()
     }
-    let census = call.node.scripts.census.withLock { $0 }
+    let census = call.catalog.census
     call.reply.bulk("engines")
     call.reply.map(1)
     call.reply.bulk("LUA")

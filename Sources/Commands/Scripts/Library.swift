@@ -1,9 +1,9 @@
-/// Libraries of functions: their texts, and what one thread has compiled of them.
+/// Libraries of functions: their texts, and the functions that a text registers.
 import Base
 import Engine
 
 /// A text whose first line is `#!lua name=…`.
-public struct LibraryText {
+public struct LibraryText: Sendable {
     let name: String
     public let text: [UInt8]
     /// The end of the first line, so that lines keep their numbers.
@@ -16,7 +16,7 @@ public struct LibraryText {
 
     public init(_ text: ByteView) throws(CommandError) {
         guard text.raw.starts(with: "#!".utf8) else { throw .fixed("ERR Missing library metadata") }
-        guard let end = text.firstIndex(of: 10) else { throw .fixed("ERR Invalid library metadata") }
+        guard let end = Script.endOfFirstLine(text) else { throw .fixed("ERR Invalid library metadata") }
         let words = text.slice(0, end).string.split(whereSeparator: \.isWhitespace)
         var name: String?
         for word in words.dropFirst() {
@@ -36,6 +36,10 @@ public struct LibraryText {
 
     /// Its field in `StoredCode.libraries`.
     public var field: String { name.lowercased() }
+
+    func doesNotLoad(_ failure: CommandError) -> String {
+        "library \(name) does not load: \(failure.text.withView { $0.string })"
+    }
 
     static func isName(_ name: ByteView) -> Bool {
         !name.isEmpty && name.raw.allSatisfy { 97...122 ~= asciiLowercased($0) || 48...57 ~= $0 || $0 == 95 }
@@ -58,51 +62,49 @@ public struct LibraryText {
     }
 }
 
-struct LibraryFunction {
+struct LibraryFunction: Sendable {
     let name: [UInt8]
+    let foldedName: String
     let description: [UInt8]?
-    let code: CompiledCode
+    let rules: ScriptRules
 
-    var foldedName: String { String(decoding: name, as: UTF8.self).lowercased() }
-}
+    /// The memory that a node needs to know a function: two copies of the name, the description, entries in tables.
+    static func bytes(nameBytes: Int, descriptionBytes: Int) -> Int { 512 + 2 * nameBytes + descriptionBytes }
 
-struct Library {
-    let source: LibraryText
-    var functions: [LibraryFunction] = []
-    /// Why a text that another node has loaded does not load here.
-    var failure: CommandError?
-}
-
-public struct LibrarySet {
-    struct Census: Equatable {
-        var libraries = 0
-        var functions = 0
-        var loadedScripts = 0
-        var textBytes = 0
-        /// For the log: libraries that do not load, functions that two libraries have.
-        var troubles: [String] = []
-    }
-
-    /// The one written last stands last.
-    fileprivate(set) var all: [Library] = []
-    /// By name in lower case. Where two regions have given one name to two libraries' functions, the later library's.
-    fileprivate(set) var functions: [String: (code: CompiledCode, library: Int)] = [:]
-    /// Of `ScriptStore`, when the stored texts were read.
-    public fileprivate(set) var generation: UInt64 = 0
-
-    public func function(named name: ByteView) throws(CommandError) -> CompiledCode {
-        let folded = String(unsafeUninitializedCapacity: name.count) { bytes in
+    static func fold(_ name: ByteView) -> String {
+        String(unsafeUninitializedCapacity: name.count) { bytes in
             for index in 0..<name.count { bytes[index] = asciiLowercased(name[index]) }
             return name.count
         }
-        if let found = functions[folded] { return found.code }
-        for library in all {
-            guard let failure = library.failure else { continue }
-            throw .bytes(
-                Array("ERR Function not found; library \(library.source.name) does not load: ".utf8) + failure.text)
-        }
-        throw .fixed("ERR Function not found")
     }
+}
+
+struct Library: Sendable {
+    enum State {
+        case unexamined
+        case loaded([LibraryFunction])
+        /// Another node has accepted the text, but it does not load on this one.
+        case failed(CommandError)
+    }
+
+    /// Unique on this node. Threads keep the functions that they have loaded under it.
+    let id: Int
+    let source: LibraryText
+    var stamp = Stamp.zero
+    var state = State.unexamined
+
+    static let tooManyFunctions = CommandError.fixed(
+        "ERR The names and descriptions of all functions take more memory than script-memory-max allows")
+
+    var functions: [LibraryFunction] { if case .loaded(let functions) = state { functions } else { [] } }
+
+    var registeredBytes: Int {
+        functions.reduce(0) {
+            $0 + LibraryFunction.bytes(nameBytes: $1.name.count, descriptionBytes: $1.description?.count ?? 0)
+        }
+    }
+
+    func precedes(_ other: Library) -> Bool { (stamp, source.name) < (other.stamp, other.source.name) }
 }
 
 extension Invocation {
@@ -114,50 +116,23 @@ extension Invocation {
         }
     }
 
-    /// Compiles what has changed among the stored libraries. The caller holds `StoredCode.partition`.
+    /// Brings the catalog up to date, and returns its generation. The caller holds `StoredCode.partition`.
     @discardableResult
-    public func currentLibraries() throws(CommandError) -> LibrarySet {
-        let lua = try lua
-        if lua.libraries.generation == node.scripts.generation { return lua.libraries }
-        var former = Dictionary(lua.libraries.all.map { ($0.source.text, $0) }) { first, _ in first }
-        var set = LibrarySet()
-        var census = LibrarySet.Census(loadedScripts: key(.scripts).peekCollection()?.count ?? 0)
-        set.generation = node.scripts.generation
-        for source in storedLibraries() {
-            var library = former.removeValue(forKey: source.text) ?? Library(source: source)
-            if library.functions.isEmpty {
-                do { library = Library(source: source, functions: try lua.load(source)) } catch {
-                    library.failure = error
-                    census.troubles.append("library \(source.name) does not load: \(error.text.withView { $0.string })")
-                }
-            }
-            for function in library.functions {
-                guard let other = set.functions.updateValue((function.code, set.all.count), forKey: function.foldedName)
-                else { continue }
-                census.troubles.append(
-                    "libraries \(set.all[other.library].source.name) and \(source.name) both register "
-                        + "\(function.foldedName): FCALL runs that of \(source.name)")
-            }
-            set.all.append(library)
-            census.textBytes += source.text.count
-        }
-        for function in former.values.flatMap(\.functions) { lua.forget(function.code) }
-        lua.libraries = set
-        (census.libraries, census.functions) = (set.all.count, set.functions.count)
-        let logged = node.scripts.census.withLock { [census] in exchange(&$0, with: census).troubles }
-        for trouble in census.troubles where !logged.contains(trouble) { node.process.log(3, trouble) }
-        return set
+    public func readLibraries() -> UInt64 {
+        let generation = node.scripts.generation
+        if node.scripts.libraries.generation != generation { updateCatalog(examined: [], generation: generation) }
+        return generation
     }
 
-    /// In the order in which they were written.
-    private func storedLibraries() -> [LibraryText] {
-        guard let stored = key(.libraries).peekCollection() else { return [] }
-        var found: [(stamp: Stamp, source: LibraryText)] = []
-        stored.forEach { element in
-            element.withBytes { text in
-                if let source = try? LibraryText(text) { found.append((stored.stamp(of: element), source)) }
-            }
-        }
-        return found.sorted { ($0.stamp, $0.source.name) < ($1.stamp, $1.source.name) }.map(\.source)
+    /// For the next command of the same transaction, and for INFO.
+    func noteChangeOfCode(examined: [Library] = []) {
+        node.scripts.noteChange()
+        updateCatalog(examined: examined, generation: node.scripts.generation)
+    }
+
+    private func updateCatalog(examined: [Library], generation: UInt64) {
+        node.scripts.libraries.update(
+            from: key(.libraries).peekCollection(), examined: examined,
+            loadedScripts: key(.scripts).peekCollection()?.count ?? 0, generation: generation)
     }
 }

@@ -77,10 +77,13 @@ public final class Script: Sendable {
             (rules, codeStart) = ([], 0)
             return
         }
-        guard let end = text.firstIndex(of: 10) else { throw .fixed("ERR Invalid script shebang") }
+        guard let end = Self.endOfFirstLine(text) else { throw .fixed("ERR Invalid script shebang") }
         rules = try Self.rules(text.slice(0, end).string)
         codeStart = end
     }
+
+    /// The line is parsed outside any time limit, for a library on every node, so its length is limited.
+    static func endOfFirstLine(_ text: ByteView) -> Int? { text.slice(0, min(text.count, 4096)).firstIndex(of: 10) }
 
     private static func rules(_ line: String) throws(CommandError) -> ScriptRules {
         let words = line.split(separator: " ")

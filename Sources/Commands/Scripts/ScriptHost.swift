@@ -5,8 +5,10 @@ import Base
 import CLua
 
 open class ScriptHost {
-    /// What the library that loads has registered so far.
-    var registered: [LibraryFunction] = []
+    /// Nil unless the text of a library runs.
+    var registration: Registration?
+    /// The command was interrupted while it examined stored libraries, so the script thread is to finish those first.
+    public var awaitsLibraries = false
 
     public init() {}
 
@@ -16,8 +18,12 @@ open class ScriptHost {
     open func permits(_ call: a2_script_call) -> a2_script_permission { .denied }
     /// Asked during a long run. False ends the script.
     open func goesOn() -> Bool { true }
-    /// The text of a library is about to run, which has its own time limit.
-    open func beginLoading() {}
+    /// Whether the command under way has to end, as opposed to a library that has met its own time limit.
+    open var isInterrupted: Bool { false }
+    /// Interrupts the command so that the script thread runs it. False if this thread has to run it.
+    open func handOver() -> Bool { false }
+    /// The text of a library has its own time limit while it runs.
+    open func setLoading(_ isLoading: Bool) {}
     open func log(_ level: Int32, _ text: ByteView) {}
 
     /// As C wants it. The host has to outlive the state that is opened with it.
@@ -33,35 +39,49 @@ open class ScriptHost {
             log: { context, level, text in ScriptHost.of(context).log(level, ByteView(text)) },
             permits: { ScriptHost.of($0).permits($1.pointee) },
             registers: { context, function in
-                ScriptHost.of(context).register(function.pointee).map {
+                ScriptHost.of(context).registration?.add(function.pointee).map {
                     UnsafeRawPointer($0.utf8Start).assumingMemoryBound(to: CChar.self)
                 }
             })
-    }
-
-    /// Nil, or why the function is refused.
-    private func register(_ given: a2_script_function) -> StaticString? {
-        let name = ByteView(given.name)
-        guard LibraryText.isName(name) else { return LibraryText.badName }
-        if registered.contains(where: { $0.name.withView { $0.equalsIgnoringCase(name) } }) {
-            return "Function already exists in the library"
-        }
-        var rules = ScriptRules.isDeclared
-        for word in ByteView(given.flags).string.lowercased().split(separator: ",") {
-            guard let rule = ScriptRules(word: word) else { return "unknown flag given" }
-            rules.formUnion(rule)
-        }
-        registered.append(
-            LibraryFunction(
-                name: name.array, description: given.description.start.map { _ in ByteView(given.description).array },
-                code: CompiledCode(function: given.function, rules: rules)))
-        return nil
     }
 
     @inline(__always)
     private static func of(_ context: UnsafeMutableRawPointer?) -> ScriptHost {
         guard let context else { preconditionFailure("a script without a host") }
         return Unmanaged<ScriptHost>.fromOpaque(context).takeUnretainedValue()
+    }
+}
+
+/// The functions that a library has registered so far.
+struct Registration {
+    private(set) var functions: [LibraryFunction] = []
+    /// Their numbers in this thread's Lua, by name in lower case.
+    private(set) var numbers: [String: Int32] = [:]
+    private var bytesLeft: Int
+
+    /// Lua holds a description once, however many functions share it, so its memory limit does not cover the copies. This limit
+    /// depends on no setting: all nodes agree on it.
+    init(textBytes: Int) { bytesLeft = (8 << 20) + 2 * textBytes }
+
+    /// Nil, or why the function is refused.
+    mutating func add(_ given: a2_script_function) -> StaticString? {
+        let name = ByteView(given.name)
+        let bytes = LibraryFunction.bytes(nameBytes: name.count, descriptionBytes: given.description.count)
+        guard bytes <= bytesLeft else { return "The library has too many functions, or too long names or descriptions" }
+        guard LibraryText.isName(name) else { return LibraryText.badName }
+        let foldedName = LibraryFunction.fold(name)
+        guard numbers[foldedName] == nil else { return "Function already exists in the library" }
+        var rules = ScriptRules.isDeclared
+        for word in ByteView(given.flags).string.lowercased().split(separator: ",") {
+            guard let rule = ScriptRules(word: word) else { return "unknown flag given" }
+            rules.formUnion(rule)
+        }
+        bytesLeft -= bytes
+        numbers[foldedName] = given.function
+        let description = given.description.start.map { _ in ByteView(given.description).array }
+        functions.append(
+            LibraryFunction(name: name.array, foldedName: foldedName, description: description, rules: rules))
+        return nil
     }
 }
 

@@ -11,20 +11,21 @@ public struct CompiledCode {
 
 public final class ScriptState {
     private let state: OpaquePointer
+    /// The state calls it without retaining it.
     private let host: ScriptHost
     /// With the `ScriptStore.generation` in which the node last knew each.
     private var scripts: [ScriptHash: (code: CompiledCode, generation: UInt64)] = [:]
-    public var libraries = LibrarySet()
+    public let libraries: LibraryLoader
 
     /// A script made anew for each call must not fill the memory.
     private static let scriptsMax = 1000
-    private var memoryBytesMax: Int
+    private var memoryBytesMax: Int { libraries.memoryBytesMax }
 
-    public init?(_ host: ScriptHost, memoryBytesMax: Int) {
+    public init?(_ host: ScriptHost, _ node: Node, memoryBytesMax: Int) {
         guard let state = a2_script_open(host.functions, memoryBytesMax) else { return nil }
         self.state = state
         self.host = host
-        self.memoryBytesMax = memoryBytesMax
+        libraries = LibraryLoader(state, host, node, memoryBytesMax: memoryBytesMax)
     }
 
     deinit { a2_script_close(state) }
@@ -33,7 +34,7 @@ public final class ScriptState {
 
     public func limitMemory(toBytes bytes: Int) {
         if bytes < memoryBytesMax { a2_script_collect(state) }
-        memoryBytesMax = bytes
+        libraries.memoryBytesMax = bytes
         a2_script_set_memory_max(state, bytes)
     }
 
@@ -51,9 +52,10 @@ public final class ScriptState {
             return code
         }
         if scripts.count >= Self.scriptsMax || memoryBytes > memoryBytesMax / 4 {
-            for script in scripts.values { forget(script.code) }
+            for script in scripts.values { a2_script_forget(state, script.code.function) }
             scripts.removeAll()
             a2_script_collect(state)
+            libraries.unloadIfCrowded()
         }
         var failure = a2_script_bytes(start: nil, count: 0)
         let function = script.text.withView {
@@ -66,24 +68,6 @@ public final class ScriptState {
         scripts[script.hash] = (code, generation)
         return code
     }
-
-    /// Runs the text of a library. The caller forgets the functions when it is done with them.
-    func load(_ library: LibraryText) throws(CommandError) -> [LibraryFunction] {
-        var failure = a2_script_bytes(start: nil, count: 0)
-        host.beginLoading()
-        defer { host.registered = [] }
-        let isLoaded = library.text.withView {
-            a2_script_load_library(state, a2_script_bytes($0.dropFirst(library.codeStart)), &failure)
-        }
-        guard isLoaded else {
-            for function in host.registered { forget(function.code) }
-            throw .bytes(Array("ERR ".utf8) + ByteView(failure).array)
-        }
-        if host.registered.isEmpty { throw .fixed("ERR No functions registered") }
-        return host.registered
-    }
-
-    func forget(_ code: CompiledCode) { a2_script_forget(state, code.function) }
 
     /// The reply is as the client reads it, and valid until the next run.
     public func run(

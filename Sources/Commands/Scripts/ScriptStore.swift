@@ -52,8 +52,7 @@ public final class ScriptStore: Sendable {
 
     private let texts = Guarded(Texts())
     private let changes = Atomic<UInt64>(1)
-    /// As the thread that last compiled the libraries has counted them.
-    let census = Guarded(LibrarySet.Census())
+    public let libraries = LibraryCatalog()
     /// Of the Lua states of all threads.
     public let memoryBytes = Atomic<Int>(0)
     public let long = Guarded<LongScript?>(nil)
@@ -70,7 +69,7 @@ public final class ScriptStore: Sendable {
     /// While it stays the same, a thread may run what it has compiled without a look at the stored texts.
     public var generation: UInt64 { changes.load(ordering: .relaxed) }
 
-    /// The caller holds `StoredCode.partition`.
+    /// After a change of the stored texts, the caller must still hold `StoredCode.partition`.
     public func noteChange() { changes.add(1, ordering: .relaxed) }
 
     public func find(_ hash: ScriptHash) -> Script? { texts.withLock { $0.scripts[hash] } }

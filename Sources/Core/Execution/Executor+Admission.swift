@@ -56,8 +56,9 @@ extension Executor {
             if command.pointee.flags.contains(.noMulti) {
                 return reject(.notInTransaction, command, reply, session)
             }
-            // A script may take the transaction back, and other clients would have seen the user by then.
-            if transaction.flags.union(command.pointee.flags).contains([.managesUsers, .runsScript]) {
+            // Lua may take the transaction back, and other clients would have seen the user by then.
+            let queued = transaction.flags.union(command.pointee.flags)
+            if queued.contains(.managesUsers), !queued.isDisjoint(with: [.runsScript, .managesScripts]) {
                 return reject(
                     .fixed("ERR A transaction cannot both edit users and run scripts"), command, reply, session)
             }

@@ -60,7 +60,10 @@ extension Executor {
             evaluate(&call)
             return nil
         }
-        if command.pointee.flags.contains(.managesScripts) { lendLua(to: &call) }
+        if command.pointee.flags.contains(.managesScripts) {
+            manageScripts(&call)
+            return nil
+        }
         invokeObserved(&call)
         switch call.effect {
         case .walk(let walk):

@@ -27,32 +27,62 @@ extension Executor {
     mutating func evaluate(_ call: inout Invocation) {
         let start = lending.ticks()
         ticksAtStart = start
-        lendLua(to: &call)
+        var failure: CommandError?
         do throws(CommandError) {
-            guard call.scriptState != nil, let (host, lua) = scripts else {
-                throw .fixed("ERR Scripts are turned off on this node")
-            }
+            guard let (host, lua) = openLua() else { throw .fixed("ERR Scripts are turned off on this node") }
             let script = try ScriptCall(call.command, call.arguments)
+            beginLua(script.kind, call, host)
+            defer { endLua(host) }
             if let code = try code(of: script, call, lua) { try run(code, script, call, host, lua) }
-        } catch { fail(&call, error) }
+        } catch { failure = error }
+        ticksAtStart = start
+        conclude(&call, failure)
+    }
+
+    /// SCRIPT and FUNCTION, which compile texts and run those of libraries under the time limits of a script.
+    mutating func manageScripts(_ call: inout Invocation) {
+        guard let (host, lua) = openLua() else { return invoke(&call) }
+        call.scriptState = .passUnretained(lua)
+        ticksAtStart = lending.ticks()
+        var failure: CommandError?
+        beginLua(call.command.pointee.parent?.isWord("function") == true ? .function : .script, call, host)
+        do { try call.command.pointee.handler(&call) } catch { failure = error }
+        endLua(host)
+        conclude(&call, failure)
+    }
+
+    /// Nil if scripts are turned off.
+    private mutating func openLua() -> (host: ScriptRun, lua: ScriptState)? {
+        guard let memoryBytesMax = node.scriptMemoryBytesMax else { return nil }
+        if scripts == nil {
+            let host = ScriptRun(node, lending)
+            scripts = ScriptState(host, node, memoryBytesMax: memoryBytesMax).map { (host, $0) }
+        }
+        guard let (host, lua) = scripts else { return nil }
+        lua.limitMemory(toBytes: memoryBytesMax)
+        return (host, lua)
+    }
+
+    private func beginLua(_ kind: ScriptKind, _ call: borrowing Invocation, _ host: ScriptRun) {
+        host.beginCommand(ticksAtStart: ticksAtStart, longScripts)
+        guard longScripts == .runHere else { return }
+        let long = LongScript(kind, call.arguments, by: call.session.user, startMilliseconds: call.nowMilliseconds)
+        node.scripts.long.withLock { $0 = long }
+    }
+
+    private mutating func endLua(_ host: ScriptRun) {
+        if let reason = host.endCommand() { interruption = reason }
+        if longScripts == .runHere { node.scripts.long.withLock { $0 = nil } }
+    }
+
+    /// A command that will run again is not counted, and the error of an interrupted one is that of the interruption.
+    private mutating func conclude(_ call: inout Invocation, _ failure: CommandError?) {
         switch interruption {
         case .missing, .takesLong: return
         case .failed: statistics.countFailure(call.command.pointee.index)
-        case nil: break
+        case nil: if let failure { fail(&call, failure) }
         }
-        ticksAtStart = start
         count(&call)
-    }
-
-    mutating func lendLua(to call: inout Invocation) {
-        guard let memoryBytesMax = node.scriptMemoryBytesMax else { return }
-        if scripts == nil {
-            let host = ScriptRun(node, lending)
-            scripts = ScriptState(host, memoryBytesMax: memoryBytesMax).map { (host, $0) }
-        }
-        guard let lua = scripts?.lua else { return }
-        lua.limitMemory(toBytes: memoryBytesMax)
-        call.scriptState = .passUnretained(lua)
     }
 
     /// Nil where the stored texts are needed, and another thread holds them.
@@ -62,10 +92,10 @@ extension Executor {
         let generation = node.scripts.generation
         switch script.source {
         case .function:
-            if lua.libraries.generation != generation {
-                guard borrowStoredCode({ _ = try? call.currentLibraries() }) else { return nil }
-            }
-            return try lua.libraries.function(named: call.arguments[1])
+            repeat {
+                if let code = try lua.libraries.function(named: call.arguments[1]) { return code }
+            } while borrowStoredCode({ lua.libraries.follow(generation: call.readLibraries()) })
+            return nil
         case .text(let hash):
             if let code = lua.known(hash, generation: generation) { return code }
             let source = try Script(call.arguments[1], hash)
@@ -105,11 +135,6 @@ extension Executor {
             if script.isReadOnly { throw .fixed("ERR Can not execute a script with write flag using *_ro command.") }
             if isShort { throw .outOfMemory }
         }
-        if longScripts == .runHere {
-            let long = LongScript(
-                script.kind, call.arguments, by: call.session.user, startMilliseconds: call.nowMilliseconds)
-            node.scripts.long.withLock { $0 = long }
-        }
         let (database, seed, start) = (call.session.database, context.pointee.random.next(), ticksAtStart)
         let (outcome, answer) = withUnsafeMutablePointer(to: &self) { executor in
             host.caller = ScriptCaller(
@@ -120,29 +145,55 @@ extension Executor {
         }
         // Caches file the reply of a script under its KEYS.
         if host.caller.take()?.hasRead == true, call.session.tracking != nil { rememberKeys(of: call) }
-        if longScripts == .runHere { node.scripts.long.withLock { $0 = nil } }
         call.session.database = database
         if outcome == .ended { return }
         if outcome != .replied { statistics.countFailure(call.command.pointee.index) }
         if outcome == .failed { statistics.countError(answer.dropFirst(1)) }
         call.reply.buffer.append(answer)
+        // It may have failed for want of memory.
+        if outcome == .failed { lua.libraries.unloadIfCrowded() }
     }
 
-    /// Once a tick: what peers have loaded shows in INFO and in the log before the first FCALL.
-    public mutating func lookAfterScripts() {
-        if statistics === node.statistics.first, node.scriptMemoryBytesMax != nil,
-            scripts?.lua.libraries.generation != node.scripts.generation, lending.tryAcquire(StoredCode.partition)
-        {
-            Transaction(words: [Array("FUNCTION".utf8)]).forEach { command, arguments in
-                var call = Invocation(
+    /// Lends a call that can read the stored texts, whose partition the caller holds.
+    private func withStoredCode(_ read: (borrowing Invocation) -> Void) {
+        Transaction(words: [Array("FUNCTION".utf8)]).forEach { command, arguments in
+            read(
+                Invocation(
                     arguments: arguments, command: command, reply: scratch.reply, session: scratch.session,
-                    context: context, partitions: partitions, node: node)
-                lendLua(to: &call)
-                _ = try? call.currentLibraries()
-            }
+                    context: context, partitions: partitions, node: node))
+        }
+    }
+
+    /// Once a tick on one loop, so that libraries from peers and from the log show in INFO before the first FCALL. Runs no text.
+    /// Returns whether there is work for `examineLibrary`.
+    public func lookAfterLibraries(steadyMilliseconds: Int64) -> Bool {
+        if node.scripts.libraries.generation != node.scripts.generation, lending.tryAcquire(StoredCode.partition) {
+            withStoredCode { $0.readLibraries() }
             lending.release(StoredCode.partition)
         }
+        guard let memoryBytesMax = node.scriptMemoryBytesMax else { return false }
+        node.scripts.libraries.scheduleRetries(nowMilliseconds: steadyMilliseconds, memoryBytesMax: memoryBytesMax)
+        return node.scripts.libraries.hasDue
+    }
+
+    /// For the script thread: takes up to half a second, and holds no partition. Returns whether there was a library.
+    public mutating func examineLibrary() -> Bool {
+        node.scripts.libraries.hasDue && openLua()?.lua.libraries.examineNext() == true
+    }
+
+    /// Whether the command that was just handed over needs all libraries examined.
+    public func takeAwaitsLibraries() -> Bool {
+        guard let host = scripts?.run else { return false }
+        return exchange(&host.awaitsLibraries, with: false)
+    }
+
+    /// Once a tick: frees this thread's copies of deleted libraries and its garbage, and reports its memory.
+    public mutating func lookAfterScripts() {
         guard let (host, lua) = scripts else { return }
+        if lua.libraries.isBehind, lending.tryAcquire(StoredCode.partition) {
+            withStoredCode { lua.libraries.follow(generation: $0.readLibraries()) }
+            lending.release(StoredCode.partition)
+        }
         host.shrinkReply()
         if lua.memoryBytes > host.reportedBytes { lua.collectGarbage() }
         node.scripts.memoryBytes.add(lua.memoryBytes - host.reportedBytes, ordering: .relaxed)

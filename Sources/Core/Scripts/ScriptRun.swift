@@ -12,6 +12,17 @@ public enum LongScriptPolicy {
     case handOver
     /// It runs until it ends, is killed or meets `script-time-limit`.
     case runHere
+
+    /// Nil while a script that has run for so long may go on.
+    @inline(__always)
+    fileprivate func interruption(afterTicks ticks: UInt64, on node: Node) -> Interruption? {
+        if ticks > node.scriptTicksMax.load(ordering: .relaxed) {
+            return .failed(.fixed("ERR The script took longer than script-time-limit allows, and was taken back"))
+        }
+        if self == .handOver { return ticks > node.loopScriptTicksMax.load(ordering: .relaxed) ? .takesLong : nil }
+        let isKilled = node.scripts.isKilled.load(ordering: .relaxed) || node.scripts.isClosed.load(ordering: .relaxed)
+        return isKilled ? .failed(.fixed("ERR Script killed by user with SCRIPT KILL...")) : nil
+    }
 }
 
 /// Of the script under way.
@@ -38,10 +49,15 @@ final class ScriptRun: ScriptHost {
     /// The compiler specializes these for the executor's type. It would not specialize the methods of a generic class.
     private let ticks: () -> UInt64
     private let runCommand: (Arguments, inout ScriptCaller, UnsafeMutablePointer<ReplyWriter>) -> Bool
-    private let askExecutor: (ScriptCaller) -> Bool
-    private var ticksAtLoad: UInt64 = 0
+    /// The command that uses Lua. Nil between commands, and while a library is examined in the background.
+    private var command: (ticksAtStart: UInt64, policy: LongScriptPolicy)?
+    private var interruption: Interruption?
+    /// Nil while no library loads.
+    private var ticksAtLoad: UInt64?
 
     private static var loadMicrosecondsMax: Int { 500_000 }
+    /// A library's text runs on every node, and must not fill their logs with one call.
+    private static var loggedBytesMax: Int { 4096 }
 
     @inline(__always)
     init<Lending: PartitionLending>(_ node: Node, _ lending: Lending) {
@@ -50,10 +66,6 @@ final class ScriptRun: ScriptHost {
         runCommand = { arguments, caller, reply in
             let executor = caller.executor.assumingMemoryBound(to: Executor<Lending>.self)
             return executor.pointee.callFromScript(arguments, &caller, reply)
-        }
-        askExecutor = { caller in
-            let executor = caller.executor.assumingMemoryBound(to: Executor<Lending>.self)
-            return executor.pointee.scriptGoesOn(afterTicks: lending.ticks() &- caller.ticksAtStart)
         }
         reply.initialize(to: ReplyWriter())
     }
@@ -98,17 +110,35 @@ final class ScriptRun: ScriptHost {
         reply.pointee.buffer.shrink(to: 1 << 16)
     }
 
-    override func beginLoading() { ticksAtLoad = ticks() }
+    /// The time limits of a script apply from here to `endCommand`, also to compiling and to loading libraries.
+    func beginCommand(ticksAtStart: UInt64, _ policy: LongScriptPolicy) { command = (ticksAtStart, policy) }
+
+    /// Returns why the command has to be taken back, if it has to.
+    func endCommand() -> Interruption? {
+        command = nil
+        return interruption.take()
+    }
+
+    override var isInterrupted: Bool { interruption != nil }
+
+    override func handOver() -> Bool {
+        if command?.policy == .handOver { interruption = .takesLong }
+        return isInterrupted
+    }
+
+    override func setLoading(_ isLoading: Bool) { ticksAtLoad = isLoading ? ticks() : nil }
 
     override func goesOn() -> Bool {
-        guard let caller else {
-            return ticks() &- ticksAtLoad < node.ticks(microseconds: Self.loadMicrosecondsMax)
+        let now = ticks()
+        if let command, !isInterrupted {
+            interruption = command.policy.interruption(afterTicks: now &- command.ticksAtStart, on: node)
         }
-        return askExecutor(caller)
+        guard let ticksAtLoad, !isInterrupted else { return !isInterrupted }
+        return now &- ticksAtLoad < node.ticks(microseconds: Self.loadMicrosecondsMax)
     }
 
     override func log(_ level: Int32, _ text: ByteView) {
-        node.process.log(Int(level), "a script says: \(text.string)")
+        node.process.log(Int(level), "a script says: \(text.slice(0, min(text.count, Self.loggedBytesMax)).string)")
     }
 }
 
@@ -117,7 +147,10 @@ extension Executor {
     fileprivate mutating func callFromScript(
         _ arguments: Arguments, _ caller: inout ScriptCaller, _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> Bool {
-        guard scriptGoesOn(afterTicks: ticksAtStart &- caller.ticksAtStart) else { return false }
+        if let reason = longScripts.interruption(afterTicks: ticksAtStart &- caller.ticksAtStart, on: node) {
+            interruption = reason
+        }
+        guard interruption == nil else { return false }
         guard let command = CommandTable.shared.row(of: arguments) else {
             refuse(.fixed("ERR Unknown Redis command called from script"), reply)
             return true
@@ -160,18 +193,5 @@ extension Executor {
         if let gate = node.shutGate { throw .built(gate.text) }
         if caller.isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
         caller.isShortOfMemory = false
-    }
-
-    fileprivate mutating func scriptGoesOn(afterTicks ticks: UInt64) -> Bool {
-        if ticks > node.scriptTicksMax.load(ordering: .relaxed) {
-            interruption = .failed(
-                .fixed("ERR The script took longer than script-time-limit allows, and was taken back"))
-        } else if longScripts == .handOver {
-            if ticks <= node.loopScriptTicksMax.load(ordering: .relaxed) { return true }
-            interruption = .takesLong
-        } else if node.scripts.isKilled.load(ordering: .relaxed) || node.scripts.isClosed.load(ordering: .relaxed) {
-            interruption = .failed(.fixed("ERR Script killed by user with SCRIPT KILL..."))
-        }
-        return interruption == nil
     }
 }

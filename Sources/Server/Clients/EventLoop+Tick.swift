@@ -51,6 +51,7 @@ extension EventLoop {
         counters.systemCPUMicroseconds.store(times.systemMicroseconds, ordering: .relaxed)
         executor.publishCounters()
         executor.lookAfterScripts()
+        if index == 0, executor.lookAfterLibraries(steadyMilliseconds: now) { shared.scripts.askToExamineLibraries() }
         executor.tellOfFlush()
         giveBackUnreached()
         if index == 0 { reportAlarms() }

@@ -10,7 +10,7 @@ extension EventLoop {
         _ command: Transaction, _ partitions: PartitionSet, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
     ) {
         let job = ScriptJob(
-            connection.session.pointee.place, command, partitions)
+            connection.session.pointee.place, command, partitions, awaitsLibraries: executor.takeAwaitsLibraries())
         // What the loop looks at while the session is away.
         let (own, standIn) = (connection.session, job.standIn.session)
         standIn.pointee.name = own.pointee.name

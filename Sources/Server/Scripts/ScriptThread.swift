@@ -2,6 +2,7 @@
 ///
 /// A loop takes such a script back and hands its command over, EVAL or the EXEC around it. This thread has every loop promise
 /// to keep out of the script's partitions, and only then locks them: so no loop ever sleeps on a lock that a long script holds.
+/// Between jobs it examines the libraries that have come from peers or from the log.
 import Base
 import Commands
 import Core
@@ -16,13 +17,16 @@ final class ScriptJob: @unchecked Sendable {
     let client: ClientAddress
     let command: Transaction
     let partitions: PartitionSet
+    /// It would examine libraries while it holds its partitions, which stops replication. So it stays queued until that is done.
+    let awaitsLibraries: Bool
     /// Has the client's own session meanwhile.
     let standIn: StandIn
     var effect = Effect.none
     /// It has spent tokens of a quota that the disk has to know of.
     var needsDisk = false
 
-    init(_ client: ClientAddress, _ command: Transaction, _ partitions: PartitionSet) {
+    init(_ client: ClientAddress, _ command: Transaction, _ partitions: PartitionSet, awaitsLibraries: Bool) {
+        self.awaitsLibraries = awaitsLibraries
         self.client = client
         self.command = command
         self.partitions = partitions
@@ -46,6 +50,14 @@ final class ScriptPost: Sendable {
         wakeUp.signal()
     }
 
+    func askToExamineLibraries() { wakeUp.signal() }
+
+    fileprivate func takeJob(isExamining: Bool) -> ScriptJob? {
+        jobs.withLock { jobs in
+            guard let index = jobs.firstIndex(where: { !isExamining || !$0.awaitsLibraries }) else { return nil }
+            return jobs.remove(at: index)
+        }
+    }
 }
 
 final class ScriptThread {
@@ -65,8 +77,10 @@ final class ScriptThread {
             node: shared.node, lending: shared.locks, statistics: shared.node.statistics[shared.mailboxes.count],
             random: SeededRandom(seed: Entropy.seed))
         while true {
-            guard let job = post.jobs.withLock({ $0.isEmpty ? nil : $0.removeFirst() }) else {
-                sleep()
+            let hasExamined = executor.examineLibrary()
+            if hasExamined { executor.lookAfterScripts() }
+            guard let job = post.takeJob(isExamining: hasExamined && shared.node.scripts.libraries.hasUnexamined) else {
+                if !hasExamined { sleep() }
                 continue
             }
             shared.node.scripts.isKilled.store(false, ordering: .relaxed)

@@ -1,0 +1,176 @@
+/// Runs the texts of libraries in the Lua of one thread: to examine them for the catalog, and to call their functions.
+import Base
+import CLua
+
+public final class LibraryLoader {
+    private struct Loaded {
+        let field: String
+        /// By function name in lower case. Nil while the library is not loaded.
+        var numbers: [String: Int32]?
+        /// How often the text took longer than a loop allows.
+        var interruptions = 0
+    }
+
+    private let state: OpaquePointer
+    private let host: ScriptHost
+    private unowned let node: Node
+    var memoryBytesMax: Int
+    /// By `Library.id`.
+    private var loaded: [Int: Loaded] = [:]
+    /// The functions that this thread has called in `generation`.
+    private var called: [String: CompiledCode] = [:]
+    /// The last generation of the catalog that this thread has seen while it held `StoredCode.partition`.
+    private var generation: UInt64 = 0
+
+    /// After so many, a loop hands calls over without trying. One may be due to a stalled machine.
+    private static let interruptionsMax = 3
+    /// A library's error can contain any of its values, and the catalog keeps it.
+    private static let failureBytesMax = 1024
+    /// The client never sees it: the executor takes the command back.
+    private static let interrupted = CommandError.fixed("ERR Loading a library was interrupted")
+
+    init(_ state: OpaquePointer, _ host: ScriptHost, _ node: Node, memoryBytesMax: Int) {
+        self.state = state
+        self.host = host
+        self.node = node
+        self.memoryBytesMax = memoryBytesMax
+    }
+
+    private var catalog: LibraryCatalog { node.scripts.libraries }
+
+    // MARK: calling
+
+    /// Whether this thread may hold libraries that have gone.
+    public var isBehind: Bool { !loaded.isEmpty && generation != node.scripts.generation }
+
+    /// Takes the result of `readLibraries`, and frees the libraries that have gone.
+    public func follow(generation: UInt64) {
+        if generation == self.generation { return }
+        self.generation = generation
+        called.removeAll()
+        for (id, library) in loaded where catalog.library(library.field)?.id != id { unload(id) }
+    }
+
+    /// Loads the function's library if necessary. Nil if the caller has to `follow` the catalog first.
+    public func function(named name: ByteView) throws(CommandError) -> CompiledCode? {
+        guard generation == node.scripts.generation else { return nil }
+        let foldedName = LibraryFunction.fold(name)
+        if let code = called[foldedName] { return code }
+        while true {
+            switch catalog.lookUp(foldedName, generation: generation) {
+            case .outdated: return nil
+            case .missing(let error): throw error
+            case .unexamined(let library): try examine(library)
+            case .found(let library, let rules):
+                guard let number = try numbers(of: library)[foldedName] else {
+                    throw .built("ERR Library \(library.source.name) registers different functions each time it runs")
+                }
+                let code = CompiledCode(function: number, rules: rules)
+                called[foldedName] = code
+                return code
+            }
+        }
+    }
+
+    private func numbers(of library: Library) throws(CommandError) -> [String: Int32] {
+        if let numbers = loaded[library.id]?.numbers { return numbers }
+        var registered: [String: Int32]
+        do { registered = try runStored(library).numbers } catch {
+            throw .built("ERR \(library.source.doesNotLoad(error))")
+        }
+        // Only the catalog's functions count against the node's limit, so no others are kept.
+        var numbers: [String: Int32] = [:]
+        for name in library.functions.map(\.foldedName) { numbers[name] = registered.removeValue(forKey: name) }
+        forget(registered)
+        loaded[library.id] = Loaded(field: library.source.field, numbers: numbers)
+        return numbers
+    }
+
+    // MARK: examining
+
+    /// The functions that a text registers. Nothing of it stays in this thread's Lua.
+    func functions(of text: LibraryText) throws(CommandError) -> [LibraryFunction] { discard(try run(text)) }
+
+    /// Completes the catalog. Throws if the command is interrupted.
+    func examineStored() throws(CommandError) {
+        while let library = catalog.nextUnexamined { try examine(library) }
+    }
+
+    /// One library that is new or due for a retry. Returns whether there was one.
+    public func examineNext() -> Bool {
+        guard let library = catalog.takeDue() else { return false }
+        let bytesBefore = a2_script_memory(state)
+        guard (try? examine(library)) != nil else { return false }
+        if a2_script_memory(state) > 2 * bytesBefore { a2_script_collect(state) }
+        return true
+    }
+
+    private func examine(_ library: Library) throws(CommandError) {
+        var examined = library
+        do { examined.state = .loaded(discard(try runStored(library))) } catch {
+            if host.isInterrupted {
+                host.awaitsLibraries = true
+                throw Self.interrupted
+            }
+            examined.state = .failed(error)
+        }
+        for warning in catalog.record(examined, memoryBytesMax: memoryBytesMax) { node.process.log(3, warning) }
+        // After a retry the library may hide functions that threads have called already.
+        if case .failed = library.state, case .loaded = examined.state { node.scripts.noteChange() }
+    }
+
+    private func discard(_ registration: Registration) -> [LibraryFunction] {
+        forget(registration.numbers)
+        return registration.functions
+    }
+
+    // MARK: running a text
+
+    private func runStored(_ library: Library) throws(CommandError) -> Registration {
+        let interruptions = loaded[library.id]?.interruptions ?? 0
+        if interruptions >= Self.interruptionsMax, host.handOver() { throw Self.interrupted }
+        do { return try run(library.source) } catch {
+            if host.isInterrupted {
+                loaded[library.id] = Loaded(field: library.source.field, interruptions: interruptions + 1)
+            }
+            throw error
+        }
+    }
+
+    /// The caller owns the functions.
+    private func run(_ library: LibraryText) throws(CommandError) -> Registration {
+        unloadIfCrowded()
+        var failure = a2_script_bytes(start: nil, count: 0)
+        host.registration = Registration(textBytes: library.text.count)
+        host.setLoading(true)
+        let isLoaded = library.text.withView {
+            a2_script_load_library(state, a2_script_bytes($0.dropFirst(library.codeStart)), &failure)
+        }
+        host.setLoading(false)
+        guard let registration = host.registration.take() else { preconditionFailure("two libraries load at once") }
+        guard isLoaded else {
+            failure.count = min(failure.count, Self.failureBytesMax)
+            let text = Array("ERR ".utf8) + ByteView(failure).array
+            forget(registration.numbers)
+            throw .bytes(text)
+        }
+        if registration.functions.isEmpty { throw .fixed("ERR No functions registered") }
+        return registration
+    }
+
+    // MARK: memory
+
+    /// One library's variables must not leave scripts and other libraries without memory. The next call loads it again.
+    public func unloadIfCrowded() {
+        guard a2_script_memory(state) > memoryBytesMax / 2 else { return }
+        a2_script_collect(state)
+        guard a2_script_memory(state) > memoryBytesMax / 2 else { return }
+        called.removeAll()
+        for id in loaded.keys { unload(id) }
+        a2_script_collect(state)
+    }
+
+    private func unload(_ id: Int) { forget(loaded.removeValue(forKey: id)?.numbers ?? [:]) }
+
+    private func forget(_ numbers: [String: Int32]) { for number in numbers.values { a2_script_forget(state, number) } }
+}
