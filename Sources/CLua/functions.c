@@ -106,6 +106,8 @@ void a2_lua_open_functions(lua_State *lua) {
     lua_setfield(lua, -2, "register_function");
     a2_lua_refuse_unknown(lua);
     a2_lua_close_table(lua);
+    lua_pushvalue(lua, -1);
+    lua_setfield(lua, -3, "server");
     lua_setfield(lua, -2, "redis");
     a2_lua_refuse_unknown(lua);
     lua_setfield(lua, LUA_REGISTRYINDEX, "loading globals");

@@ -5,6 +5,8 @@
 #include "state.h"
 
 #include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 static int refuse_change(lua_State *lua) { return luaL_error(lua, "Attempt to modify a readonly table"); }
@@ -233,6 +235,25 @@ static int collect_garbage(lua_State *lua) {
     return 1;
 }
 
+// MARK: where LuaJIT differs from the Lua of Redis
+
+// LuaJIT's version pads to any width, and mishandles the lowest one. A negative width asks for capitals.
+static int to_hexadecimal(lua_State *lua) {
+    uint32_t bits = a2_lua_check_bits(lua, 1);
+    int64_t width = lua_isnone(lua, 2) ? 8 : (int32_t)a2_lua_check_bits(lua, 2);
+    char digits[9];
+    snprintf(digits, sizeof digits, width < 0 ? "%08X" : "%08x", bits);
+    lua_pushstring(lua, llabs(width) < 8 ? digits + 8 - llabs(width) : digits);
+    return 1;
+}
+
+// The only function of `os` that scripts have.
+static int read_clock(lua_State *lua) {
+    a2_script_host host = a2_lua_state(lua)->host;
+    lua_pushnumber(lua, host.clock(host.context));
+    return 1;
+}
+
 // MARK: chance
 
 static uint64_t next_random(a2_script_state *state) {
@@ -302,7 +323,12 @@ static void adapt_libraries(lua_State *lua) {
     lua_getglobal(lua, "coroutine");
     replace_field(lua, "wrap", wrap_coroutine);
     replace_field(lua, "resume", resume_coroutine);
-    lua_pop(lua, 4);
+    lua_getglobal(lua, "bit");
+    replace_field(lua, "tohex", to_hexadecimal);
+    lua_newtable(lua);
+    replace_field(lua, "clock", read_clock);
+    lua_setglobal(lua, "os");
+    lua_pop(lua, 5);
     a2_lua_replace_variadics(lua);
     static const char *const gone[] = {"print", "dofile", "loadfile", "newproxy", "getfenv", "setfenv", "module", "require"};
     for (size_t index = 0; index < sizeof gone / sizeof *gone; index++) {
@@ -338,13 +364,16 @@ int a2_lua_open_libraries(lua_State *lua) {
     lua_setglobal(lua, "struct");
 
     make_closed(lua);
-    static const char *const tables[] = {"table", "string", "math",     "bit",   "coroutine",
-                                         "redis", "cjson",  "cmsgpack", "struct"};
+    static const char *const tables[] = {"table", "string", "math",  "bit",      "coroutine",
+                                         "os",    "redis",  "cjson", "cmsgpack", "struct"};
     for (size_t index = 0; index < sizeof tables / sizeof *tables; index++) {
         lua_getglobal(lua, tables[index]);
         a2_lua_close_table(lua);
         lua_setglobal(lua, tables[index]);
     }
+    // Valkey's name for it.
+    lua_getglobal(lua, "redis");
+    lua_setglobal(lua, "server");
     // Of all strings: the methods in it are the ones behind `string`.
     lua_pushliteral(lua, "");
     lua_getmetatable(lua, -1);

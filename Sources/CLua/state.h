@@ -110,6 +110,8 @@ int a2_lua_load(lua_State *lua);
 
 // variadic.c: replaces functions in the global tables `math`, `bit` and `string`.
 void a2_lua_replace_variadics(lua_State *lua);
+// An argument of a function of `bit`.
+uint32_t a2_lua_check_bits(lua_State *lua, int index);
 
 // values.c: replies of commands as values, and values as replies.
 void a2_lua_push_reply(lua_State *lua, a2_script_bytes reply);

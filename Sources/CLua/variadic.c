@@ -27,7 +27,7 @@ static int lowest(lua_State *lua) { return extreme(lua, false); }
 // MARK: bit
 
 // Rounded and modulo 2^32, as in bit.tobit: the sum has the integer in the low bits of its mantissa.
-static uint32_t bits_at(lua_State *lua, int index) {
+uint32_t a2_lua_check_bits(lua_State *lua, int index) {
     lua_Number shifted = number_at(lua, index) + 0x1.8p52;
     uint64_t bits;
     memcpy(&bits, &shifted, sizeof bits);
@@ -35,9 +35,9 @@ static uint32_t bits_at(lua_State *lua, int index) {
 }
 
 static inline int combine(lua_State *lua, char operation) {
-    uint32_t result = bits_at(lua, 1);
+    uint32_t result = a2_lua_check_bits(lua, 1);
     for (int index = 2, count = lua_gettop(lua); index <= count; index++) {
-        uint32_t next = bits_at(lua, index);
+        uint32_t next = a2_lua_check_bits(lua, index);
         result = operation == '&' ? result & next : operation == '|' ? result | next : result ^ next;
     }
     lua_pushnumber(lua, (int32_t)result);

@@ -54,6 +54,8 @@ typedef struct {
     bool (*_Nonnull run)(void *_Nullable context, const a2_script_call *_Nonnull call, a2_script_bytes *_Nonnull reply);
     // Asked repeatedly while a text compiles or runs. False ends that.
     bool (*_Nonnull goes_on)(void *_Nullable context);
+    // os.clock: seconds since an arbitrary moment.
+    double (*_Nonnull clock)(void *_Nullable context);
     // redis.log with Redis' levels, 0 to 3.
     void (*_Nonnull log)(void *_Nullable context, int32_t level, a2_script_bytes text);
     // Whether the script's user may run `call`.

@@ -24,6 +24,8 @@ open class ScriptHost {
     open func handOver() -> Bool { false }
     /// The text of a library has its own time limit while it runs.
     open func setLoading(_ isLoading: Bool) {}
+    /// `os.clock`.
+    open func clockSeconds() -> Double { 0 }
     open func log(_ level: Int32, _ text: ByteView) {}
 
     /// As C wants it. The host has to outlive the state that is opened with it.
@@ -36,6 +38,7 @@ open class ScriptHost {
                 return true
             },
             goes_on: { ScriptHost.of($0).goesOn() },
+            clock: { ScriptHost.of($0).clockSeconds() },
             log: { context, level, text in ScriptHost.of(context).log(level, ByteView(text)) },
             permits: { ScriptHost.of($0).permits($1.pointee) },
             registers: { context, function in

@@ -137,6 +137,8 @@ final class ScriptRun: ScriptHost {
         return now &- ticksAtLoad < node.ticks(microseconds: Self.loadMicrosecondsMax)
     }
 
+    override func clockSeconds() -> Double { Double(ticks()) * node.process.nanosecondsPerTick / 1e9 }
+
     override func log(_ level: Int32, _ text: ByteView) {
         node.process.log(Int(level), "a script says: \(text.slice(0, min(text.count, Self.loggedBytesMax)).string)")
     }

@@ -128,6 +128,16 @@ struct IntendedDifference: Sendable {
             commands: "EVAL, FCALL", difference: "The order of `pairs` varies, and there is no implicit `arg`.",
             reason: "Scripts run in LuaJIT, which gets the security fixes that Debian's Lua 5.1 does not."),
         IntendedDifference(
+            commands: "EVAL, FCALL",
+            difference: "`os.clock` exists and counts elapsed time, not CPU time. `server` is another name of `redis`.",
+            reason: "Redis 7.4 has the first and Valkey the second. The CPU time of a2 is that of several threads."),
+        IntendedDifference(
+            commands: "FUNCTION LOAD, EVAL",
+            difference:
+                "A first line that begins with `#!` has at most 4 KB, and a library about 16,000 functions. "
+                + "A transaction cannot both edit users and use EVAL, FCALL, SCRIPT or FUNCTION.",
+            reason: "Every node has to load what one has accepted. Lua can be taken back, and edits of users cannot."),
+        IntendedDifference(
             commands: "A script that takes long",
             difference:
                 "Only PING and commands that need its keys get BUSY. SCRIPT KILL also ends one that has written, and takes back all of an EXEC around it.",
