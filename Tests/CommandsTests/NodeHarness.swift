@@ -75,6 +75,11 @@ final class NodeHarness {
         set { executor.context.pointee.nowMilliseconds = newValue }
     }
 
+    var longScripts: LongScriptPolicy {
+        get { executor.longScripts }
+        set { executor.longScripts = newValue }
+    }
+
     func publishCounters() { executor.publishCounters() }
 
     func run(_ words: [[UInt8]]) -> [UInt8] {

@@ -51,6 +51,24 @@ extension EndToEnd {
             #expect(replies.suffix(2).flatMap(\.leaves) == ["1", "OK", "1", "1"])
         }
 
+        @Test("A node learns the functions of a peer's library, and again after a restart, without a call")
+        func examined() throws {
+            let mesh = try Mesh(2, settings: [("busy-reply-threshold", "1")])
+            try mesh.waitUntilAllWritable()
+            let text = "#!lua name=l\nfor _ = 1, 1e6 do end redis.register_function('f', function() return 7 end)"
+            #expect(try mesh.connect(0).call("FUNCTION", "LOAD", text).leaves == ["l"])
+            for restarts in [false, true] {
+                if restarts {
+                    try mesh.kill(1)
+                    try mesh.restart(1)
+                    try mesh.waitUntilAllWritable()
+                }
+                let client = try mesh.connect(1)
+                try #require(try poll(forSeconds: 40) { try client.texts("FUNCTION STATS").last == "1" })
+                for _ in 0..<5 { #expect(try client.texts("FCALL f 0") == ["7"]) }
+            }
+        }
+
         @Test("What has broken other servers is an error here") func hostile() throws {
             let server = try startSubject(
                 .init(settings: [("script-time-limit", "200"), ("script-memory-max", "16mb")]))

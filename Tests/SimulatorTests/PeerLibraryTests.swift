@@ -1,0 +1,54 @@
+/// Libraries that come from a peer.
+import Commands
+import Core
+import RESP
+import Testing
+
+@testable import Simulator
+
+@Suite struct PeerLibraryTests {
+    private let scenario = Scenario.mesh(2)
+
+    private func load(_ name: String, _ code: String = "") {
+        let text = "#!lua name=\(name)\n\(code) server.register_function('\(name)', function() return 1 end)"
+        #expect(SimulatedLoop(scenario, 0).call("FUNCTION", "LOAD", text).leaves == [name])
+        scenario.pass(200)
+    }
+
+    /// Libraries and functions at the peer.
+    private var counts: [String] {
+        let words = scenario.run(1, "FUNCTION STATS").leaves
+        return [words[words.count - 3], words[words.count - 1]]
+    }
+
+    private func tick(atMilliseconds now: Int64) -> Bool {
+        scenario.node(1).core.executor.lookAfterLibraries(steadyMilliseconds: now)
+    }
+
+    private func examine() -> Bool { scenario.node(1).core.executor.examineLibrary() }
+
+    @Test("A loop's tick runs no text, and the script thread runs each once") func background() {
+        for name in ["a", "b", "c"] { load(name) }
+        #expect(tick(atMilliseconds: 0))
+        #expect(scenario.run(1, "FUNCTION DELETE c").leaves == ["OK"])
+        #expect(counts == ["2", "0"])
+        #expect([examine(), examine(), examine()] == [true, true, false])
+        #expect(counts == ["2", "2"])
+        scenario.run(1, "SCRIPT LOAD return(1)")
+        #expect(!tick(atMilliseconds: 100_000))
+    }
+
+    @Test("A library above this node's limit fails alone, is retried ever less often, and loads with a higher limit")
+    func lowerLimit() {
+        scenario.run(1, "CONFIG SET script-memory-max 1mb")
+        load("large", "local s = ('x'):rep(2e6)")
+        load("small")
+        #expect(scenario.run(1, "FCALL small 0") == .integer(1))
+        #expect(scenario.run(1, "FCALL large 0").leaves.first?.contains("library large does not load") == true)
+        let retries = (0..<600).count { tick(atMilliseconds: $0 * 100) && examine() }
+        #expect(retries == 5)
+        scenario.run(1, "CONFIG SET script-memory-max 16mb")
+        #expect(!tick(atMilliseconds: 60_000) && tick(atMilliseconds: 61_000) && examine())
+        #expect(scenario.run(1, "FCALL large 0") == .integer(1))
+    }
+}
