@@ -1,5 +1,6 @@
 /// What redis-server 7.0.15 replied to these lines, one after the other on an empty database: RESP2 or RESP3.
 /// Line ends are shown as `|`, bytes that are no text in hexadecimal, and `''` is an empty argument.
+/// Malformed ranges of BITCOUNT and BITPOS have the replies of Redis 7.4.
 
 let setTranscript = #"""
     SET k v => +OK
@@ -176,11 +177,11 @@ let bitmapTranscript = #"""
     BITCOUNT s 5 30 BIT => :17
     BITCOUNT s -2 -1 => :7
     BITCOUNT s -1 -2 => :0
-    BITCOUNT s -1 -2 what => :0
+    BITCOUNT s -1 -2 what => -ERR syntax error
     BITCOUNT s 0 => -ERR syntax error
     BITCOUNT s 0 1 what => -ERR syntax error
     BITCOUNT s 0 x => -ERR value is not an integer or out of range
-    BITCOUNT none 0 => :0
+    BITCOUNT none 0 => -ERR syntax error
     BITCOUNT s 0 1 BIT x => -ERR syntax error
     BITPOS s 1 => :1
     BITPOS s 0 => :0
@@ -190,7 +191,7 @@ let bitmapTranscript = #"""
     BITPOS s 2 => -ERR The bit argument must be 1 or 0.
     BITPOS s x => -ERR value is not an integer or out of range
     BITPOS none 1 => :-1
-    BITPOS none 0 5 x what => :0
+    BITPOS none 0 5 x what => -ERR syntax error
     BITPOS s 0 0 x what => -ERR syntax error
     BITPOS s 0 0 0 what => -ERR syntax error
     BITPOS s 1 10 => :-1

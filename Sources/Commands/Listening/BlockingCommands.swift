@@ -20,7 +20,7 @@ let blockingCommands: [Command] = [
         "BZMPOP", .sortedSet, "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]",
         "Pops members from the first of several sorted sets. Blocks until one is available."),
     Command(
-        name: "BLMOVE", arity: 6, flags: [.write, .denyOutOfMemory, .noScript, .blocking], keys: moveKeys,
+        name: "BLMOVE", arity: 6, flags: [.write, .denyOutOfMemory, .blocking], keys: moveKeys,
         arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
         summary:
             "Pops an element from a list, pushes it to another list and returns it. Blocks until one is available.",
@@ -30,7 +30,7 @@ let blockingCommands: [Command] = [
         try move(&call, from, to)
     },
     Command(
-        name: "BRPOPLPUSH", arity: 4, flags: [.write, .denyOutOfMemory, .noScript, .blocking], keys: moveKeys,
+        name: "BRPOPLPUSH", arity: 4, flags: [.write, .denyOutOfMemory, .blocking], keys: moveKeys,
         arguments: "source destination timeout",
         summary:
             "Pops the last element of a list, pushes it to another list and returns it. Blocks until one is available.",
@@ -43,7 +43,7 @@ private let byTurns: StaticString =
 
 private func popOne(_ name: StaticString, _ type: ValueType, _ end: ListEnd, _ summary: StaticString) -> Command {
     Command(
-        name: name, arity: -3, flags: [.write, .noScript, .blocking, type == .list ? [] : .fast],
+        name: name, arity: -3, flags: [.write, .blocking, type == .list ? [] : .fast],
         keys: [KeySpec(1, -2, "RW ACCESS DELETE")], arguments: "key [key ...] timeout", summary: summary,
         since: type == .list ? "2.0.0" : "5.0.0", group: type == .list ? "list" : "sorted-set",
         complexity: "O(N) where N is the number of provided keys.", conflict: byTurns

@@ -26,13 +26,13 @@ let serverCommands: [Command] = [
         name: "TIME", arity: 1, flags: [.loading, .stale, .fast], summary: "Returns the server time.",
         since: "2.6.0", group: "server", tips: "nondeterministic_output", handler: time),
     Command(
-        name: "WAIT", arity: 3, flags: [.noScript], arguments: "numreplicas timeout",
+        name: "WAIT", arity: 3, arguments: "numreplicas timeout",
         summary:
             "Blocks until the asynchronous replication of all preceding write commands sent by the connection is completed.",
         since: "3.0.0", group: "generic", conflict: "counts peers that have applied this connection's writes",
         categories: "@connection", tips: "request_policy:all_shards response_policy:agg_min", handler: wait),
     Command(
-        name: "WAITAOF", arity: 4, flags: [.noScript], arguments: "numlocal numreplicas timeout",
+        name: "WAITAOF", arity: 4, arguments: "numlocal numreplicas timeout",
         summary:
             "Blocks until all of the preceding write commands sent by the connection are written to the append-only file of the master and/or replicas.",
         since: "7.2.0", group: "generic", conflict: "counts peers that have this connection's writes on disk",

@@ -68,6 +68,12 @@ public final class LibraryCatalog: Sendable {
         }
     }
 
+    /// Nil if the function is missing, or libraries have to be examined first.
+    public func rules(ofFunction name: ByteView, generation: UInt64) -> ScriptRules? {
+        guard case .found(_, let rules) = lookUp(LibraryFunction.fold(name), generation: generation) else { return nil }
+        return rules
+    }
+
     /// Follows the stored texts, whose partition the caller holds. Runs none of them; `examined` has those just stored.
     func update(from stored: CollectionHandle?, examined: [Library], loadedScripts: Int, generation: UInt64) {
         let examined = Dictionary(examined.map { ($0.source.field, $0) }) { _, last in last }

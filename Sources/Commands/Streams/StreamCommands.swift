@@ -193,6 +193,9 @@ private func setID(_ call: inout Invocation) throws(CommandError) {
     }
     guard let stream = try call.streamToChange(1) else { throw .noSuchKey }
     var ledger = stream.ledger
+    if id < ledger.highestDeleted {
+        throw .fixed("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
+    }
     if let last = stream.entries(limit: 1, reversed: true).first, id < last.id {
         throw .fixed("ERR The ID specified in XSETID is smaller than the target stream top item")
     }

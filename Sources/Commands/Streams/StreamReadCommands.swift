@@ -170,13 +170,7 @@ private func readAsGroup(_ call: inout Invocation) throws(CommandError) {
     try call.checkNames(place..<place + 2)
     var sources: [(group: GroupHandle, historyAfter: StreamID?)] = []
     for index in request.keys where call.mayLook(at: index) {
-        if call.serving != nil, call.key(index).type != .stream {
-            throw .fixed("UNBLOCKED the stream key no longer exists")
-        }
         guard let group = try call.streamToChange(index)?.group(arguments[place]) else {
-            if call.serving != nil {
-                throw .fixed("NOGROUP the consumer group this client was blocked on no longer exists")
-            }
             throw .noStreamOrGroup(arguments[index], arguments[place], " in XREADGROUP with GROUP option")
         }
         let id = index + request.keys.count

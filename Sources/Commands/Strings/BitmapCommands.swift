@@ -109,16 +109,18 @@ extension Arguments {
 @Sendable
 private func bitCount(_ call: inout Invocation) throws(CommandError) {
     let arguments = call.arguments
+    var range = BitRange(first: 0, last: -1, countsBits: false)
+    if arguments.count != 2 {
+        guard arguments.count == 4 || arguments.count == 5 else { throw .syntax }
+        (range.first, range.last) = (Int(try arguments.integer(2)), Int(try arguments.integer(3)))
+        if arguments.count == 5 { range.countsBits = try arguments.isBitUnit(4) }
+    }
     let key = call.key(1)
     let value = key.read()
-    // As in 7.2, what follows a missing key is not looked at.
     if value.isMissing { return call.reply.integer(0) }
     let text = try key.text(of: value)
     if arguments.count == 2 { return call.reply.integer(Bits.count(text)) }
-    guard arguments.count == 4 || arguments.count == 5 else { throw .syntax }
-    var range = BitRange(first: Int(try arguments.integer(2)), last: Int(try arguments.integer(3)), countsBits: false)
     if range.first < 0, range.last < 0, range.first > range.last { return call.reply.integer(0) }
-    if arguments.count == 5 { range.countsBits = try arguments.isBitUnit(4) }
     let (first, last) = range.resolved(in: text)
     call.reply.integer(first > last ? 0 : Bits.count(text, from: first, through: last))
 }
@@ -129,16 +131,16 @@ private func bitPosition(_ call: inout Invocation) throws(CommandError) {
     let wanted = try arguments.integer(2)
     guard wanted == 0 || wanted == 1 else { throw .fixed("ERR The bit argument must be 1 or 0.") }
     let bit = wanted == 1
-    let key = call.key(1)
-    let value = key.read()
-    // As in 7.2: a missing key is zeroes without end, wherever the search begins.
-    if value.isMissing { return call.reply.integer(bit ? -1 : 0) }
-    let text = try key.text(of: value)
     guard arguments.count <= 6 else { throw .syntax }
     var range = BitRange(first: 0, last: -1, countsBits: false)
     if arguments.count > 3 { range.first = Int(try arguments.integer(3)) }
     if arguments.count == 6 { range.countsBits = try arguments.isBitUnit(5) }
     if arguments.count > 4 { range.last = Int(try arguments.integer(4)) }
+    let key = call.key(1)
+    let value = key.read()
+    // A missing key is zeroes without end, wherever the search begins.
+    if value.isMissing { return call.reply.integer(bit ? -1 : 0) }
+    let text = try key.text(of: value)
     let (first, last) = range.resolved(in: text)
     if first > last { return call.reply.integer(-1) }
     if let found = Bits.index(of: bit, in: text, from: first, through: last) { return call.reply.integer(found) }

@@ -107,7 +107,7 @@ extension Executor {
         if reads { rememberKeys(of: call) }
     }
 
-    func rememberKeys(of call: borrowing Invocation) {
+    private func rememberKeys(of call: borrowing Invocation) {
         guard call.session.tracking?.remembersReads == true else { return }
         call.command.pointee.forEachKey(call.arguments) { index, _ in
             let key = call.arguments[index]

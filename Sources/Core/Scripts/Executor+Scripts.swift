@@ -143,8 +143,7 @@ extension Executor {
                 ticksAtStart: start)
             return lua.run(code, script, call.arguments, protocolVersion: call.reply.protocolVersion, seed: seed)
         }
-        // Caches file the reply of a script under its KEYS.
-        if host.caller.take()?.hasRead == true, call.session.tracking != nil { rememberKeys(of: call) }
+        host.caller = nil
         call.session.database = database
         if outcome == .ended { return }
         if outcome != .replied { statistics.countFailure(call.command.pointee.index) }
@@ -152,6 +151,35 @@ extension Executor {
         call.reply.buffer.append(answer)
         // It may have failed for want of memory.
         if outcome == .failed { lua.libraries.unloadIfCrowded() }
+    }
+
+    /// Whether CLIENT PAUSE WRITE holds the command up. SCRIPT changes no data, and neither does code that declares `no-writes`.
+    /// The caller holds no partition.
+    public func isPausedAsWrite(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+        let flags = command.pointee.flags
+        if flags.contains(.managesScripts) { return flags.contains(.write) }
+        guard flags.mayWrite, flags.contains(.runsScript), command.pointee.accepts(argumentCount: arguments.count),
+            let script = try? ScriptCall(command, arguments)
+        else { return flags.mayWrite }
+        return declaredRules(of: script, arguments)?.contains(.noWrites) != true
+    }
+
+    /// Nil if they cannot be known without running Lua or waiting for a long script.
+    private func declaredRules(of script: ScriptCall, _ arguments: Arguments) -> ScriptRules? {
+        if case .text(let hash) = script.source { return (try? Script(arguments[1], hash))?.rules }
+        if case .hash(let hash) = script.source, let known = node.scripts.find(hash) { return known.rules }
+        if reserved.contains(StoredCode.partition) { return nil }
+        var rules: ScriptRules?
+        lending.acquire(StoredCode.partition)
+        withStoredCode { call in
+            if case .hash(let hash) = script.source {
+                rules = call.loadedScript(hash).flatMap { try? Script($0, hash) }?.rules
+            } else {
+                rules = node.scripts.libraries.rules(ofFunction: arguments[1], generation: call.readLibraries())
+            }
+        }
+        lending.release(StoredCode.partition)
+        return rules
     }
 
     /// Lends a call that can read the stored texts, whose partition the caller holds.

@@ -30,8 +30,6 @@ struct ScriptCaller {
     let executor: UnsafeMutableRawPointer
     let session: UnsafeMutablePointer<Session>
     let isReadOnly: Bool
-    /// It has called a command that reads.
-    var hasRead = false
     /// Memory was short when the script began, and it has written nothing yet.
     var isShortOfMemory: Bool
     let ticksAtStart: UInt64
@@ -182,7 +180,6 @@ extension Executor {
             throw .fixed("ERR Wrong number of args calling Redis command from script")
         }
         let flags = command.pointee.flags
-        if flags.contains(.readOnly) { caller.hasRead = true }
         if !flags.isDisjoint(with: [.noScript, .protected]) { throw Self.notFromScript }
         if let refusal = refusal(of: command, arguments, caller.session, in: .script) { throw refusal }
         if caller.isReadOnly, flags.mayWrite {

@@ -37,7 +37,8 @@ extension EventLoop {
                     refusal = nil
                 }
             }
-            if refusal == nil, meetsScript || isHeldBack(row, session) || brakes(row, arguments, connection) {
+            if refusal == nil, meetsScript || isHeldBack(row, arguments, session) || brakes(row, arguments, connection)
+            {
                 hold(slot, connection, .paused)
                 return false
             }
@@ -78,17 +79,21 @@ extension EventLoop {
     /// Writes wait for the disk. A full one is no reason to wait, but to be told so.
     private var waitsForDisk: Bool { holdsWrites && node.diskGate == nil }
 
-    func isHeldBack(_ command: Command.Reference, _ session: UnsafeMutablePointer<Session>) -> Bool {
+    func isHeldBack(_ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>)
+        -> Bool
+    {
         if command.pointee.flags.contains([.pubsub, .mayReplicate]), node.post.isCrowded { return true }
         let pause = shared.pause(steadyMilliseconds)
         guard pause.isActive || waitsForDisk, !command.pointee.flags.contains(.allowBusy) else { return false }
         // EXEC writes if anything in its queue does.
-        let writes =
-            command.pointee.flags.mayWrite
-            || (session.pointee.transaction?.hasWrites ?? false) && command.pointee.name.description == "EXEC"
-        if waitsForDisk, writes { return true }
+        let queued = command.pointee.name.isWord("exec") ? session.pointee.transaction : nil
+        if waitsForDisk, command.pointee.flags.mayWrite || queued?.hasWrites == true { return true }
         if !pause.isActive { return false }
-        if pause.writesOnly { return writes }
+        if pause.writesOnly {
+            var writes = executor.isPausedAsWrite(command, arguments)
+            queued?.forEach { writes = writes || executor.isPausedAsWrite($0, $1) }
+            return writes
+        }
         // The client that paused must be able to take it back.
         return !(command.pointee.parent ?? command.pointee.name).isWord("client")
     }

@@ -32,7 +32,8 @@ extension EventLoop {
             return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
         }
         kept.forEach { command, arguments in
-            if isHeldBack(command, connection.session) || executor.needsReserved(command, arguments, connection.session)
+            if isHeldBack(command, arguments, connection.session)
+                || executor.needsReserved(command, arguments, connection.session)
             {
                 return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, steadyMilliseconds + 5)
             }

@@ -137,11 +137,15 @@ private func commandInfoDifference(_ expected: Reply, _ actual: Reply) -> String
         left.count == right.count
     else { return "different types" }
     for (leftRow, rightRow) in zip(left, right) {
-        guard let leftFields = leftRow.elements, let rightFields = rightRow.elements else {
+        guard var leftFields = leftRow.elements, let rightFields = rightRow.elements else {
             if leftRow == rightRow { continue }
             return "a row on one side only"
         }
         guard leftFields.count == rightFields.count, leftFields.count >= 7 else { return "rows of different lengths" }
+        // An intended difference: scripts may call WAIT.
+        if leftFields[0].string == "wait", leftFields[2].leaves == ["noscript"], rightFields[2].elements == [] {
+            leftFields[2] = rightFields[2]
+        }
         for (index, field) in ["name", "arity", "flags", "first key", "last key", "step"].enumerated() {
             let same =
                 index == 2

@@ -70,6 +70,28 @@ struct IntendedDifference: Sendable {
             commands: "ZRANK, ZREVRANK with a third argument", difference: "WITHSCORE is an option.",
             reason: "a2 follows Redis 7.2."),
         IntendedDifference(
+            commands: "BITCOUNT, BITPOS with a malformed range",
+            difference: "Refused also where the key is missing or of another type, or the range is empty.",
+            reason: "a2 follows Redis 7.4.",
+            allows: { command, expected, actual in
+                let isEarly =
+                    [.integer(0), .integer(-1)].contains(expected)
+                    || expected.leaves.first?.hasPrefix("WRONGTYPE") == true
+                return isEarly && command.bitRangeError.map { actual == .error(Array($0.utf8)) } == true
+            }),
+        IntendedDifference(
+            commands: "BLPOP, BRPOP, BLMOVE, BRPOPLPUSH, BZPOPMIN, BZPOPMAX, WAIT",
+            difference: "In a script they answer at once, as in MULTI. They lack the flag `noscript`.",
+            reason: "a2 follows Redis 7.4."),
+        IntendedDifference(
+            commands: "XSETID below the highest deleted id", difference: "Refused.", reason: "a2 follows Redis 7.4."),
+        IntendedDifference(
+            commands: "A blocked XREADGROUP whose stream or group goes",
+            difference: "Gets the error of a new XREADGROUP: NOGROUP or WRONGTYPE.", reason: "a2 follows Redis 7.4."),
+        IntendedDifference(
+            commands: "CLIENT TRACKING with scripts",
+            difference: "The keys that a script reads are tracked, not its KEYS.", reason: "a2 follows Redis 7.4."),
+        IntendedDifference(
             commands: "LPOS with RANK -9223372036854775808", difference: "Refused as out of range.",
             reason: "a2 follows Redis 7.2.",
             allows: { command, _, actual in
@@ -183,6 +205,21 @@ struct IntendedDifference: Sendable {
 }
 
 extension Command {
+    /// The error of Redis 7.4 for the range of a BITCOUNT or BITPOS; nil for a valid range and for other commands.
+    fileprivate var bitRangeError: String? {
+        let isCount = names("BITCOUNT")
+        guard isCount || names("BITPOS") else { return nil }
+        let range = dropFirst(isCount ? 2 : 3).map { String(decoding: $0, as: UTF8.self) }
+        if range.count > 3 || isCount && range.count == 1 { return "ERR syntax error" }
+        let hasBadUnit = range.count == 3 && !["bit", "byte"].contains(range[2].lowercased())
+        // BITPOS checks the unit between the two numbers.
+        for (index, word) in range.prefix(2).enumerated() where Int64(word).map(String.init) != word {
+            if !isCount, index == 1, hasBadUnit { break }
+            return "ERR value is not an integer or out of range"
+        }
+        return hasBadUnit ? "ERR syntax error" : nil
+    }
+
     /// Whether this calls the command of that name, given in capitals.
     fileprivate func names(_ name: String) -> Bool {
         guard let first else { return false }
