@@ -97,7 +97,7 @@ extension Substring {
         let refused = [
             "GET k", "GETSET k v", "GETDEL k", "GETEX k EX foo", "SET k v GET", "SET k v NX GET", "STRLEN k",
             "APPEND k v", "GETRANGE k 0 1", "SETRANGE k 0 x", "SETRANGE k 0 ''", "INCR k", "DECRBY k 1",
-            "INCRBYFLOAT k x", "SETBIT k 1 1", "GETBIT k 1", "BITCOUNT k", "BITCOUNT k x", "BITPOS k 1 x",
+            "INCRBYFLOAT k x", "SETBIT k 1 1", "GETBIT k 1", "BITCOUNT k", "BITCOUNT k 0 1", "BITPOS k 1 0",
             "BITOP NOT d k", "BITFIELD k GET u8 0", "BITFIELD k SET u8 0 1", "BITFIELD_RO k GET u8 0",
         ]
         for command in refused { #expect(node.line(command) == wrong, "\(command)") }
