@@ -27,7 +27,7 @@ final class NodeHarness {
     private let windowMemory: UnsafeMutableRawPointer
     private static let stride = (MemoryLayout<Partition>.size + 63) & ~63
     private let partitions: PartitionArray
-    private var executor: Executor<TickingLending>
+    var executor: Executor<TickingLending>
     private let reply: UnsafeMutablePointer<ReplyWriter>
     let session: UnsafeMutablePointer<Session>
     let lending = TickingLending()
@@ -36,7 +36,10 @@ final class NodeHarness {
     /// What the last EXEC left to be answered.
     private(set) var ordered: [OrderedRequest] = []
 
-    init(seed: UInt64 = 1, settings: Settings = Settings(), process: ProcessInterface = ProcessInterface()) {
+    init(
+        seed: UInt64 = 1, settings: Settings = Settings(), process: ProcessInterface = ProcessInterface(),
+        databaseCount: Int = 16
+    ) {
         memory = .allocate(byteCount: Self.stride * Slots.partitionCount, alignment: 64)
         let replica = Replica(node: 1, generation: 0)
         for index in 0..<Slots.partitionCount {
@@ -48,7 +51,7 @@ final class NodeHarness {
         windowMemory.initializeMemory(as: UInt8.self, repeating: 0, count: 1 << 20)
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         node = Node(
-            replica: replica, databaseCount: 16, partitions: partitions,
+            replica: replica, databaseCount: databaseCount, partitions: partitions,
             window: Window(capacity: 1 << 20, memory: windowMemory), statistics: [statistics], settings: settings,
             process: process)
         executor = Executor(node: node, lending: lending, statistics: statistics, random: SeededRandom(seed: seed))
@@ -110,8 +113,8 @@ final class NodeHarness {
             case .hostList(let list): ordered = list
             default: break
             }
-            let bytes = reply.pointee.buffer.array
-            reply.pointee.removeAll { _ in }
+            let bytes = reply.pointee.takeAll()
+            reply.pointee.removeAll(release: ReplyWriter.release)
             return bytes
         }
     }

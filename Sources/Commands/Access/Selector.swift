@@ -68,6 +68,7 @@ struct Selector: Equatable, Sendable {
 
     func denial(_ command: Command.Reference, _ arguments: Arguments) -> Denial? {
         guard commands.allows(command, arguments) else { return .command }
+        if command.pointee.flags.contains(.readsAllKeys), !readsAllKeys { return .allKeys }
         var denial: Denial?
         command.pointee.forEachKey(arguments) { index, spec in
             if denial == nil, !allows(key: arguments[index], command.pointee.use(of: spec, in: arguments)) {

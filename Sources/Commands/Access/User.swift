@@ -75,7 +75,8 @@ public final class Access: Sendable {
         } ?? false
     }
 
-    var readsAllKeys: Bool { selectors.contains(where: \.readsAllKeys) }
+    /// Whether commands that list keys may show this one: a pattern matches it, for reading or for writing.
+    func mayList(key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, []) } }
 
     public func mayRead(key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, .read) } }
 
@@ -87,6 +88,8 @@ public final class Access: Sendable {
 /// With the place of the argument that is not allowed.
 public enum Denial: Comparable {
     case command
+    /// The row `readsAllKeys`, and the user may not.
+    case allKeys
     case key(Int)
     /// Of SORT.
     case pattern(Int)
@@ -95,6 +98,7 @@ public enum Denial: Comparable {
     func object(_ command: Command.Reference, _ arguments: Arguments) -> [UInt8] {
         switch self {
         case .command: Array(command.pointee.fullName.utf8)
+        case .allKeys: Array("*".utf8)
         case .key(let index), .pattern(let index), .channel(let index):
             Array(arguments[index].raw.prefix(AccessLog.textBytesMax))
         }
@@ -103,7 +107,7 @@ public enum Denial: Comparable {
     var reason: AccessLog.Reason {
         switch self {
         case .command: .command
-        case .key, .pattern: .key
+        case .allKeys, .key, .pattern: .key
         case .channel: .channel
         }
     }
@@ -121,7 +125,12 @@ public enum Denial: Comparable {
             let option = arguments[index - 1].string.uppercased()
             return .built("ERR \(option) option of SORT denied due to insufficient ACL permissions.")
         }
-        let text = self == .command ? explanation(user, command, arguments) : "No permissions to access a \(reason)"
+        let text =
+            switch self {
+            case .command: explanation(user, command, arguments)
+            case .allKeys: "this command names keys: it needs the permission to read all of them"
+            default: "No permissions to access a \(reason)"
+            }
         switch place {
         case .topLevel, .queue: return .built("NOPERM " + text)
         case .script: return .built("ERR ACL failure in script: " + text)

@@ -5,11 +5,12 @@ import Engine
 import Options
 import RESP
 
-private let flags: CommandFlags = [.readOnly, .admin, .loading, .walks]
+/// Not `readOnly`, which would grant them with @read.
+private let flags: CommandFlags = [.admin, .loading, .walks]
 
 let a2Commands: [Command] = [
     Command(
-        name: "A2.EXPORT", arity: 2, flags: flags, arguments: "partition",
+        name: "A2.EXPORT", arity: 2, flags: flags.union(.readsAllKeys), arguments: "partition",
         summary: "Returns the whole state of a partition, as a snapshot keeps it.", since: "0.1.0", group: "a2",
         complexity: "O(N) where N is the number of keys in the partition",
         conflict: "joined with any other state of the partition, nothing of either is lost", handler: export),

@@ -122,7 +122,7 @@ private func keysInSlot(_ call: inout Invocation) throws(CommandError) {
     guard 0..<Slots.count ~= slot, limit ?? 0 >= 0 else {
         throw .fixed(limit == nil ? "ERR Invalid slot" : "ERR Invalid slot or number of keys")
     }
-    call.effect = .walk(SlotWalk(slot, database: call.session.database, limit: limit))
+    call.effect = .walk(SlotWalk(slot, database: call.session.database, limit: limit, access: call.session.access))
 }
 
 private final class SlotWalk: Walk {
@@ -130,19 +130,20 @@ private final class SlotWalk: Walk {
     private let database: Int
     /// Nil where the keys are only counted.
     private let limit: Int?
+    private let access: Access?
     private var position: UInt64 = 0
     private var count = 0
     private let found = BulkList()
 
-    init(_ slot: Int, database: Int, limit: Int?) {
-        (self.slot, self.database, self.limit) = (slot, database, limit)
+    init(_ slot: Int, database: Int, limit: Int?, access: Access?) {
+        (self.slot, self.database, self.limit, self.access) = (slot, database, limit, access)
         super.init()
         partition = slot / Slots.perPartition
     }
 
     override func visit(_ visit: inout PartitionVisit) {
         for _ in 0..<visit.bucketsMax {
-            let next = visit.visitKeys(database, from: position) { key in
+            let next = visit.listKeys(database, from: position, for: access) { key in
                 guard Slots.slot(of: key.name) == slot else { return }
                 if count < limit ?? 0 { found.append(key.name) }
                 count += 1

@@ -6,7 +6,7 @@ import RESP
 
 let digestCommands: [Command] = [
     Command(
-        name: "A2.DIGEST", arity: -1, flags: [.readOnly, .admin, .loading, .walks],
+        name: "A2.DIGEST", arity: -1, flags: [.admin, .loading, .walks, .readsAllKeys],
         arguments: "[PARTITIONS | partition [BUCKETS | bucket]] [WITHVERSIONS] [KEYS]",
         summary: "Returns a fingerprint of all keys, values and deadlines; nodes with the same data return the same.",
         since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of keys looked at",

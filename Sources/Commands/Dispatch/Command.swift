@@ -49,6 +49,8 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let managesUsers = CommandFlags(rawValue: 1 << 26)
     /// Writes the elements of the keys that it reads under another name. With large keys the script thread runs it.
     public static let copiesElements = CommandFlags(rawValue: 1 << 27)
+    /// The reply tells of keys that the call does not name, so the user must be allowed to read all keys.
+    public static let readsAllKeys = CommandFlags(rawValue: 1 << 30)
 
     /// Whether a frame may come of it.
     public var mayWrite: Bool { !isDisjoint(with: [.write, .mayReplicate]) }

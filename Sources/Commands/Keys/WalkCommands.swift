@@ -52,16 +52,19 @@ private func swapDatabases(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func keys(_ call: inout Invocation) throws(CommandError) {
-    call.effect = .walk(KeysWalk(database: call.session.database, pattern: call.arguments[1].array))
+    call.effect = .walk(
+        KeysWalk(database: call.session.database, pattern: call.arguments[1].array, access: call.session.access))
 }
 
 private final class KeysWalk: Walk {
     private let database: Int
     private let pattern: [UInt8]
+    private let access: Access?
     private var position: UInt64 = 0
     private let found = BulkList()
 
-    init(database: Int, pattern: [UInt8]) {
+    init(database: Int, pattern: [UInt8], access: Access?) {
+        self.access = access
         self.database = database
         self.pattern = pattern
     }
@@ -72,7 +75,7 @@ private final class KeysWalk: Walk {
             var bucketsLeft = visit.bucketsMax
             while bucketsLeft > 0 {
                 bucketsLeft -= 1
-                let next = visit.visitKeys(database, from: position) { key in
+                let next = visit.listKeys(database, from: position, for: access) { key in
                     if glob.matchesName(key.name) { found.append(key.name) }
                 }
                 position = next ?? 0
@@ -88,7 +91,7 @@ private final class KeysWalk: Walk {
 
 @Sendable
 private func randomKey(_ call: inout Invocation) throws(CommandError) {
-    call.effect = .walk(RandomKeyWalk(database: call.session.database))
+    call.effect = .walk(RandomKeyWalk(database: call.session.database, access: call.session.access))
 }
 
 /// Counts its way through the partitions, keeping each with the odds of its share, and then looks at random
@@ -100,6 +103,7 @@ private final class RandomKeyWalk: Walk {
     }
 
     private let database: Int
+    private let access: Access?
     private var phase = Phase.counting
     private var total = 0
     private var chosen = 0
@@ -110,7 +114,7 @@ private final class RandomKeyWalk: Walk {
     private static let roundsMax = 4
     private static let placesMax = 16
 
-    init(database: Int) { self.database = database }
+    init(database: Int, access: Access?) { (self.database, self.access) = (database, access) }
 
     override func visit(_ visit: inout PartitionVisit) {
         switch phase {
@@ -139,6 +143,7 @@ private final class RandomKeyWalk: Walk {
             visit.partition.pointee.sampleKeys(
                 database: database, at: place, nowMilliseconds: visit.context.pointee.nowMilliseconds
             ) { candidate in
+                if access?.mayList(key: candidate.name) == false { return }
                 seen += 1
                 if visit.context.pointee.random.below(seen) == 0 { key = candidate.name.array }
             }
@@ -157,10 +162,12 @@ private final class RandomKeyWalk: Walk {
         var bucketsLeft = visit.bucketsMax
         while bucketsLeft > 0 {
             bucketsLeft -= 1
-            let next = visit.visitKeys(database, from: position) { candidate in
-                if key == nil { key = candidate.name.array }
+            let next = visit.listKeys(database, from: position, for: access) { candidate in
+                total += 1
+                if visit.context.pointee.random.below(total) == 0 { key = candidate.name.array }
             }
-            if key != nil {
+            // A user with few of the keys gets here at every call, and would always be given the same one.
+            if key != nil, access == nil {
                 partition = nil
                 return
             }

@@ -43,8 +43,10 @@ enum SecurityNotes {
                 "requirepass, or password-file, is one more password of the default user, on its node only. Give every node one: "
                     + "a node that starts empty knows only the default user until it has met a peer.",
                 "After 10 wrong passwords within a second from another machine, that machine's next tries wait for the next second.",
-                "KEYS, SCAN, RANDOMKEY and keyspace notifications show the names of all keys. The commands of @admin show or change "
-                    + "everything. Leave them out of a restricted user.",
+                "KEYS, SCAN, RANDOMKEY and CLUSTER GETKEYSINSLOT list only the keys that match one of the user's patterns; Redis "
+                    + "lists all. Keyspace notifications show the names of all keys to a user that may subscribe to their channels.",
+                "The commands of @admin show or change everything: leave them out of a restricted user. A2.EXPORT, A2.DIGEST, "
+                    + "A2.HOT and A2.EVENTS also need the permission to read all keys. A2.EXPORT includes the hashes of passwords.",
                 "Snapshots contain the hashes of passwords. RDB exports, and restores into a running node, leave users out.",
             ]
         ),

@@ -6,7 +6,7 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 
 let pastCommands: [Command] = [
     Command(
-        name: "A2.EVENTS", arity: -1, flags: flags, arguments: "[since-unix-ms]",
+        name: "A2.EVENTS", arity: -1, flags: flags.union(.readsAllKeys), arguments: "[since-unix-ms]",
         summary: "Returns the last 1000 notices, warnings and errors of the log, to a user that may read all keys.",
         since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of events",
         conflict: "tells of this node alone", tips: "nondeterministic_output", handler: events),
@@ -16,7 +16,7 @@ let pastCommands: [Command] = [
         since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of steps",
         conflict: "tells of this node alone", tips: "nondeterministic_output", handler: history),
     Command(
-        name: "A2.HOT", arity: -1, flags: flags, arguments: "[count]",
+        name: "A2.HOT", arity: -1, flags: flags.union(.readsAllKeys), arguments: "[count]",
         summary:
             "Returns the keys used most in the last five to ten seconds, from samples, to a user that may read all keys.",
         since: "0.1.0", group: "a2", conflict: "counts the commands of this node's clients alone",
@@ -30,18 +30,10 @@ extension Invocation {
         guard number >= 0 else { throw .fixed("ERR value is out of range, must be positive") }
         return number
     }
-
-    /// For a reply that names keys which the call does not.
-    fileprivate func requireAllKeys() throws(CommandError) {
-        if session.user.access?.readsAllKeys == false {
-            throw .fixed("NOPERM this command names keys: it needs the permission to read all of them")
-        }
-    }
 }
 
 @Sendable
 private func events(_ call: inout Invocation) throws(CommandError) {
-    try call.requireAllKeys()
     let since = try call.onlyNumber(default: 0)
     let events = call.node.process.events().filter { $0.unixMilliseconds >= since }
     call.reply.array(events.count)
@@ -77,7 +69,6 @@ private func history(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func hot(_ call: inout Invocation) throws(CommandError) {
-    try call.requireAllKeys()
     let count = try call.onlyNumber(default: 16)
     let found = call.node.hotKeys.hottest(nowMilliseconds: call.nowMilliseconds)
     let keys = found.keys.prefix(Int(count))
