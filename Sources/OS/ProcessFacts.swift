@@ -14,6 +14,20 @@ public enum ProcessFacts {
 
     public static var physicalMemoryBytes: Int { Int(a2_physical_memory_bytes()) }
 
+    /// Physical memory, or the lowest `memory.max` of the process' control group and its ancestors.
+    public static var usableMemoryBytes: Int {
+        func lines(_ path: String) -> [Substring] {
+            String(decoding: (try? Files.read(path)) ?? [], as: UTF8.self).split(separator: "\n")
+        }
+        let group = lines("/proc/self/cgroup").first { $0.hasPrefix("0::") }?.split(separator: "/").dropFirst() ?? []
+        let limits = (0...group.count).compactMap { depth in
+            lines((["/sys/fs/cgroup"] + group.prefix(depth) + ["memory.max"]).joined(separator: "/")).first.flatMap {
+                Int($0)
+            }
+        }
+        return limits.reduce(physicalMemoryBytes, min)
+    }
+
     public static var cpuTimes: CPUTimes {
         let times = readTimes()
         return CPUTimes(userMicroseconds: times.user_microseconds, systemMicroseconds: times.system_microseconds)

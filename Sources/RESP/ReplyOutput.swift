@@ -62,8 +62,14 @@ extension ReplyWriter {
         }
     }
 
-    /// Takes back what was written since `mark` and returns it as plain bytes, the segments' among them.
+    /// Takes back what was written since `mark` and returns it as plain bytes, the segments' among them. Returns none
+    /// where the writer has overflowed, or does so because the copy of the segments is too large.
     public mutating func take(from mark: Mark, release: (UInt) -> Void) -> [UInt8] {
+        defer { truncate(to: mark, release: release) }
+        let copiedBytes = segments[(mark.segmentOrdinal - segmentsForgotten)...].reduce(0) { $0 + $1.count }
+        guard !hasOverflowed, copiedBytes == 0 || requestGrowth(ownBytes: copiedBytes, outputBytes: 0) else {
+            return []
+        }
         var bytes: [UInt8] = []
         var position = mark.position
         for segment in segments[(mark.segmentOrdinal - segmentsForgotten)...] {
@@ -72,7 +78,6 @@ extension ReplyWriter {
             position = segment.position
         }
         bytes += buffer.view.dropFirst(position - bufferBytesSent).raw
-        truncate(to: mark, release: release)
         return bytes
     }
 
@@ -90,6 +95,8 @@ extension ReplyWriter {
     /// Says the length: elements, or pairs of a map. Nested ones end innermost first, and nothing after the
     /// beginning may have been sent.
     public mutating func endDeferred(_ deferred: DeferredLength, count: Int) {
+        // The header may be missing.
+        if hasOverflowed { return }
         let isFlatMap = deferred.kind == .map && protocolVersion < 3
         let said = UInt64(isFlatMap ? count * 2 : count)
         let extra = decimalLength(said) - 1
@@ -110,13 +117,18 @@ extension ReplyWriter {
     // MARK: Shared values
 
     /// A bulk string whose bytes stay where they are until they have been sent; then `consume` releases `token`.
-    public mutating func bulk(shared start: UnsafeRawPointer, count: Int, token: UInt) {
+    /// False where the limit refuses it: the token stays with the caller.
+    @discardableResult
+    public mutating func bulk(shared start: UnsafeRawPointer, count: Int, token: UInt) -> Bool {
+        guard reserve(blockBytes: count, token: token) else { return false }
         bulkHeader(count)
         splice(start, count: count, token: token)
         lineEnd()
+        return true
     }
 
     /// Bytes of a reply already spelled out, sent from where they are; then `consume` releases `token`.
+    /// The limit applies only where the caller asks `reserve(blockBytes:token:)` first.
     public mutating func splice(_ start: UnsafeRawPointer, count: Int, token: UInt) {
         segmentBytes += count
         segments.append(
@@ -215,5 +227,6 @@ extension ReplyWriter {
         segmentBytes = 0
         bufferBytesSent += buffer.count
         buffer.removeAll()
+        hasOverflowed = false
     }
 }

@@ -20,6 +20,11 @@ public struct ReplyWriter: ~Copyable {
     var segmentsForgotten = 0
     /// Buffer bytes sent since the connection began: the position of the buffer's first readable byte.
     var bufferBytesSent = 0
+    /// Asked before the output grows; nil for no limit. See ReplyLimit.
+    public var admits: ((ReplyDemand) -> Bool)?
+    /// A write was refused, so the output is incomplete and must not be sent. Only `removeAll` resets it.
+    public internal(set) var hasOverflowed = false
+    var heldBlocks = HeldBlocks()
 
     public init(capacity: Int = 1024) { buffer = ByteBuffer(capacity: capacity) }
 
@@ -107,7 +112,7 @@ public struct ReplyWriter: ~Copyable {
     @inline(__always)
     public mutating func bulk(_ bytes: ByteView) {
         // "$", at most 20 digits, two line ends.
-        buffer.reserve(bytes.count + 25)
+        guard reserve(bytes.count + 25) else { return }
         let place = buffer.writable
         place[0] = UInt8(ascii: "$")
         let digits = writeDecimal(UInt64(bytes.count), to: place + 1)
@@ -136,6 +141,7 @@ public struct ReplyWriter: ~Copyable {
 
     /// A number as a bulk string.
     public mutating func bulk(_ value: Int64) {
+        guard reserve(64) else { return }
         bulkHeader(decimalLength(value))
         buffer.append(decimal: value)
         lineEnd()
@@ -153,6 +159,7 @@ public struct ReplyWriter: ~Copyable {
         guard protocolVersion >= 3 else { return bulk(text) }
         precondition(format.utf8CodeUnitCount == 3, "verbatim format \(format)")
         number(UInt8(ascii: "="), Int64(text.count + 4))
+        guard reserve(text.count + 4) else { return }
         buffer.append(format)
         buffer.append(UInt8(ascii: ":"))
         buffer.append(text)
@@ -166,6 +173,7 @@ public struct ReplyWriter: ~Copyable {
     }
 
     public mutating func double(_ value: Double) {
+        guard reserve(128) else { return }
         if protocolVersion >= 3 {
             buffer.append(UInt8(ascii: ","))
             buffer.append(double: value)
@@ -192,6 +200,11 @@ public struct ReplyWriter: ~Copyable {
     public mutating func double(text: ByteView) {
         guard protocolVersion >= 3 else { return bulk(text) }
         line(UInt8(ascii: ","), text)
+    }
+
+    /// Bytes that are in the protocol's form already.
+    public mutating func append(encoded bytes: ByteView) {
+        if reserve(bytes.count) { buffer.append(bytes) }
     }
 
     // MARK: Aggregates
@@ -230,7 +243,7 @@ public struct ReplyWriter: ~Copyable {
     /// Up to eight bytes in one store; what it writes past `count` is overwritten by what comes next.
     @inline(__always)
     private mutating func short(_ word: UInt64, _ count: Int) {
-        buffer.reserve(8)
+        guard reserve(8) else { return }
         UnsafeMutableRawPointer(buffer.writable).storeBytes(of: word.littleEndian, as: UInt64.self)
         buffer.commit(count)
     }
@@ -242,7 +255,7 @@ public struct ReplyWriter: ~Copyable {
 
     @inline(__always)
     private mutating func line(_ type: UInt8, _ text: ByteView) {
-        buffer.reserve(text.count + 3)
+        guard reserve(text.count + 3) else { return }
         let place = buffer.writable
         place[0] = type
         (place + 1).initialize(from: text.start, count: text.count)
@@ -252,7 +265,7 @@ public struct ReplyWriter: ~Copyable {
 
     @inline(__always)
     private mutating func number(_ type: UInt8, _ value: Int64) {
-        buffer.reserve(24)
+        guard reserve(24) else { return }
         let place = buffer.writable
         place[0] = type
         let digits = writeDecimal(value, to: place + 1)

@@ -32,13 +32,15 @@ final class NodeHarness {
     let session: UnsafeMutablePointer<Session>
     let lending = TickingLending()
     let node: Node
+    /// The last reply passed its limit: a server would disconnect the client.
+    private(set) var hasOverflowed = false
     private(set) var requests: [HostRequest] = []
     /// What the last EXEC left to be answered.
     private(set) var ordered: [OrderedRequest] = []
 
     init(
         seed: UInt64 = 1, settings: Settings = Settings(), process: ProcessInterface = ProcessInterface(),
-        databaseCount: Int = 16
+        databaseCount: Int = 16, identity: NodeIdentity = NodeIdentity()
     ) {
         memory = .allocate(byteCount: Self.stride * Slots.partitionCount, alignment: 64)
         let replica = Replica(node: 1, generation: 0)
@@ -53,7 +55,7 @@ final class NodeHarness {
         node = Node(
             replica: replica, databaseCount: databaseCount, partitions: partitions,
             window: Window(capacity: 1 << 20, memory: windowMemory), statistics: [statistics], settings: settings,
-            process: process)
+            identity: identity, process: process)
         executor = Executor(node: node, lending: lending, statistics: statistics, random: SeededRandom(seed: seed))
         executor.context.pointee.nowMilliseconds = 1_800_000_000_000
         session = .allocate(capacity: 1)
@@ -61,6 +63,7 @@ final class NodeHarness {
         session.pointee.address = Array("127.0.0.1:5000".utf8)
         reply = .allocate(capacity: 1)
         reply.initialize(to: ReplyWriter())
+        reply.pointee.admits = { [node] in RequestMemory(node).admits($0) }
     }
 
     deinit {
@@ -82,6 +85,8 @@ final class NodeHarness {
         get { executor.longScripts }
         set { executor.longScripts = newValue }
     }
+
+    var replyCapacityBytes: Int { reply.pointee.buffer.capacity }
 
     func publishCounters() { executor.publishCounters() }
 
@@ -114,6 +119,7 @@ final class NodeHarness {
             default: break
             }
             let bytes = reply.pointee.takeAll()
+            hasOverflowed = reply.pointee.hasOverflowed
             reply.pointee.removeAll(release: ReplyWriter.release)
             return bytes
         }

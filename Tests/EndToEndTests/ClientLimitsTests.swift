@@ -25,6 +25,39 @@ extension EndToEnd {
             #expect(try admin.call("PING") == .simple(bytes("PONG")))
         }
 
+        @Test(
+            "A reply that passes a limit while it is built closes its client and takes no more memory",
+            arguments: [["client-output-buffer-limit", "normal 8mb 0 0"], ["maxmemory", "8mb"]])
+        func replyBeingBuilt(setting: [String]) throws {
+            let server = try startSubject(.init(threads: 1))
+            let admin = try server.connect()
+            let large = String(repeating: "x", count: 100_000)
+            #expect(try admin.call(["CONFIG", "SET"] + setting) == .ok)
+            #expect(try admin.call("SADD", "set", large) == .integer(1))
+            let streams = String(repeating: "s ", count: 4000) + String(repeating: "0 ", count: 4000)
+            // Long enough to move to the script thread.
+            #expect(try admin.call("CONFIG", "SET", "busy-reply-threshold", "1") == .ok)
+            let longScript = "EVAL \"for i = 1, 20000 do redis.call('PING') end\" 0"
+            let requests = [
+                "SRANDMEMBER set -4000", "MULTI\r\n\(longScript)\r\nSRANDMEMBER set -4000\r\nEXEC",
+                "XREAD BLOCK 0 STREAMS \(streams)",
+            ]
+            for request in requests {
+                let greedy = try server.connect()
+                try greedy.send(raw: bytes(request + "\r\n"))
+                if request.hasPrefix("XREAD") {
+                    #expect(
+                        try poll(forSeconds: 40) {
+                            try admin.call("INFO").string?.contains("blocked_clients:1") == true
+                        })
+                    #expect(try admin.call("XADD", "s", "1-1", "a", large) == .text("1-1"))
+                }
+                #expect(try greedy.receiveToEnd().count < 100, "\(request.prefix(20))")
+            }
+            #expect(try admin.call("PING") == .simple(bytes("PONG")))
+            #expect(server.log.contains("client closed"))
+        }
+
         @Test("A client without the password is closed when it does not read its refusals, and takes no memory")
         func strangerWhoDoesNotRead() throws {
             let server = try startSubject(.init(password: "secret", threads: 1))

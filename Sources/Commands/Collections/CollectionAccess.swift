@@ -47,7 +47,10 @@ extension Invocation {
     /// The collection that a command puts elements into. One that is not there yet becomes visible with its first element.
     func collectionToFill(_ index: Int, _ type: ValueType, elements: Int) throws(CommandError) -> CollectionHandle {
         // Two writes of one element in a frame are one record: the draft sees to that.
-        if elements > 1 { context.pointee.drafts = true }
+        if elements > 1 {
+            try requireMemory(elements: elements, nameBytes: arguments[index].count)
+            context.pointee.drafts = true
+        }
         return try collectionToFill(of: key(index), type)
     }
 

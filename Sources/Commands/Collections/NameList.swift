@@ -5,9 +5,24 @@ public struct NameList: ~Copyable {
     public private(set) var count = 0
     private var bytes = ByteBuffer(capacity: 64)
 
-    public init() {}
+    /// A name was left out because of the bound.
+    private(set) var hasOverflowed = false
+    private let bytesMax: Int
+    private let overheadBytes: Int
+
+    /// `overheadBytes` is what each name will cost beyond its length once it is stored.
+    public init(bytesMax: Int = .max, overheadBytes: Int = 0) {
+        (self.bytesMax, self.overheadBytes) = (bytesMax, overheadBytes)
+    }
+
+    /// Whether so many more names fit. If not, the list has overflowed.
+    mutating func hasRoom(names: Int, bytes length: Int = 0) -> Bool {
+        if bytes.count + length + (count + names) * overheadBytes > bytesMax { hasOverflowed = true }
+        return !hasOverflowed
+    }
 
     public mutating func append(_ name: ByteView) {
+        guard hasRoom(names: 1, bytes: name.count) else { return }
         count += 1
         bytes.append(varint: name.count)
         bytes.append(name)
@@ -18,6 +33,7 @@ public struct NameList: ~Copyable {
 
     public mutating func removeAll() {
         count = 0
+        hasOverflowed = false
         bytes.removeAll()
     }
 

@@ -27,7 +27,7 @@ extension Invocation {
         if wanted > 0 {
             collection.randomElements(wanted, show)
         } else {
-            for _ in 0..<(-wanted) { collection.randomElement().map(show) }
+            for _ in 0..<(-wanted) where !reply.hasOverflowed { collection.randomElement().map(show) }
         }
         reply.endDeferred(length, count: count)
     }

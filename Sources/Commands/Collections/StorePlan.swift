@@ -38,6 +38,15 @@ public struct StorePlan {
         }
     }
 
+    /// Refuses to write many elements under a very long name. The partitions are lent.
+    public static func requireMemory(for call: borrowing Invocation) throws(CommandError) {
+        var nameBytes = 0
+        call.command.pointee.forEachKey(call.arguments) { index, spec in
+            if !spec.readsValue { nameBytes = call.arguments[index].count }
+        }
+        try call.requireMemory(elements: elements(of: call), nameBytes: nameBytes)
+    }
+
     /// About how many elements the command looks at. Its partitions are lent.
     public static func elements(of call: borrowing Invocation) -> Int {
         var (first, fewest, all) = (-1, Int.max, 0)

@@ -53,6 +53,8 @@ public struct Arguments {
         return Arguments(ranges: ranges + length, count: count - length, buffer: buffer, side: side, blocks: blocks)
     }
 
+    public var totalBytes: Int { (0..<count).reduce(0) { $0 + self[$1].count } }
+
     /// A copy that outlives the call.
     public var words: [[UInt8]] { (0..<count).map { self[$0].array } }
 

@@ -38,11 +38,13 @@ final class BulkList {
     func write(to reply: inout ReplyWriter) {
         reply.array(count)
         guard blocks.count > 1 else {
-            if let block = blocks.first { reply.buffer.append(block.view) }
+            if let block = blocks.first { reply.append(encoded: block.view) }
             return
         }
-        for block in blocks { reply.splice(block.bytes, count: block.count, token: UInt(bitPattern: block.address)) }
-        blocks.removeAll()
+        for block in blocks where reply.reserve(blockBytes: block.count, token: UInt(bitPattern: block.address)) {
+            block.retain()
+            reply.splice(block.bytes, count: block.count, token: UInt(bitPattern: block.address))
+        }
     }
 }
 

@@ -67,28 +67,36 @@ public enum DumpPayload {
     }
 
     /// The value in a checked body. Like Redis it does not mind what follows the value.
-    static func read(_ body: ByteView) throws(CommandError) -> RestoredValue {
+    static func read(_ body: ByteView, for call: borrowing Invocation) throws(CommandError) -> RestoredValue {
         var reader = ByteReader(body)
+        var expandableBytes = call.valueBytesMax
+        let refusal = RequestMemory(call.node).refusal
+        func readString(into part: inout ByteBuffer) throws(CommandError) {
+            expandableBytes -= RDBString.expandedLength(at: reader)
+            guard expandableBytes >= 0 else { throw refusal }
+            guard RDBString.read(&reader, into: &part) else { throw badFormat }
+        }
         let type = reader.byte()
         guard reader.isValid else { throw badFormat }
         if type == typeString {
             var value = ByteBuffer(capacity: 64)
-            guard RDBString.read(&reader, into: &value) else { throw badFormat }
+            try readString(into: &value)
             return .string(value)
         }
         guard let form = RDBCollectionForm(type == RDBCollectionForm.quota ? RDBCollectionForm.hash : type) else {
             throw badFormat
         }
-        var parts = NameList()
+        var parts = call.boundedList(for: 1)
         let isWhole = try form.read(into: &parts) { () throws(CommandError) in
             guard let length = RDBString.readLength(&reader) else { throw badFormat }
             return length
         } string: { (part) throws(CommandError) in
-            guard RDBString.read(&reader, into: &part) else { throw badFormat }
+            try readString(into: &part)
         } bytes: { (count, part) throws(CommandError) in
             guard count <= reader.remaining else { throw badFormat }
             part.append(reader.view(count))
         }
+        if parts.hasOverflowed { throw refusal }
         guard isWhole, parts.count > 0 else { throw badFormat }
         if type == RDBCollectionForm.quota {
             var words: [[UInt8]] = []
@@ -181,7 +189,7 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
     guard let body = DumpPayload.body(of: call.arguments[3]) else {
         throw .fixed("ERR DUMP payload version or checksum are wrong")
     }
-    let value = try DumpPayload.read(body)
+    let value = try DumpPayload.read(body, for: call)
     var deadline: Int64?
     if lifetime > 0 {
         let sum = lifetime.addingReportingOverflow(options.isAbsolute ? 0 : call.nowMilliseconds)

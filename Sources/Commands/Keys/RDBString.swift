@@ -84,6 +84,16 @@ public enum RDBString {
         return reader.isValid
     }
 
+    /// The length of the next string where it is compressed; 0 for any other.
+    static func expandedLength(at start: ByteReader) -> Int {
+        var reader = start
+        guard reader.byte() == encodingCompressed, let compressedCount = readLength(&reader),
+            let count = readLength(&reader), compressedCount <= reader.remaining,
+            Lzf.couldExpand(compressedCount, to: count)
+        else { return 0 }
+        return count
+    }
+
     private static func readCompressed(_ reader: inout ByteReader, into output: inout ByteBuffer) -> Bool {
         guard let compressedCount = readLength(&reader, reader.byte()),
             let count = readLength(&reader, reader.byte()),

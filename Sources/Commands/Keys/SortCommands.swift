@@ -158,10 +158,10 @@ private func sort(_ call: inout Invocation, stores: Bool) throws(CommandError) {
     }
     if let destination = request.destination { return try store(elements, &call, request, destination) }
     call.reply.array(elements.count * max(request.gets.count, 1))
-    for element in elements {
+    for element in elements where !call.reply.hasOverflowed {
         element.bytes.withView { element in
             if request.gets.isEmpty { call.reply.bulk(element) }
-            for pattern in request.gets {
+            for pattern in request.gets where !call.reply.hasOverflowed {
                 pattern.value(call, element) { if let value = $0 { call.reply.bulk(value) } else { call.reply.null() } }
             }
         }
@@ -192,6 +192,7 @@ private func sort(
     _ elements: inout [SortedElement], _ call: borrowing Invocation, _ request: SortRequest
 ) throws(CommandError) {
     var areNumbers = true
+    var textBytes = 0
     for index in elements.indices {
         func take(_ value: ByteView?) {
             guard let value else { return }
@@ -206,6 +207,8 @@ private func sort(
         elements[index].bytes.withView { element in
             if let by = request.by { by.value(call, element, take) } else { take(element) }
         }
+        textBytes += elements[index].text?.count ?? 0
+        try call.requireMemory(temporaryBytes: textBytes)
     }
     guard areNumbers else { throw .fixed("ERR One or more scores can't be converted into double") }
     let isByOthers = request.by != nil
@@ -224,12 +227,13 @@ private func sort(
 private func store(
     _ elements: [SortedElement], _ call: inout Invocation, _ request: SortRequest, _ destination: Int
 ) throws(CommandError) {
-    var values = NameList()
+    var values = call.boundedList(for: destination)
     for element in elements {
         element.bytes.withView { element in
             if request.gets.isEmpty { values.append(element) }
             for pattern in request.gets { pattern.value(call, element) { values.append($0 ?? .empty) } }
         }
+        if values.hasOverflowed { throw RequestMemory(call.node).refusal }
     }
     let key = call.key(destination)
     if key.delete(), values.count == 0 { key.notify(.generic, "del") }

@@ -83,6 +83,14 @@ extension ReplicationPage {
                 + "with the smallest maxmemory decides what all keep, and says so in its log and in a2_eviction_warning. "
                 + "Give all nodes the same limit and policy."
         ),
+        (
+            "Large requests",
+            "One request may always take 16 MB. Beyond that, its values may take what is free under maxmemory, or half of "
+                + "maxmemory where keys are evicted, and the replies of all clients together as much as maxmemory again. Without "
+                + "maxmemory, a request may take 1 GB more than the data, and at most a quarter of the memory that the machine "
+                + "or container has left. A command, transaction or script that needs more fails with OOM and writes nothing. "
+                + "A client whose reply passes this bound or its hard client-output-buffer-limit is disconnected; its writes stay."
+        ),
     ]
 
     static let monitoring: [Mdoc.Item] = [

@@ -60,7 +60,7 @@ private func randomMember(_ call: inout Invocation) throws(CommandError) {
     guard let set = try call.collection(1, .set), wanted != 0 else { return call.reply.array(0) }
     if wanted < 0 {
         call.reply.array(-wanted)
-        for _ in 0..<(-wanted) { call.reply.bulk(set.randomElement()?.name ?? .empty) }
+        for _ in 0..<(-wanted) where !call.reply.hasOverflowed { call.reply.bulk(set.randomElement()?.name ?? .empty) }
         return
     }
     let length = call.reply.beginDeferredArray()

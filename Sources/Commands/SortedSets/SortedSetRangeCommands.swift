@@ -233,6 +233,8 @@ extension Invocation {
     /// Puts them in the place of whatever the key at an argument holds. Returns how many there are.
     func store(_ members: borrowing ScoredNames, in index: Int, event: StaticString? = nil) throws(CommandError) -> Int
     {
+        let count = members.count
+        try requireMemory(elements: count, nameBytes: arguments[index].count)
         let destination = key(index)
         if destination.delete(), members.count == 0 { destination.notify(.generic, "del") }
         guard members.count > 0 else { return 0 }

@@ -63,7 +63,11 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
             if number == nil { isSound = false }
             return UInt64(bitPattern: number ?? 0)
         }
-        func count() -> Int { Int(min(integer(), UInt64(packed.count))) }
+        func count() -> Int {
+            let count = Int(min(integer(), UInt64(packed.count)))
+            if !cells.hasRoom(names: count) { isSound = false }
+            return isSound ? count : 0
+        }
         let entries = count() + count()
         let fields = (0..<count()).map { _ in text() }
         _ = integer()
@@ -72,7 +76,7 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
             let parts = flags & 2 != 0 ? fields.flatMap { [$0, text()] } : (0..<2 * count()).map { _ in text() }
             _ = integer()
             if flags & 1 != 0 { continue }
-            guard id >= ledger.top, lane < 1023 else { return false }
+            guard id >= ledger.top, lane < 1023, !cells.hasOverflowed else { return false }
             lane = id == ledger.top ? lane + 1 : 0
             var value = ByteBuffer()
             StreamEntry.begin(number: ledger.number(of: lane) + 1, partCount: parts.count, in: &value)
@@ -104,13 +108,13 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
         }
         for _ in 0..<(try number()) {
             let (consumer, seen) = (try string(), try time())
-            guard consumers.insert(consumer).inserted else { return false }
+            guard consumers.insert(consumer).inserted, !cells.hasOverflowed else { return false }
             append(
                 ConsumerTimes(seen: seen, active: type >= 21 ? try time() : seen),
                 as: StreamName.consumer.prefix(name, then: consumer), &cells)
             for _ in 0..<(try number()) {
                 let id = try bytes(StreamID.byteCount)
-                guard var claim = claims.removeValue(forKey: id) else { return false }
+                guard var claim = claims.removeValue(forKey: id), !cells.hasOverflowed else { return false }
                 claim.consumer = consumer
                 append(claim, as: StreamName.pending.prefix(name, then: id), &cells)
             }

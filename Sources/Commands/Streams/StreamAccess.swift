@@ -87,6 +87,7 @@ extension ReplyWriter {
         guard let milliseconds = Int64(exactly: id.milliseconds), let sequence = Int64(exactly: id.sequence) else {
             return bulk(id.description)
         }
+        guard reserve(64) else { return }
         bulkHeader(decimalLength(milliseconds) + 1 + decimalLength(sequence))
         buffer.append(decimal: milliseconds)
         buffer.append(UInt8(ascii: "-"))

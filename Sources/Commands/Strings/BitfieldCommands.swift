@@ -64,6 +64,7 @@ private func bitfield(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     // Only a call that just reads counts as a hit or a miss.
     let text = try key.text(of: reach.writeCount == 0 ? key.read() : key.peek())
+    try call.requireMemory(valueBytes: reach.lengthMin - text.count)
     try run(reach, key, text, &call)
 }
 

@@ -65,6 +65,7 @@ private func setBit(_ call: inout Invocation) throws(CommandError) {
     }
     let key = call.key(1)
     let text = try key.text(of: key.peek())
+    try call.requireMemory(valueBytes: offset / 8 - text.count)
     let old = Bits.isSet(offset, in: text)
     if old != (bit == 1) || offset / 8 >= text.count { key.notify(.string, "setbit") }
     // Written even where it changes nothing: against another region's change of the bit, the later one counts.
@@ -192,6 +193,7 @@ private func bitOperation(_ call: inout Invocation) throws(CommandError) {
         count = max(count, try key.length(of: key.read()))
     }
     let destination = call.key(2)
+    try call.requireMemory(valueBytes: count - ((try? destination.length(of: destination.peek())) ?? 0))
     call.reply.integer(count)
     guard count > 0 else {
         destination.deleteAndNotify()

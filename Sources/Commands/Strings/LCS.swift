@@ -33,6 +33,8 @@ private func longestCommonSubsequence(_ call: inout Invocation) throws(CommandEr
     guard !overflow, cells <= Limits.bulkBytesMax / MemoryLayout<UInt32>.size else {
         throw .fixed("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
     }
+    let keptCells = options.wantsLength ? 2 * (second.count + 1) : cells
+    try call.requireMemory(temporaryBytes: keptCells * MemoryLayout<UInt32>.size)
     let table = LCSTable(first, second, keepsRows: !options.wantsLength)
     if options.wantsRanges {
         replyRanges(table, options, &call)
@@ -132,7 +134,7 @@ private struct LCSTable: ~Copyable {
 private func replySubsequence(_ table: borrowing LCSTable, _ call: inout Invocation) {
     let count = table.length
     call.reply.bulkHeader(count)
-    call.reply.buffer.reserve(count)
+    guard call.reply.reserve(count) else { return }
     let place = call.reply.buffer.writable
     let first = table.first
     var at = count

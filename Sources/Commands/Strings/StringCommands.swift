@@ -77,8 +77,9 @@ extension Invocation {
         case .bytes(let view): reply.bulk(view)
         case .integer(let number): reply.bulk(number)
         case .shared(let block):
-            block.retain()
-            reply.bulk(shared: block.bytes, count: block.count, token: UInt(bitPattern: block.address))
+            if reply.bulk(shared: block.bytes, count: block.count, token: UInt(bitPattern: block.address)) {
+                block.retain()
+            }
         }
     }
 }

@@ -92,6 +92,7 @@ private func setRange(_ call: inout Invocation) throws(CommandError) {
     let present = try key.length(of: key.peek())
     if bytes.isEmpty { return call.reply.integer(present) }
     try requireLength(offset, plus: bytes.count)
+    try call.requireMemory(valueBytes: offset + bytes.count - present)
     call.reply.integer(key.overwrite(at: offset, bytes))
     key.notify(.string, "setrange")
 }

@@ -25,12 +25,15 @@ extension Executor {
         let needed = runHolding(named, reply, session) { executor in
             if executor.hasFailedWatch(session) { return reply.pointee.nullArray() }
             effects.removeAll()
+            executor.growth = DraftGrowth(requestBytes: transaction.queuedBytes)
             defer { if executor.interruption != nil { effects.removeAll() } }
             reply.pointee.array(transaction.queue.count)
             transaction.forEach { command, arguments in
                 if let refusal = executor.refusal(of: command, arguments, session, in: .exec) {
                     return executor.refuse(refusal, reply)
                 }
+                // The client will be disconnected: its writes all take effect, as in Redis, but reading is in vain.
+                if reply.pointee.hasOverflowed, command.pointee.flags.contains(.readOnly) { return }
                 guard executor.interruption == nil,
                     let request = executor.call(command, arguments, reply: reply, session: session)
                 else { return }
@@ -64,7 +67,15 @@ extension Executor {
             manageScripts(&call)
             return nil
         }
-        invokeObserved(&call)
+        if DraftGrowth.counts(command.pointee.flags) {
+            var measured = growth
+            do {
+                try measured.measure(&call, in: partitions(of: command, arguments)) { invokeObserved(&$0) }
+            } catch { interruption = .failed(error) }
+            growth = measured
+        } else {
+            invokeObserved(&call)
+        }
         switch call.effect {
         case .walk(let walk):
             while let at = walk.partition {

@@ -29,7 +29,8 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     /// Of the command under way.
     var held = PartitionSet()
     var interruption: Interruption?
-    let scratch = StandIn()
+    var growth = DraftGrowth()
+    let scratch: StandIn
     /// Blocked clients that the draft under way has served.
     var served: [(waiter: Waiter, reply: [UInt8])] = []
     /// The client whose command runs, where it tracks keys.
@@ -54,6 +55,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         self.lending = lending
         self.statistics = statistics
         partitions = node.partitions
+        scratch = StandIn(limitedBy: node)
         context = .allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: random, audience: node.audience))
         context.pointee.keepsLargeRecords = node.window.log != nil

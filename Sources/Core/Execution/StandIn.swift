@@ -6,9 +6,10 @@ public final class StandIn {
     public let session = UnsafeMutablePointer<Session>.allocate(capacity: 1)
     public let reply = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
 
-    public init(client: UInt64 = 0) {
+    public init(client: UInt64 = 0, limitedBy node: Node? = nil) {
         session.initialize(to: Session(id: client, isAuthenticated: true))
         reply.initialize(to: ReplyWriter())
+        if let node { reply.pointee.admits = { RequestMemory(node).admits($0) } }
     }
 
     deinit {

@@ -84,6 +84,12 @@ extension Executor {
     /// `invoke`, off the short path.
     @inline(__always)
     mutating func invokeObserved(_ call: inout Invocation) {
+        if call.command.pointee.flags.contains(.copiesElements) {
+            do { try StorePlan.requireMemory(for: call) } catch {
+                fail(&call, error)
+                return count(&call)
+            }
+        }
         if call.session.tracking == nil, context.pointee.audience.events.isDisjoint(with: [.new, .miss]) {
             invoke(&call)
         } else {

@@ -111,7 +111,9 @@ extension Executor {
                 }
             }
         }
+        // Empty after an overflow, which the waiter's loop takes as the reason to disconnect it.
         let bytes = reply.pointee.takeAll()
+        reply.pointee.removeAll(release: ReplyWriter.release)
         guard serving.hasClaimed else { return false }
         served.append((waiter, bytes))
         // The frame is no longer one client's own.

@@ -18,6 +18,7 @@ extension Executor {
         // Inside a script nothing is evicted: room is made before it begins.
         if command.pointee.flags.mayWrite, node.isOverMemoryLimit, node.shutGate == nil { _ = isOutOfMemory() }
         let needed = runHolding(partitions(of: command, arguments), reply, session) {
+            $0.growth = DraftGrowth(requestBytes: arguments.totalBytes)
             _ = $0.call(command, arguments, reply: reply, session: session)
         }
         return needed.map { .handOver($0) } ?? .none
@@ -148,7 +149,7 @@ extension Executor {
         if outcome == .ended { return }
         if outcome != .replied { statistics.countFailure(call.command.pointee.index) }
         if outcome == .failed { statistics.countError(answer.dropFirst(1)) }
-        call.reply.buffer.append(answer)
+        call.reply.append(encoded: answer)
         // It may have failed for want of memory.
         if outcome == .failed { lua.libraries.unloadIfCrowded() }
     }

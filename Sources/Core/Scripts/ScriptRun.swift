@@ -66,6 +66,10 @@ final class ScriptRun: ScriptHost {
             return executor.pointee.callFromScript(arguments, &caller, reply)
         }
         reply.initialize(to: ReplyWriter())
+        // Lua gets a copy of the whole reply, shared values included.
+        reply.pointee.admits = {
+            $0.outputBytes <= min(RequestMemory(node).temporaryBytesMax, node.scriptMemoryBytesMax ?? 0)
+        }
     }
 
     deinit {
@@ -143,7 +147,7 @@ final class ScriptRun: ScriptHost {
 }
 
 extension Executor {
-    /// Runs one command. False where the script has to end: for want of a partition or of time.
+    /// Runs one command. False where the script has to end: for want of a partition, of time or of memory.
     fileprivate mutating func callFromScript(
         _ arguments: Arguments, _ caller: inout ScriptCaller, _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> Bool {
@@ -168,7 +172,11 @@ extension Executor {
             reply.pointee.truncate(to: reply.pointee.start)
             refuse(Self.notFromScript, reply)
         }
-        return true
+        if reply.pointee.hasOverflowed {
+            reply.pointee.removeAll(release: ReplyWriter.release)
+            interruption = .failed(.fixed("OOM A command's reply is too large for a script. The script was taken back"))
+        }
+        return interruption == nil
     }
 
     private static var notFromScript: CommandError { .fixed("ERR This Redis command is not allowed from script") }

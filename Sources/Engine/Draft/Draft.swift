@@ -151,7 +151,7 @@ struct ChainedBuffer<Element>: ~Copyable {
 struct Draft: ~Copyable {
     var keys = ChainedBuffer<DraftedKey>()
     var patches = ChainedBuffer<DraftedPatch>()
-    private var patchBytes = ByteBuffer(capacity: 64)
+    private(set) var patchBytes = ByteBuffer(capacity: 64)
     private var exactSums: [Amount] = []
     var flushes = ChainedBuffer<DraftedFlush>()
 

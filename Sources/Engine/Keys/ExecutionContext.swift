@@ -48,6 +48,9 @@ public struct ExecutionContext: ~Copyable {
         self.random = random
     }
 
+    /// Bytes of APPEND, SETRANGE and PFADD that the draft keeps for its records.
+    public var draftedPatchBytes: Int { draft.patchBytes.count }
+
     /// Every partition has committed its part of the draft, or taken it back.
     public mutating func endDraft() {
         drafts = false

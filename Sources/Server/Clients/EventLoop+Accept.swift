@@ -116,6 +116,7 @@ extension EventLoop {
                 nowMilliseconds: steadyMilliseconds))
         let place = ClientAddress(loop: index, slot: slot, client: client)
         connections[slot]?.session.pointee.place = place
+        if let connection = connections[slot] { limitReplies(of: connection) }
         let speaksHTTP = localAddress.hasSuffix(":\(limits.httpPort)")
         if speaksHTTP, let connection = connections[slot] {
             connection.pointee.http = HTTPLayer(descriptor, connection.session, shared)

@@ -172,7 +172,7 @@ extension EventLoop {
     /// Goes on with the answers that EXEC still owes, one after the other, up to one that has to wait.
     private func payOwed(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         while !connection.pointee.owed.isEmpty || !connection.pointee.owedBytes.isEmpty {
-            connection.reply.pointee.buffer.append(connection.pointee.owedBytes)
+            deliver(reply: connection.pointee.owedBytes, to: connection)
             connection.pointee.owedBytes = []
             guard !connection.pointee.owed.isEmpty else { return }
             let next = connection.pointee.owed.removeFirst()

@@ -73,6 +73,35 @@ extension EventLoop {
             ? limits.output.pubsub : limits.output.normal
     }
 
+    /// Holds the hard output limit and the limit on memory while a reply is being built.
+    func limitReplies(of connection: UnsafeMutablePointer<Connection>) {
+        connection.reply.pointee.admits = { [unowned self] demand in
+            let hardBytes = outputLimit(connection).hardBytes
+            if hardBytes > 0, demand.outputBytes > hardBytes {
+                reportClosed(
+                    connection, "it does not read its replies", bytes: demand.outputBytes,
+                    limit: .clientOutputBufferLimit)
+                connection.pointee.closesAfterReply = true
+                return false
+            }
+            if RequestMemory(node, countedBytes: connection.pointee.countedBytes).admits(demand) { return true }
+            reportLargeReply(connection, bytes: demand.outputBytes)
+            return false
+        }
+    }
+
+    /// Appends a reply that another thread has built; nil where it has overflowed there.
+    func deliver(reply bytes: [UInt8]?, to connection: UnsafeMutablePointer<Connection>) {
+        if let bytes { return bytes.withView { connection.reply.pointee.append(encoded: $0) } }
+        connection.reply.pointee.markOverflowed()
+        reportLargeReply(connection, bytes: RequestMemory(node).temporaryBytesMax)
+    }
+
+    private func reportLargeReply(_ connection: UnsafeMutablePointer<Connection>, bytes: Int) {
+        reportClosed(connection, "its replies need too much memory", bytes: bytes, limit: .maxmemory)
+        connection.pointee.closesAfterReply = true
+    }
+
     /// Messages come whether the client reads or not, so the hard limit holds before the next send.
     @inline(__always)
     func checkPushes(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {

@@ -99,6 +99,7 @@ extension EventLoop {
     @inline(__always)
     private func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let reply = connection.reply
+        if reply.pointee.hasOverflowed { return doom(slot) }
         var total = 0
         while reply.pointee.hasOutput {
             let sent =

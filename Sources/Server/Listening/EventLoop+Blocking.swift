@@ -90,8 +90,12 @@ extension EventLoop {
             if !waiter.restitution.isEmpty { blocked.unreached.append(waiter) }
             return giveBackUnreached()
         }
-        waiter.restitution = []
-        connection.reply.pointee.buffer.append(reply)
+        deliver(reply: reply.isEmpty ? nil : reply, to: connection)
+        if connection.reply.pointee.hasOverflowed, !waiter.restitution.isEmpty {
+            blocked.unreached.append(waiter)
+        } else {
+            waiter.restitution = []
+        }
         connection.pointee.replyPosition = node.window.end
         letGo(waiter.client.slot, connection)
     }

@@ -154,6 +154,7 @@ extension NodeIdentity {
         executable = ProcessFacts.executablePath
         configurationFile = configurationPath ?? ""
         physicalMemoryBytes = ProcessFacts.physicalMemoryBytes
+        usableMemoryBytes = ProcessFacts.usableMemoryBytes
         self.loopCount = loopCount
     }
 

@@ -10,7 +10,8 @@ extension EventLoop {
         _ command: Transaction, _ partitions: PartitionSet, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
     ) {
         let job = ScriptJob(
-            connection.session.pointee.place, command, partitions, awaitsLibraries: executor.takeAwaitsLibraries())
+            connection.session.pointee.place, command, partitions, node,
+            awaitsLibraries: executor.takeAwaitsLibraries())
         // What the loop looks at while the session is away.
         let (own, standIn) = (connection.session, job.standIn.session)
         standIn.pointee.name = own.pointee.name
@@ -35,7 +36,8 @@ extension EventLoop {
         let (session, reply) = (connection.session, connection.reply)
         job.standIn.session.pointee.replyMode = session.pointee.replyMode
         swap(&session.pointee, &job.standIn.session.pointee)
-        reply.pointee.buffer.append(job.standIn.reply.pointee.takeAll())
+        let bytes = job.standIn.reply.pointee.takeAll()
+        deliver(reply: job.standIn.reply.pointee.hasOverflowed ? nil : bytes, to: connection)
         reply.pointee.protocolVersion = job.standIn.reply.pointee.protocolVersion
         connection.pointee.replyPosition = node.window.end
         if job.needsDisk { connection.pointee.spendingPosition = node.window.end }

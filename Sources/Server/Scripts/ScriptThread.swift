@@ -25,12 +25,14 @@ final class ScriptJob: @unchecked Sendable {
     /// It has spent tokens of a quota that the disk has to know of.
     var needsDisk = false
 
-    init(_ client: ClientAddress, _ command: Transaction, _ partitions: PartitionSet, awaitsLibraries: Bool) {
+    init(
+        _ client: ClientAddress, _ command: Transaction, _ partitions: PartitionSet, _ node: Node, awaitsLibraries: Bool
+    ) {
         self.awaitsLibraries = awaitsLibraries
         self.client = client
         self.command = command
         self.partitions = partitions
-        standIn = StandIn(client: client.client)
+        standIn = StandIn(client: client.client, limitedBy: node)
     }
 }
 
