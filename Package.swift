@@ -119,7 +119,7 @@ let package = Package(
         tests("CRDTTests", ["Base", "CRDT", "TestSupport"]),
         tests(
             "CommandsTests",
-            ["Base", "CRDT", "RESP", "Replication", "Engine", "Options", "Commands", "Core"]),
+            ["Base", "CRDT", "RESP", "Replication", "Engine", "Options", "Commands", "Core", "TestSupport"]),
         tests("OptionsTests", ["Base", "Options", "TestSupport"]),
         tests(
             "ServerTests",

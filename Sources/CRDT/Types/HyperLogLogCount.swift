@@ -43,7 +43,8 @@ extension HyperLogLog {
             var sum = registers * Self.tau((registers - Double(counts[51])) / registers)
             for held in (1...50).reversed() { sum = (sum + Double(counts[held])) * 0.5 }
             sum += registers * Self.sigma(Double(counts[0]) / registers)
-            return Int((0.721347520444481703680 * registers * registers / sum).rounded())
+            // A client can SET any registers. Full ones give an estimate above every integer, or infinity.
+            return Int(exactly: (0.721347520444481703680 * registers * registers / sum).rounded()) ?? .max
         }
 
         private static func sigma(_ start: Double) -> Double {

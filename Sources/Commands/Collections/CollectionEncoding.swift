@@ -76,7 +76,7 @@ extension CollectionHandle {
         if size >= 0 { return count <= size }
         // Each element takes two bytes more than it has, at least.
         var bytes = 7
-        let bytesMax = 2048 << min(-size, 5)
+        let bytesMax = 2048 << -max(size, -5)
         return allSatisfy { element in
             element.withBytes { bytes += $0.count + 2 }
             return bytes <= bytesMax

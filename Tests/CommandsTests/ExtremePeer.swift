@@ -1,0 +1,141 @@
+/// A peer whose frames and states are well formed and have extreme contents.
+import Base
+import CRDT
+import Core
+import Engine
+import Replication
+
+@testable import Commands
+
+struct ExtremePeer {
+    private var random: SeededRandom
+    private var clock = HybridClock()
+    private let replica = Replica(node: 2, generation: 0)
+
+    init(seed: UInt64) { random = SeededRandom(seed: seed) }
+
+    /// Writes one cell, by a frame or by a state. Returns the write in words, and whether the node took it.
+    mutating func write(to harness: NodeHarness, willSend: (String) -> Void) -> Bool {
+        let key = place()
+        let partition = key.key.withView { Slots.partition(of: $0) }
+        let stamp = clock.next(unixMilliseconds: harness.nowMilliseconds, replica: replica)
+        var bytes = ByteBuffer()
+        guard random.below(3) == 0 else {
+            let record = Record.key(key, delta(key, stamp))
+            willSend("frame \(record)")
+            RecordCodec.append(record, to: &bytes)
+            let header = FrameHeader(
+                partition: partition, stamp: stamp, prev: harness.executor.versions(partition)[replica], cut: .zero,
+                hasAllDependencies: true)
+            return harness.executor.receive(header, records: bytes.view, bytes: .empty) == .applied
+        }
+        var head = StateHead()
+        head.context.versions = Versions([stamp])
+        head.encode(to: &bytes)
+        StateExport.beginSlice(versions: head.context.versions, fences: Versions(), settleCut: .zero, into: &bytes)
+        let (value, deadline) = (value(key), random.below(2) == 0 ? nil : random.extremeInteger())
+        willSend("state \(key) \(value.prefix(60)) \(deadline as Any)")
+        appendEntry(key, value, deadline: deadline, stamp, to: &bytes)
+        StateExport.endSlice(into: &bytes)
+        StateExport.endState(into: &bytes)
+        _ = harness.node.partitions[partition].pointee.joinState(bytes.view, &harness.executor.context.pointee)
+        harness.executor.context.pointee.announcements.removeAll()
+        return harness.executor.versions(partition).covers(stamp)
+    }
+
+    private mutating func appendEntry(
+        _ key: DatabaseKey, _ value: [UInt8], deadline: Int64?, _ stamp: Stamp, to bytes: inout ByteBuffer
+    ) {
+        let runs = random.below(3) == 0 ? [Run(start: stamp, last: stamp, sum: amount())] : []
+        let entries =
+            random.below(3) == 0 ? [DeadlineRegister.Entry(dot: stamp, deadline: random.extremeInteger())] : []
+        let cell = Cell(
+            bases: [CellBase(dot: stamp, value: value, deadline: deadline)], patches: [], runs: runs, resets: [],
+            settledSum: nil)
+        let state = KeyState(modified: stamp, cell: cell, deadline: DeadlineRegister(entries: entries))
+        let isPlain = random.below(2) == 0
+        key.withPlace { place in
+            value.withView { value in
+                var plain = PlainEntry()
+                (plain.place, plain.stamp, plain.deadline, plain.value) = (place, stamp, deadline, value)
+                (isPlain ? StateEntry.plain(plain) : .general(place, state)).encode(to: &bytes)
+            }
+        }
+    }
+
+    private mutating func place() -> DatabaseKey {
+        let types: [String: ValueType] = [
+            "list": .list, "set": .set, "hash": .hash, "sorted-set": .sortedSet, "geo": .sortedSet, "stream": .stream,
+            "quota": .quota,
+        ]
+        let name = random.pick(SampleKeys.types + ["stream", "stream", "quota"])
+        var key = DatabaseKey(database: 0, key: Array(name.utf8))
+        key.type = types[random.below(10) == 0 ? random.pick(SampleKeys.types) : name] ?? .string
+        if key.type == .string { return key }
+        if random.below(8) == 0 {
+            key.part = .deadline
+        } else if key.type == .quota, random.below(3) > 0 {
+            let owner = QuotaOwner(UInt8(1 + random.below(2)), life: random.pick([0, random.extremeInteger()]))
+            let cells: [LedgerCell] = [
+                .parts(owner.node), .stock(owner), .booking(owner.node), .deal([owner]), .opening,
+            ]
+            (key.database, key.type, key.element) = (QuotaLedger.database, .hash, random.pick(cells).name(database: 0))
+        } else {
+            key.element = element(of: key.type)
+        }
+        return key
+    }
+
+    private mutating func element(of type: ValueType) -> [UInt8] {
+        if type == .quota { return QuotaRule.cellName.array }
+        guard type == .stream, random.below(10) > 0 else { return random.extremeText() }
+        let id = random.pick([StreamID(1, 1), StreamID(random.extremeWord(), random.extremeWord())])
+        return random.pick([
+            StreamName.withEntry(id, lane: 2) { $0.array }, [StreamName.ledger.rawValue, 0, 2],
+            StreamName.group.prefix([97]), StreamName.progress.prefix([97], then: [0, 2]),
+            StreamName.consumer.prefix([97], then: [97]), StreamName.pending.prefix([97], then: id.bytes),
+            StreamName.reclaimed.prefix([97], then: id.bytes),
+        ])
+    }
+
+    private mutating func value(_ key: DatabaseKey) -> [UInt8] {
+        if key.part == .deadline { return Array("\(random.extremeInteger())".utf8) }
+        if key.type == .quota { return Array(random.extremeQuotaRule().utf8) }
+        if key.database == QuotaLedger.database, key.element[1] == UInt8(ascii: "b"),
+            let rule = random.extremeQuotaRule().withBytes({ QuotaRule(text: $0) })
+        {
+            var booking = QuotaBooking(rule)
+            booking.runs = (0..<3).map { _ in .init(last: random.extremeInteger(), count: random.extremeInteger()) }
+            return booking.encoded
+        }
+        guard key.type == .stream else { return random.extremeText() }
+        // Every cell of a stream is a sequence of varints.
+        var value = ByteBuffer()
+        for _ in 0..<random.below(12) { value.append(varint: random.extremeWord()) }
+        return value.array
+    }
+
+    private mutating func amount() -> Amount {
+        random.below(4) == 0 ? Amount(units: random.pick([.max, .min, 1])) : Amount(random.extremeInteger())
+    }
+
+    private mutating func delta(_ key: DatabaseKey, _ stamp: Stamp) -> Delta {
+        var delta = Delta()
+        switch random.below(8) {
+        case 0:
+            let amount = amount()
+            delta.increment = Delta.Increment(start: nil, sum: amount, amount: amount)
+        case 1: delta.deadline = Delta.NewDeadline(removed: [], deadline: random.extremeInteger())
+        case 2:
+            let operations: [PatchOperation] = [
+                .append(random.extremeText()), .raise([0x3F, 0xFF, 63]), .setBit(offset: 9, bit: true),
+            ]
+            delta.patches = Delta.NewPatches(target: .empty, operations: [random.pick(operations)])
+        default:
+            delta.clears = true
+            delta.base = Delta.NewBase(
+                value: value(key), deadline: random.below(4) == 0 ? random.extremeInteger() : nil)
+        }
+        return delta
+    }
+}
