@@ -11,9 +11,11 @@ import TLS
 final class HTTPLayer {
     private enum State {
         case awaitsHead
-        case awaitsBody(HTTPRequest)
-        /// Nothing of the request runs before the password is accepted.
+        /// The body is not read before the password is accepted, so an unauthenticated client holds no memory for it.
         case logsIn(HTTPRequest)
+        case awaitsBody(HTTPRequest)
+        /// The request is public or refused. Its body is dropped as it arrives, to find the next request.
+        case skipsBody(remainingBytes: Int, Route)
         case opens(Route)
         case runs(Route)
         case responds
@@ -51,7 +53,7 @@ final class HTTPLayer {
     var wantsReading: Bool {
         switch state {
         case .awaitsHead: socketMayHaveMore || !input.isEmpty
-        case .closed: true
+        case .awaitsBody, .skipsBody, .closed: true
         default: !commands.isEmpty
         }
     }
@@ -67,14 +69,20 @@ final class HTTPLayer {
         socketMayHaveMore = true
         while commands.isEmpty {
             do throws(HTTPResponse) {
-                if case .awaitsHead = state, let head = try HTTPRequest.takeHead(&input) { state = .awaitsBody(head) }
-                switch state {
-                case .awaitsBody(let head) where input.count >= head.bodyBytes: try begin(head)
-                case .awaitsHead, .awaitsBody: if case let got = read(), got <= 0 { return got }
-                case .logsIn, .opens, .runs, .responds: return Errno.wouldBlock
-                case .closed: return 0
-                }
+                if case .awaitsHead = state, let head = try HTTPRequest.takeHead(&input) { admit(head) }
             } catch { run(.fixed(error)) }
+            if case .skipsBody(let remainingBytes, let route) = state {
+                let skipped = min(remainingBytes, input.count)
+                input.consume(skipped)
+                state = .skipsBody(remainingBytes: remainingBytes - skipped, route)
+            }
+            switch state {
+            case .awaitsBody(let head) where input.count >= head.bodyBytes: run(head)
+            case .skipsBody(0, let route): run(route)
+            case .awaitsHead, .awaitsBody, .skipsBody: if case let got = read(), got <= 0 { return got }
+            case .logsIn, .opens, .runs, .responds: if commands.isEmpty { return Errno.wouldBlock }
+            case .closed: return 0
+            }
         }
         let given = min(count, commands.count)
         bytes.copyMemory(from: commands.view.start, byteCount: given)
@@ -95,23 +103,37 @@ final class HTTPLayer {
         return got
     }
 
-    private func begin(_ head: HTTPRequest) throws(HTTPResponse) {
+    /// Decides from the head alone whether the body is needed.
+    private func admit(_ head: HTTPRequest) {
+        (closes, wantsBody) = (head.closes, head.method != "HEAD")
+        if let route = try? Gateway.route(head, isHealthy: shared.allLoopsTurn), route.isPublic {
+            return awaitBody(.skipsBody(remainingBytes: head.bodyBytes, route))
+        }
+        session.pointee.begin(on: shared.node)
+        do {
+            guard let (user, password) = try head.credentials(shared.node.users, isLocal: session.pointee.isLocal)
+            else { return awaitBody(.awaitsBody(head)) }
+            append([Array("AUTH".utf8), user, password])
+            // CLIENT PAUSE may hold AUTH for any time.
+            (state, deadlineMilliseconds) = (.logsIn(head), .max)
+        } catch { refuse(head, with: error) }
+    }
+
+    private func refuse(_ head: HTTPRequest, with response: HTTPResponse) {
+        awaitBody(.skipsBody(remainingBytes: head.bodyBytes, .fixed(response)))
+    }
+
+    private func awaitBody(_ next: State) {
+        state = next
+        deadlineMilliseconds = min(
+            deadlineMilliseconds, SystemClock.monotonicMilliseconds + Self.requestMillisecondsMax)
+    }
+
+    private func run(_ head: HTTPRequest) {
         var request = head
         request.body = input.view.slice(0, head.bodyBytes).array
         input.consume(head.bodyBytes)
-        (closes, wantsBody, deadlineMilliseconds) = (request.closes, request.method != "HEAD", .max)
-        // Without the body: a stranger does not get a megabyte of JSON parsed.
-        let bare = try? Gateway.route(head, isHealthy: shared.allLoopsTurn)
-        if let bare, bare.isPublic { return run(bare) }
-        session.pointee.begin(on: shared.node)
-        guard let (user, password) = try request.credentials(shared.node.users, isLocal: session.pointee.isLocal) else {
-            return run(request)
-        }
-        append([Array("AUTH".utf8), user, password])
-        state = .logsIn(request)
-    }
-
-    private func run(_ request: HTTPRequest) {
+        deadlineMilliseconds = .max
         do {
             let route = try Gateway.route(request, isHealthy: shared.allLoopsTurn)
             guard let opening = route.opening else { return run(route) }
@@ -123,7 +145,7 @@ final class HTTPLayer {
     private func run(_ route: Route) {
         if route.isPublic { session.pointee.logIn(as: .observer, on: shared.node) }
         route.commands.forEach(append)
-        state = .runs(route)
+        (state, deadlineMilliseconds) = (.runs(route), .max)
     }
 
     private func append(_ command: [[UInt8]]) {
@@ -179,8 +201,8 @@ final class HTTPLayer {
 
     private func take(_ reply: ReplyValue) {
         switch (state, reply) {
-        case (.logsIn, .error): respond(HTTPResponse(.unauthorized, ReplyJSON().outcome(reply)))
-        case (.logsIn(let request), _): run(request)
+        case (.logsIn(let head), .error): refuse(head, with: HTTPResponse(.unauthorized, ReplyJSON().outcome(reply)))
+        case (.logsIn(let head), _): awaitBody(.awaitsBody(head))
         case (.opens, .error): respond(HTTPResponse(.forbidden, ReplyJSON().outcome(reply)))
         case (.opens(let route), _): run(route)
         case (.runs(let route), _):

@@ -54,6 +54,29 @@ def tokens():
     assert [ask(node, path)[0] for path in ("/health", "/ready", "/metrics", "/info")] == [200, 200, 200, 401]
 
 
+def unauthenticated_bodies():
+    """The bodies of refused and of public requests are not kept, and the next request is found after them."""
+    node, size = serving("--requirepass pass"), 1 << 20
+    node.call("AUTH pass")
+    cases = [("/", "", 401), ("/", "Authorization: Bearer wrong\r\n", 401), ("/health", "", 200), ("/", "Origin: http://evil\r\n", 403)]
+    wires = []
+    for path, fields, _ in cases:
+        wires.append(socket.create_connection(("127.0.0.1", node.http_port), 40))
+        wires[-1].sendall(f"POST {path} HTTP/1.1\r\nHost: localhost\r\n{fields}Content-Length: {size}\r\n\r\n".encode() + bytes(size - 1))
+
+    def is_all_read():
+        sockets = [line.split() for line in open("/proc/net/tcp")][1:]
+        return all(row[4] == "00000000:00000000" for row in sockets if f":{node.http_port:04X}" in row[1] + row[2])
+
+    until(is_all_read)
+    held = [int(each) for each in re.findall(rb"tot-mem=(\d+)", node.call("CLIENT LIST"))]
+    assert len(held) == len(cases) + 1 and max(held) < size / 4, held
+    for wire, (_, _, status) in zip(wires, cases):
+        wire.sendall(b"\0POST /echo HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer pass\r\nConnection: close\r\nContent-Length: 2\r\n\r\nhi")
+        text = wire.makefile("rb").read()
+        assert re.findall(rb"HTTP/1.1 (\d+)", text) == [b"%d" % status, b"200"] and text.endswith(b'"hi"}'), text
+
+
 def smuggling():
     node, hidden = serving(), b"GET /incr/n HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
