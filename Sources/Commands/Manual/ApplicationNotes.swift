@@ -27,7 +27,8 @@ enum ApplicationNotes {
                     + "or /multi-exec. /api/kv/KEY reads and writes the field value of a JSON object. Commands that wait, subscribe or "
                     + "change the connection are refused. A request may take 1 MB. Replies of more than 64 MB close the connection.",
                 "Send PASSWORD or USER:PASSWORD as Authorization, Bearer or Basic; --http-tls keeps it secret. Without a password, "
-                    + "commands are served only at localhost. Requests that another site has caused are refused.",
+                    + "commands are served only at localhost. Requests that another site has caused are refused. "
+                    + "A GET without Authorization can only read, because any link can cause one: send other commands with POST.",
             ]
         ),
         (

@@ -27,11 +27,32 @@ enum Gateway {
         "WAIT", "WAITAOF",
     ]
 
+    /// Harmless commands without the flag `readOnly`, which only commands that read keys have.
+    private static let informative: Set = ["PING", "ECHO", "TIME", "INFO", "A2.PEERS"]
+
     static func route(_ request: HTTPRequest, isHealthy: @autoclosure () -> Bool) throws(HTTPResponse) -> Route {
         let reads = request.method == "GET" || request.method == "HEAD"
         guard reads || request.method == "POST" || request.method == "PUT" else {
             throw HTTPResponse(.wrongMethod, error: "use GET, POST or PUT")
         }
+        let route = try find(request, reads: reads, isHealthy: isHealthy())
+        // A link or an image makes a browser send a GET, but it cannot add an Authorization field.
+        if reads, request.fields["authorization"] == nil, !route.isPublic, !route.commands.allSatisfy(onlyReads) {
+            throw HTTPResponse(.wrongMethod, error: "a GET without Authorization can only read: use POST")
+        }
+        return route
+    }
+
+    private static func onlyReads(_ command: [[UInt8]]) -> Bool {
+        guard let row = command[0].withView({ CommandTable.shared.find($0) }) else { return false }
+        let flags = row.pointee.flags
+        return flags.contains(.readOnly) && flags.isDisjoint(with: [.admin, .noScript])
+            || informative.contains(row.pointee.name.description)
+    }
+
+    private static func find(
+        _ request: HTTPRequest, reads: Bool, isHealthy: @autoclosure () -> Bool
+    ) throws(HTTPResponse) -> Route {
         if request.query.contains(Array("_token".utf8)) {
             throw HTTPResponse(.badRequest, error: "a token in a URL ends in logs: send it as Authorization")
         }

@@ -7,9 +7,11 @@ extension HTTPRequest {
     func credentials(_ users: UserDirectory, isLocal: Bool) throws(HTTPResponse) -> (user: [UInt8], password: [UInt8])?
     {
         let host = fields["host"] ?? ""
-        let isOwnOrigin = fields["origin"].map { $0 == "http://" + host || $0 == "https://" + host } ?? true
-        // An image that points at /flushall has no Origin.
-        guard isOwnOrigin, fields["sec-fetch-site"].map(["same-origin", "none"].contains) ?? true else {
+        let origins = ["http://" + host, "https://" + host]
+        let isOwnOrigin = fields["origin"].map(origins.contains) ?? true
+        // An image has no Origin, and neither has a form in an old browser.
+        let isOwnPage = fields["referer"].map { page in origins.contains { page.hasPrefix($0 + "/") } } ?? true
+        guard isOwnOrigin, isOwnPage, fields["sec-fetch-site"].map(["same-origin", "none"].contains) ?? true else {
             throw HTTPResponse(.forbidden, error: "requests of other sites are refused")
         }
         var (user, password) = (users.standard, token)

@@ -11,9 +11,9 @@ def serving(flags="", number=1):
     return node
 
 
-def ask(node, path, body=None, **fields):
+def ask(node, path, body=None, method=None, **fields):
     fields = {name.replace("_", "-"): value for name, value in fields.items()}
-    node.wire.request("POST" if body else "GET", path, body and json.dumps(body), fields)
+    node.wire.request(method or ("POST" if body else "GET"), path, body and json.dumps(body), fields)
     response = node.wire.getresponse()
     text = response.read().decode()
     return response.status, json.loads(text) if "json" in response.headers["Content-Type"] else text
@@ -21,7 +21,7 @@ def ask(node, path, body=None, **fields):
 
 def gateway():
     node = serving("--fsync always")
-    assert ask(node, "/set/a%2Fb/x%0D%0A%22?EX=100") == (200, {"result": "OK"})
+    assert ask(node, "/set/a%2Fb/x%0D%0A%22?EX=100", method="POST") == (200, {"result": "OK"})
     assert ask(node, "/", ["MGET", "a/b", 1]) == (200, {"result": ['x\r\n"', None]})
     assert ask(node, "/echo/a", Upstash_Encoding="base64")[1] == {"result": "YQ=="}
     for path in "/pipeline", "/multi-exec":
@@ -32,13 +32,24 @@ def gateway():
     assert ask(node, "/pipeline", [["GET", "k"]] * 8)[1] == [{"result": "v" * 900000}] * 8
     for path in "/blpop/l/0", "/subscribe/c", "/select/1", "/multi", "/client/reply/off", "/xread/block/0/streams/s/0":
         assert ask(node, path)[0] == 400
-    assert ask(node, "/hset/h?a=&b=YQ==")[0] == 200 and node.call("HMGET h a b") == [b"", b"YQ=="]
+    assert ask(node, "/hset/h?a=&b=YQ==", method="POST")[0] == 200 and node.call("HMGET h a b") == [b"", b"YQ=="]
     assert ask(node, "/", ["ECHO", 10**20])[1] == {"result": str(10**20)}
     node.call("CONFIG SET maxclients 1"), node.wire.close()
     assert ask(node, "/health")[0] == 200
     assert ask(node, "/nothing")[0] == 404 and "<title>" in ask(node, "/")[1]
-    for fields in {"Host": "evil.example"}, {"Origin": "http://evil.example"}, {"Sec_Fetch_Site": "cross-site"}:
+    for fields in {"Host": "evil.example"}, {"Origin": "http://evil.example"}, {"Sec_Fetch_Site": "cross-site"}, {"Referer": "http://evil.example/"}:
         assert ask(node, "/flushall", **fields)[0] == ask(node, "/flushall", Authorization="Bearer x", **fields)[0] == 403
+
+
+def links_only_read():
+    node = serving()
+    node.call("SET k v")
+    changes = ["flushall", "del/k", "getdel/k", "config/set/maxmemory/1", "acl/setuser/u", "eval/return(1)/0", "publish/c/m", "shutdown"]
+    for path in changes:
+        assert ask(node, "/" + path, Sec_Fetch_Site="none")[0] == 405, path
+    assert ask(node, "/pipeline", [["GET", "k"], ["DEL", "k"]], method="GET")[0] == 405
+    assert ask(node, "/get/k") == (200, {"result": "v"}) and ask(node, "/ping")[0] == ask(node, "/v1/status")[0] == 200
+    assert ask(node, "/del/k", Authorization="Bearer default:")[1] == {"result": 1}
 
 
 def tokens():
@@ -78,7 +89,7 @@ def unauthenticated_bodies():
 
 
 def smuggling():
-    node, hidden = serving(), b"GET /incr/n HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    node, hidden = serving(), b"POST /incr/n HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
     def statuses(text):
         wire = socket.create_connection(("127.0.0.1", node.http_port), 40)
