@@ -22,7 +22,9 @@ enum ApplicationNotes {
             "HTTP",
             [
                 "With --http, /metrics is A2.METRICS, /ready is A2.READY, and /health says that all loops turn. These need no password. "
-                    + "The path / is a status page. a2-generate(1) writes a dashboard and alerts.",
+                    + "The path / is a status page. a2-generate(1) writes a dashboard and alerts. "
+                    + "On a port without TLS that other machines can reach, set http-commands to no: it then serves only these three paths, "
+                    + "and never asks for a password.",
                 "Commands have the form of Upstash's REST API: /set/KEY/VALUE, or a POST of one JSON array to /, or of several to /pipeline "
                     + "or /multi-exec. /api/kv/KEY reads and writes the field value of a JSON object. Commands that wait, subscribe or "
                     + "change the connection are refused. A request may take 1 MB. Replies of more than 64 MB close the connection.",

@@ -14,7 +14,8 @@ public enum ContainerFiles {
         USER 10001:10001
         WORKDIR /data
         VOLUME /data
-        ENV A2_BIND=0.0.0.0 A2_DATA_DIR=/data/a2 A2_HTTP=0.0.0.0:9121
+        # Port 9121 has no TLS, so it serves only metrics and probes.
+        ENV A2_BIND=0.0.0.0 A2_DATA_DIR=/data/a2 A2_HTTP=0.0.0.0:9121 A2_HTTP_COMMANDS=no
         EXPOSE 6379 9121 16379
         HEALTHCHECK --start-period=5m CMD ["curl", "-fsS", "http://127.0.0.1:9121/health"]
         ENTRYPOINT ["a2"]
@@ -35,7 +36,8 @@ public enum ContainerFiles {
         #   docker compose up -d
         #   a2 console -p 7001 --cacert secrets/ca.crt --password-file secrets/password
         # The containers' user has to read these files, and the directory's mode keeps other users out.
-        # Status pages: http://localhost:9121 to 9123. To cut a region off: docker network disconnect a2_between a2-eu-1
+        # Metrics: http://localhost:9121/metrics, and ports 9122 and 9123.
+        # To cut a region off: docker network disconnect a2_between a2-eu-1
         name: a2
         services:
         \(regions.indices.map(service).joined(separator: "\n"))
@@ -66,6 +68,7 @@ public enum ContainerFiles {
                   A2_PEER: \(regions[(index + 1) % regions.count]):16379
                   A2_PEER_SECRET_FILE: /run/secrets/peers
                   A2_PASSWORD_FILE: /run/secrets/password
+                  A2_HTTP_COMMANDS: "no"
                   A2_PORT: "0"
                   A2_TLS_PORT: "6379"
                   A2_CLUSTER_ANNOUNCE_HOSTNAME: localhost
@@ -119,6 +122,7 @@ public enum ContainerFiles {
                     - {name: A2_PEER, value: "a2-1.a2-peers.$(NAMESPACE).svc:16379 a2-2.a2-peers.$(NAMESPACE).svc:16379"}
                     - {name: A2_PEER_SECRET_FILE, value: /secrets/peers}
                     - {name: A2_PASSWORD_FILE, value: /secrets/password}
+                    - {name: A2_HTTP_COMMANDS, value: "no"}
                     - {name: A2_PORT, value: "0"}
                     - {name: A2_TLS_PORT, value: "6379"}
                     - {name: A2_TLS_CERT_FILE, value: /secrets/a2.crt}

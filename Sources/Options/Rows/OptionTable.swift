@@ -7,7 +7,7 @@ import Base
 public enum Option: Int, CaseIterable, Sendable {
     case config, nodeID, name, region, cluster, ephemeral
     case bind, port, tcpBacklog, tcpKeepalive, timeout, maxclients, threads
-    case http, httpTLS, readyLagSeconds
+    case http, httpTLS, httpCommands, readyLagSeconds
     case clusterEnabled, clusterAnnounceIP, clusterAnnounceHostname, clusterAnnouncePort, clusterAnnounceTLSPort
     case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
@@ -31,7 +31,8 @@ public enum Option: Int, CaseIterable, Sendable {
     private static let names = [
         "config", "node-id", "name", "region", "cluster", "ephemeral",
         "bind", "port", "tcp-backlog", "tcp-keepalive", "timeout", "maxclients", "threads",
-        "http", "http-tls", "ready-lag-seconds", "cluster-enabled", "cluster-announce-ip", "cluster-announce-hostname",
+        "http", "http-tls", "http-commands", "ready-lag-seconds",
+        "cluster-enabled", "cluster-announce-ip", "cluster-announce-hostname",
         "cluster-announce-port", "cluster-announce-tls-port",
         "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
         "stability-timeout", "repair-interval",
@@ -109,6 +110,9 @@ public enum OptionTable {
             .http, section: "network", .text, "",
             "Where to serve metrics, probes, commands and a status page over HTTP, such as 127.0.0.1:9121."),
         OptionRow(.httpTLS, section: "network", .flag, "no", "Serve that over TLS, with the settings of tls-port."),
+        OptionRow(
+            .httpCommands, section: "network", .flag, "yes",
+            "Serve commands and the status page over HTTP. With no, only /metrics, /health and /ready are served."),
         OptionRow(
             .readyLagSeconds, section: "network", .integer(natural), "0", changeable: true,
             "Lag or silence of a peer at which /ready fails; 0 never. A cut between regions then stops all nodes."),

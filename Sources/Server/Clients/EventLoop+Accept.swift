@@ -119,7 +119,8 @@ extension EventLoop {
         if let connection = connections[slot] { limitReplies(of: connection) }
         let speaksHTTP = localAddress.hasSuffix(":\(limits.httpPort)")
         if speaksHTTP, let connection = connections[slot] {
-            connection.pointee.http = HTTPLayer(descriptor, connection.session, shared)
+            connection.pointee.http = HTTPLayer(
+                descriptor, connection.session, shared, servesCommands: limits.servesHTTPCommands)
             httpClients.append(place)
         }
         if speaksHTTP ? limits.encryptsHTTP : localAddress.hasSuffix(":\(limits.tlsPort)") {

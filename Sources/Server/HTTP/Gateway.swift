@@ -30,6 +30,13 @@ enum Gateway {
     /// Harmless commands without the flag `readOnly`, which only commands that read keys have.
     private static let informative: Set = ["PING", "ECHO", "TIME", "INFO", "A2.PEERS"]
 
+    static let commandsAreOff = HTTPResponse(
+        .notFound, error: "http-commands is no: this port serves only /metrics, /health and /ready")
+
+    static func isForMonitoring(_ request: HTTPRequest) -> Bool {
+        words("metrics", "health", "healthz", "ready").contains(request.path.first ?? [])
+    }
+
     static func route(_ request: HTTPRequest, isHealthy: @autoclosure () -> Bool) throws(HTTPResponse) -> Route {
         let reads = request.method == "GET" || request.method == "HEAD"
         guard reads || request.method == "POST" || request.method == "PUT" else {

@@ -26,6 +26,7 @@ final class HTTPLayer {
     private let socket: Int32
     private let session: UnsafeMutablePointer<Session>
     private let shared: ProcessState
+    private let servesCommands: Bool
     private var state = State.awaitsHead
     private var input = ByteBuffer(capacity: 16)
     private var commands = ByteBuffer(capacity: 256)
@@ -45,8 +46,8 @@ final class HTTPLayer {
     private static let idleMillisecondsMax: Int64 = 60_000
     private static let replyBytesMax = 64 << 20
 
-    init(_ socket: Int32, _ session: UnsafeMutablePointer<Session>, _ shared: ProcessState) {
-        (self.socket, self.session, self.shared) = (socket, session, shared)
+    init(_ socket: Int32, _ session: UnsafeMutablePointer<Session>, _ shared: ProcessState, servesCommands: Bool) {
+        (self.socket, self.session, self.shared, self.servesCommands) = (socket, session, shared, servesCommands)
     }
 
     /// After replies have gone in: `receive` has more to say, and the poller will not report it.
@@ -106,9 +107,12 @@ final class HTTPLayer {
     /// Decides from the head alone whether the body is needed.
     private func admit(_ head: HTTPRequest) {
         (closes, wantsBody) = (head.closes, head.method != "HEAD")
-        if let route = try? Gateway.route(head, isHealthy: shared.allLoopsTurn), route.isPublic {
+        if servesCommands || Gateway.isForMonitoring(head),
+            let route = try? Gateway.route(head, isHealthy: shared.allLoopsTurn), route.isPublic
+        {
             return awaitBody(.skipsBody(remainingBytes: head.bodyBytes, route))
         }
+        guard servesCommands else { return refuse(head, with: Gateway.commandsAreOff) }
         session.pointee.begin(on: shared.node)
         do {
             guard let (user, password) = try head.credentials(shared.node.users, isLocal: session.pointee.isLocal)

@@ -19,6 +19,7 @@ struct ConnectionLimits: Sendable {
     var tlsPort = 0
     var httpPort = 0
     var encryptsHTTP = false
+    var servesHTTPCommands = true
     var isProtected = true
     var ticksPerSecond = 10
     var busyMilliseconds = 5000

@@ -101,6 +101,7 @@ extension ConnectionLimits {
         tlsPort = settings.integer(.tlsPort)
         httpPort = Int(settings.httpAddress?.port ?? 0)
         encryptsHTTP = settings.flag(.httpTLS)
+        servesHTTPCommands = settings.flag(.httpCommands)
         isProtected = settings.flag(.protectedMode)
         ticksPerSecond = settings.integer(.hz)
     }

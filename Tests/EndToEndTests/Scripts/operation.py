@@ -52,6 +52,19 @@ def links_only_read():
     assert ask(node, "/del/k", Authorization="Bearer default:")[1] == {"result": 1}
 
 
+def monitoring_only():
+    for kind in "dockerfile", "compose", "kubernetes":
+        text = a2("generate " + kind).stdout
+        settings = re.findall(r'A2_HTTP_COMMANDS(?:=|: "|, value: ")(\w+)', text)
+        assert settings == ["no"] * max(text.count("image: a2:"), 1), kind
+    node = serving("--requirepass pass --http-commands no")
+    assert [ask(node, path)[0] for path in ("/health", "/ready", "/metrics")] == [200] * 3
+    for token in "pass", "wrong":
+        for path in "/", "/v1/status", "/get/k", "/api/kv/k", "/metrics?_token=x":
+            assert ask(node, path, Authorization="Bearer " + token)[0] == 404, path
+        assert ask(node, "/", ["PING"], Authorization="Bearer " + token)[0] == 404
+
+
 def tokens():
     """All on one connection, over TLS."""
     node = serving("--requirepass a:b --http-tls")
