@@ -18,6 +18,10 @@ public enum ClientSecurity {
         guard arguments.invoked.allFlags.contains(where: { $0.name == "tls" }),
             SharedFlags.encryption().contains(where: { arguments.has($0.name) })
         else { return }
+        // An unset shell variable must not select a default that verifies less, or something else.
+        if let empty = ["sni", "cacert", "cacertdir", "cert", "cert-key"].first(where: { arguments.value($0) == "" }) {
+            throw UsageError("--\(empty) is empty: give it a value, or leave it out")
+        }
         var profile = TLSProfile()
         profile.verification = arguments.has("insecure") ? .none : .always
         profile.authorityFile = arguments.value("cacert") ?? ""

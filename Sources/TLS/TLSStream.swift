@@ -32,6 +32,8 @@ public final class TLSStream {
         }
         SSL_set_connect_state(session)
         guard let name else { return }
+        // OpenSSL takes an empty name as the request to check none.
+        guard !name.isEmpty else { throw TLSFailure("the server name is empty") }
         try require(SSL_set1_host(session, name), name)
         if !isAddress(name) { a2_tls_send_name(session, name) }
     }

@@ -102,6 +102,9 @@ def tools():
     assert "PONG" in a2(f"console --insecure -p {port} PING").stdout
     assert "verify failed" in a2(f"console -u rediss://127.0.0.1:{port} PING").stderr
     assert "mismatch" in a2(f"console {trust} --sni elsewhere -p {port} PING").stderr
+    for flag in "--sni", "--cacert":
+        empty = subprocess.run([BINARY, "console", "--tls", flag, "", "-p", str(port), "PING"], capture_output=True, text=True)
+        assert empty.returncode == 2 and flag + " is empty" in empty.stderr, empty
     for line in f"bench {trust} -p {port} -n 200 -c 3 -t set", f"inspect digest {trust} --node 127.0.0.1:{port}", f"console {trust} -p {port} :nodes":
         result = a2(line)
         assert result.returncode == 0, result
