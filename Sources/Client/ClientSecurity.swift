@@ -1,5 +1,6 @@
 /// What --tls and its flags say. They hold for every connection of the process, also to nodes that a tool only hears of: so no
-/// password that was meant for TLS leaves without it.
+/// password that was meant for TLS leaves without it. The exception is a command line that has both redis:// and rediss:// URIs
+/// and no --tls: there the scheme of each URI decides.
 import Base
 import Options
 import TLS
@@ -7,6 +8,7 @@ import TLS
 public enum ClientSecurity {
     private struct State {
         var encryptsAll = false
+        var allowsPlainScheme = false
         var serverName: String?
         var context: TLSContext?
     }
@@ -29,15 +31,26 @@ public enum ClientSecurity {
         profile.certificateFile = arguments.value("cert") ?? ""
         profile.keyFile = arguments.value("cert-key") ?? ""
         do {
-            let adopted = State(encryptsAll: true, serverName: arguments.value("sni"), context: try TLSContext(profile))
+            let adopted = State(
+                encryptsAll: true, allowsPlainScheme: !arguments.has("tls") && namesEncryptedNode(arguments),
+                serverName: arguments.value("sni"), context: try TLSContext(profile))
             state.withLock { $0 = adopted }
         } catch { throw UsageError(error.description) }
+    }
+
+    private static func namesEncryptedNode(_ arguments: Arguments) -> Bool {
+        // The console's later operands are the arguments of a command.
+        let operands = arguments.operands.prefix(arguments.invoked.stopsAtOperand ? 1 : .max)
+        return (["uri", "node", "into"].flatMap(arguments.values) + operands).contains {
+            (try? Endpoint(uri: $0))?.scheme == .encrypted
+        }
     }
 
     /// For a socket that has connected; nil where it is to stay plain.
     public static func stream(over socket: Int32, to endpoint: Endpoint) throws(ClientError) -> TLSStream? {
         let known = state.withLock { $0 }
-        guard endpoint.socketPath == nil, known.encryptsAll || endpoint.isEncrypted else { return nil }
+        guard endpoint.socketPath == nil, known.encryptsAll || endpoint.scheme == .encrypted else { return nil }
+        if endpoint.scheme == .plain, known.allowsPlainScheme { return nil }
         do {
             var profile = TLSProfile()
             profile.verification = .always

@@ -51,7 +51,10 @@ public final class Connection {
             guard result == Errno.wouldBlock else {
                 throw .connect("cannot connect to \(endpoint) with TLS: \(tls?.failure ?? "it closed the connection")")
             }
-            try wait(until: deadline)
+            do { try wait(until: deadline) } catch {
+                guard case .timeout = error else { throw error }
+                throw .timeout("\(endpoint) did not answer the TLS handshake in time: is that a port without TLS?")
+            }
         }
         let handshake = Handshake(
             wanted: protocolVersion, clientName: clientName, mayBeUnauthenticated: mayBeUnauthenticated,

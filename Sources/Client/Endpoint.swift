@@ -7,6 +7,11 @@ public struct Endpoint: Sendable, Equatable {
         case any, preferFour, preferSix
     }
 
+    /// The encryption that the scheme of a URI asks for. `ClientSecurity` combines it with the flags.
+    public enum Scheme: Sendable {
+        case unstated, plain, encrypted
+    }
+
     public var host: String
     public var port: UInt16
     /// A socket in the file system; host and port are not looked at then.
@@ -14,8 +19,7 @@ public struct Endpoint: Sendable, Equatable {
     public var user: String?
     public var password: String?
     public var database: Int
-    /// Its URI began with rediss.
-    public var isEncrypted = false
+    public var scheme = Scheme.unstated
     /// Which addresses of a name are tried first.
     public var family = Family.any
     /// What the operator calls this node; nil when it has no name.
@@ -44,12 +48,11 @@ public struct Endpoint: Sendable, Equatable {
         self.init()
         var rest = uri[scheme.upperBound...]
         switch uri[..<scheme.lowerBound].lowercased() {
-        case "redis", "valkey", "a2", "tcp": break
+        case "redis", "valkey", "a2", "tcp": self.scheme = .plain
         case "unix", "redis+unix", "redis-socket":
             try readSocket(rest)
             return
-        case "rediss", "valkeys", "a2s":
-            isEncrypted = true
+        case "rediss", "valkeys", "a2s": self.scheme = .encrypted
         default: throw .usage("'\(Self.redacted(uri))' is no address: write redis://host:port or host:port")
         }
         if let question = rest.firstIndex(of: "?") { rest = rest[..<question] }

@@ -3,18 +3,24 @@ import Client
 import Testing
 
 @Suite struct EndpointTests {
+    private func plain(_ endpoint: Endpoint) -> Endpoint {
+        var endpoint = endpoint
+        endpoint.scheme = .plain
+        return endpoint
+    }
+
     @Test("Every part of an address is read")
     func parts() throws {
         let full = try Endpoint(uri: "redis://joe:p%40ss@db.example:7001/3")
-        #expect(full == Endpoint(host: "db.example", port: 7001, user: "joe", password: "p@ss", database: 3))
-        #expect(try Endpoint(uri: "redis://secret@h") == Endpoint(host: "h", password: "secret"))
-        #expect(try Endpoint(uri: "a2://:secret@h:1") == Endpoint(host: "h", port: 1, password: "secret"))
-        #expect(try Endpoint(uri: "redis://") == Endpoint())
-        #expect(try Endpoint(uri: "redis:///2") == Endpoint(database: 2))
+        #expect(full == plain(Endpoint(host: "db.example", port: 7001, user: "joe", password: "p@ss", database: 3)))
+        #expect(try Endpoint(uri: "redis://secret@h") == plain(Endpoint(host: "h", password: "secret")))
+        #expect(try Endpoint(uri: "a2://:secret@h:1") == plain(Endpoint(host: "h", port: 1, password: "secret")))
+        #expect(try Endpoint(uri: "redis://") == plain(Endpoint()))
+        #expect(try Endpoint(uri: "redis:///2") == plain(Endpoint(database: 2)))
         #expect(try Endpoint(uri: "nyc:7000") == Endpoint(host: "nyc", port: 7000))
         #expect(try Endpoint(uri: "nyc") == Endpoint(host: "nyc"))
         #expect(try Endpoint(uri: ":7000") == Endpoint(port: 7000))
-        #expect(try Endpoint(uri: "redis://[::1]:7000") == Endpoint(host: "::1", port: 7000))
+        #expect(try Endpoint(uri: "redis://[::1]:7000") == plain(Endpoint(host: "::1", port: 7000)))
         #expect(try Endpoint(uri: "::1") == Endpoint(host: "::1"))
         #expect(try Endpoint(uri: "unix:///run/a2.sock?db=4") == Endpoint(socketPath: "/run/a2.sock", database: 4))
         #expect(try Endpoint(uri: "unix://joe:x@/run/a") == Endpoint(socketPath: "/run/a", user: "joe", password: "x"))

@@ -10,7 +10,7 @@ struct ClusterEndpoint: Equatable {
     var password = ""
     /// A socket in the file system; host and port are not looked at then.
     var socketPath: String?
-    var isEncrypted = false
+    var scheme = Endpoint.Scheme.unstated
 
     init(host: String, port: UInt16, username: String = "", password: String = "") {
         self.host = host

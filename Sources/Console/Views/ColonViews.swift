@@ -70,7 +70,7 @@ extension ClusterEndpoint {
         self.init(
             host: endpoint.host, port: endpoint.port, username: endpoint.user ?? "", password: endpoint.password ?? "")
         socketPath = endpoint.socketPath
-        isEncrypted = endpoint.isEncrypted
+        scheme = endpoint.scheme
     }
 }
 
@@ -79,6 +79,6 @@ extension Endpoint {
         self.init(
             host: node.host, port: node.port, socketPath: node.socketPath,
             user: node.username.isEmpty ? nil : node.username, password: node.password.isEmpty ? nil : node.password)
-        isEncrypted = node.isEncrypted
+        scheme = node.scheme
     }
 }

@@ -32,7 +32,10 @@ public enum SharedFlags {
     /// Each of them implies the first.
     public static func encryption(keyAliases: [String] = []) -> [CommandFlag] {
         [
-            CommandFlag("tls", section: "TLS", "Speak TLS, as to a rediss:// URI. The other flags of TLS imply it."),
+            CommandFlag(
+                "tls", section: "TLS",
+                "Speak TLS to every server. The other flags of TLS imply it, except for a redis:// URI beside a rediss:// one."
+            ),
             CommandFlag(
                 "sni", value: "NAME", section: "TLS", "Name that the server's certificate must bear. Default: the host."
             ),

@@ -110,6 +110,17 @@ def tools():
         assert result.returncode == 0, result
 
 
+def mixed_schemes():
+    old, new = Node(), Node(number=2)
+    old.call("SET k v")
+    trust, plain, encrypted = "--cacert certificates/ca.crt", f"redis://127.0.0.1:{old.port}", f"rediss://127.0.0.1:{new.tls_port}"
+    result = a2(f"snapshot import-rdb {plain} --into {encrypted} {trust}")
+    assert result.returncode == 0 and new.call("GET k") == b"v", result
+    # In these cases the user expects TLS, so nothing may be sent without it.
+    for line in f"snapshot import-rdb {plain} --into {encrypted} {trust} --tls", f"console {trust} {plain} ECHO {encrypted}":
+        assert a2(line).returncode == 3, line
+
+
 def relay(node, opens_tls=False):
     """A port that passes links on to the node, and what it has seen."""
     listener, seen = socket.create_server(("127.0.0.1", 0)), bytearray()
