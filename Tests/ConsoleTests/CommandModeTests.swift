@@ -186,4 +186,17 @@ import Testing
         #expect(try run(both + ["--json", "-c", "@all GET k"]) == "{\"nyc\":\"york\",\"lon\":\"london\"}\n")
         #expect(try run(["-c", "@par GET k"]).contains("there is no node 'par'; known: nyc, lon"))
     }
+
+    @Test("A MOVED or ASK from a script does not send the password to another address", arguments: ["MOVED", "ASK"])
+    func forgedRedirection(_ kind: String) throws {
+        let server = try ServerProcess.start(.a2, ServerProcess.Options(password: "sesame"))
+        let thief = try ViewScriptedNode { _ in .close }
+        defer { thief.close() }
+        for host in ["127.0.0.1", ""] {
+            let script = "return redis.error_reply('\(kind) 1 \(host):\(thief.port)')"
+            let result = try console(server, ["-a", "sesame", "EVAL", script, "0"])
+            #expect(result.exit == .exited(1) && result.output.contains("not followed"), "\(result)")
+        }
+        #expect(thief.seen == [])
+    }
 }

@@ -1,4 +1,5 @@
 /// The rules behind `:memory`, `:edit`, `:more`, `:past` and redirections, without a server.
+import Client
 import RESP
 import Testing
 
@@ -38,6 +39,17 @@ import Testing
         }
         #expect(
             ["MOVED 1 h:7", "ASK 1 ::1:7", "MOVED 1 :7", "MOVED to h:7"].map(target) == ["h 7", "::1 7", "same 7", nil])
+    }
+
+    @Test("A redirection must name the address or the host name of a listed node, with its port")
+    func redirectionTargets() {
+        let list = "a 10.0.0.1:7@17,one myself,master - 0 0 1 connected 0-9\nb ::1:8@18 master - 0 0 2 connected\n"
+        let nodes = ShardNode.all(in: .bulk(Array((list + "c 10.0.0.3:9@19 master,noaddr - 0 0 3 x\n").utf8)))
+        func isFollowed(_ target: String) -> Bool {
+            Redirection(.error(Array("MOVED 1 \(target)".utf8))).map { nodes.contains(where: $0.leads) } ?? false
+        }
+        #expect(["10.0.0.1:7", "one:7", ":7", "::1:8"].allSatisfy(isFollowed))
+        #expect(["10.0.0.1:8", "two:7", ":6", "10.0.0.3:9"].filter(isFollowed) == [])
     }
 
     @Test("Only the console's own commands are saved with >")

@@ -22,19 +22,7 @@ struct ClusterEndpoint: Equatable {
     /// "host:port", IPv6 in brackets, or the path of the socket.
     var address: String { socketPath ?? (host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)") }
 
-    /// Another node of the cluster, told of as "host:port" by this one: reached with the same credentials. A node that
-    /// tells of loopback addresses stands beside the others, so they are where it is.
-    func sibling(_ address: String) -> ClusterEndpoint? {
-        guard !address.isEmpty, let parsed = try? Endpoint(uri: address) else { return nil }
-        let isBeside = Self.isLoopback(parsed.host) && !Self.isLoopback(host) && socketPath == nil
-        var sibling = self
-        (sibling.host, sibling.port, sibling.socketPath) = (isBeside ? host : parsed.host, parsed.port, nil)
-        return sibling
-    }
-
-    private static func isLoopback(_ host: String) -> Bool {
-        host == "localhost" || host == "::1" || host.hasPrefix("127.")
-    }
+    func sibling(_ address: String) -> ClusterEndpoint? { Endpoint(self).sibling(address).map { ClusterEndpoint($0) } }
 
     static let clientName = "a2-console-views"
 

@@ -3,6 +3,7 @@
 /// Everything waits for all nodes together, never longer than its limits; a node that does not answer is a reading that
 /// says so. A node that has been found keeps its row when it goes down.
 import Base
+import Client
 import OS
 
 final class ClusterGatherer {
@@ -282,12 +283,8 @@ extension NodeReading {
         }
         take(information: information.informationFields)
         peers = isAnswering ? (reply?.elements ?? []).compactMap { PeerReading($0) } : []
-        let lines = String(decoding: isShard ? reply?.bytes ?? [] : [], as: UTF8.self).split(separator: "\n")
-        let rows = lines.map { $0.split(separator: " ") }.filter { $0.count > 2 && !$0[2].contains("noaddr") }
-        shardAddresses = rows.sorted {
-            ($0[2].hasPrefix("myself") ? "" : $0[1]) < ($1[2].hasPrefix("myself") ? "" : $1[1])
-        }
-        .map { Redirection.bracketed($0[1].prefix { $0 != "@" }) }
+        let shards = isShard ? ShardNode.all(in: reply?.value ?? .null) : []
+        shardAddresses = shards.filter(\.isMyself).map(\.address) + shards.filter { !$0.isMyself }.map(\.address).sorted()
     }
 
     /// The node's clock was read at some time between question and reply; half way is the best guess.

@@ -1,6 +1,8 @@
 /// MOVED and ASK: a Redis Cluster says where a key is, and the console asks there.
 ///
 /// After MOVED the prompt stands at the other node, so that a WATCH and its MULTI meet on one connection.
+/// Any script can return such an error. The console sends its password to the target, so it follows only to a node that
+/// CLUSTER NODES lists.
 import Client
 import OS
 import RESP
@@ -14,17 +16,17 @@ struct Redirection: Equatable {
     init?(_ reply: ReplyValue) {
         guard let words = reply.errorText?.split(separator: " "), words.count == 3,
             ["MOVED", "ASK"].contains(words[0]),
-            UInt16(words[1]) != nil, let target = try? Endpoint(uri: Self.bracketed(words[2]))
+            UInt16(words[1]) != nil, let target = try? Endpoint(uri: ShardNode.bracketed(words[2]))
         else { return nil }
         // Without a host the node means the one that it was reached at.
         host = words[2] == ":\(target.port)" ? nil : target.host
         (port, isForOnce) = (target.port, words[0] == "ASK")
     }
 
-    /// Redis writes addresses of IPv6 without brackets.
-    static func bracketed(_ address: Substring) -> String {
-        guard let colon = address.lastIndex(of: ":"), address[..<colon].contains(":") else { return String(address) }
-        return "[\(address[..<colon])]\(address[colon...])"
+    /// Without a host, only the port can be checked.
+    func leads(to node: ShardNode) -> Bool {
+        guard let listed = try? Endpoint(uri: node.address), listed.port == port else { return false }
+        return host == nil || host == listed.host || host == node.hostname
     }
 }
 
@@ -41,6 +43,10 @@ extension Session {
             let moves = prompt.mayMove && !redirection.isForOnce
             let name = String(decoding: words[0], as: UTF8.self).uppercased()
             guard moves || !prompt.isInTransaction && !["WATCH", "SSUBSCRIBE"].contains(name) else { break }
+            guard try isInCluster(redirection) else {
+                fail("redirection not followed: CLUSTER NODES of \(endpoint) does not list its target", ExitStatus.negative)
+                break
+            }
             var target = endpoint
             (target.host, target.port) = (redirection.host ?? endpoint.host, redirection.port)
             (target.socketPath, target.name, target.database) = (nil, nil, prompt.database)
@@ -68,6 +74,14 @@ extension Session {
             }
         }
         return reply
+    }
+
+    private func isInCluster(_ redirection: Redirection) throws(CallFailure) -> Bool {
+        if shardNodes.contains(where: redirection.leads) { return true }
+        // The prompt's own connection may be inside MULTI.
+        defer { others[OtherNode(endpoint)] = nil }
+        shardNodes = ShardNode.all(in: try ask(request("CLUSTER NODES"), on: try connection(to: endpoint)))
+        return shardNodes.contains(where: redirection.leads)
     }
 
     /// One command of the console's own about a key, wherever that is. An error is a failure.

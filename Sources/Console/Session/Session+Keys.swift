@@ -11,15 +11,8 @@ extension Session {
         return node.isShard && !node.isReplica ? otherShards(in: try askOwner(request("CLUSTER NODES"))) : []
     }
 
-    /// The other nodes that have slots. CLUSTER NODES names the slots from the ninth field on.
     private func otherShards(in nodes: ReplyValue) -> [Endpoint] {
-        (nodes.errorText == nil ? nodes.text ?? "" : "").split(separator: "\n").compactMap { line in
-            let fields = line.split(separator: " ")
-            guard fields.count > 8, !fields[2].contains("myself") else { return nil }
-            return ClusterEndpoint(endpoint).sibling(Redirection.bracketed(fields[1].prefix { $0 != "@" })).map {
-                Endpoint($0)
-            }
-        }
+        ShardNode.all(in: nodes).filter { $0.hasSlots && !$0.isMyself }.compactMap { endpoint.sibling($0.address) }
     }
 
     /// For the tabulator: a shard that does not answer soon is left out.

@@ -41,6 +41,8 @@ final class Session {
     /// Connections of `@name`.
     var others: [OtherNode: Connection] = [:]
     let cluster = ClusterMemory()
+    /// The permitted targets of MOVED and ASK, from the last CLUSTER NODES.
+    var shardNodes: [ShardNode] = []
     var isQuitting = false
     /// What is printed goes to a shell command and not to the terminal.
     var isPiping = false
@@ -99,7 +101,7 @@ final class Session {
     func connect(to other: Endpoint) throws(ClientError) {
         let made = try open(other, timeoutMilliseconds: timeoutMilliseconds)
         lost()
-        (endpoint, others) = (other, [:])
+        (endpoint, others, shardNodes) = (other, [:], [])
         if !cluster.nodes.contains(where: { $0.endpoint.address == other.description }) {
             cluster.forgetAll()
             colour = nil

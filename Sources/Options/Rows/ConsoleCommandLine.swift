@@ -10,7 +10,8 @@ extension Subcommand {
             + "standard input. With one, runs it and ends: what follows the first operand belongs to the command, so "
             + "flags stand before it. NODE is a name from [console.nodes] of the configuration file, or a URI. Lines "
             + "may be commands of the server, of the console (:help lists them), or either behind @NODE or @all. "
-            + "The server may also be Redis, Valkey or a cluster of them: MOVED and ASK are followed.",
+            + "The server may also be Redis, Valkey or a cluster of them: MOVED and ASK are followed to the nodes "
+            + "that CLUSTER NODES lists.",
         examples: [
             ("a2 console", "talk to 127.0.0.1:6379"),
             ("a2 console -p 7000 SET greeting hello", "run one command"),

@@ -1,0 +1,48 @@
+/// A node of a Redis Cluster, as one line of CLUSTER NODES describes it.
+import RESP
+
+public struct ShardNode: Sendable, Equatable {
+    /// "host:port", IPv6 in brackets. The host is empty while a node does not know its own address.
+    public let address: String
+    /// From cluster-announce-hostname.
+    public let hostname: String?
+    /// This node gave the reply.
+    public let isMyself: Bool
+    public let hasSlots: Bool
+
+    /// Leaves out nodes without an address. Empty for an error reply.
+    public static func all(in reply: ReplyValue) -> [ShardNode] {
+        (reply.isError ? "" : reply.text ?? "").split(whereSeparator: \.isNewline).compactMap { line in
+            let fields = line.split(separator: " ")
+            guard fields.count > 2, !fields[2].split(separator: ",").contains("noaddr") else { return nil }
+            let hostname = fields[1].split(separator: ",", omittingEmptySubsequences: false).dropFirst().first
+            return ShardNode(
+                address: bracketed(fields[1].prefix { $0 != "@" }),
+                hostname: hostname.flatMap { $0.isEmpty ? nil : String($0) },
+                isMyself: fields[2].hasPrefix("myself"), hasSlots: fields.count > 8)
+        }
+    }
+
+    /// Redis writes IPv6 addresses without brackets.
+    public static func bracketed(_ address: Substring) -> String {
+        guard let colon = address.lastIndex(of: ":"), address[..<colon].contains(":") else { return String(address) }
+        return "[\(address[..<colon])]\(address[colon...])"
+    }
+}
+
+extension Endpoint {
+    /// Another node that this one has named as "host:port", with the same credentials. A loopback address means the
+    /// machine of this node.
+    public func sibling(_ address: String) -> Endpoint? {
+        guard !address.isEmpty, let parsed = try? Endpoint(uri: address) else { return nil }
+        let isBeside = Self.isLoopback(parsed.host) && !Self.isLoopback(host) && socketPath == nil
+        var sibling = self
+        (sibling.host, sibling.port) = (isBeside ? host : parsed.host, parsed.port)
+        (sibling.socketPath, sibling.name, sibling.database) = (nil, nil, 0)
+        return sibling
+    }
+
+    private static func isLoopback(_ host: String) -> Bool {
+        host == "localhost" || host == "::1" || host.hasPrefix("127.")
+    }
+}
