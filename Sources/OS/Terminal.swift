@@ -24,9 +24,13 @@ public enum Terminal {
         }
     }
 
-    public static func print(_ text: String) { write(Array(text.utf8), to: 1) }
+    /// Escapes control characters, so the text may come from a server or a file.
+    public static func print(_ text: String) { draw(ControlCharacters.escaped(text)) }
 
-    public static func printError(_ text: String) { write(Array(text.utf8), to: 2) }
+    public static func printError(_ text: String) { draw(ControlCharacters.escaped(text), to: 2) }
+
+    /// For text with this program's own escape sequences. The caller has escaped all other parts of it.
+    public static func draw(_ text: String, to descriptor: Int32 = 1) { write(Array(text.utf8), to: descriptor) }
 
     public static func close(_ descriptor: Int32) { _ = a2_close(descriptor) }
 }

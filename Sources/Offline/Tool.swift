@@ -111,8 +111,8 @@ final class Progress {
         guard now - started > Self.patienceMilliseconds, now - lastShown > Self.intervalMilliseconds else { return }
         lastShown = now
         wasShown = true
-        Terminal.printError("\r\u{1B}[K\(label): \(text())")
+        Terminal.draw("\r\u{1B}[K" + ControlCharacters.escaped("\(label): \(text())"), to: 2)
     }
 
-    func end() { if wasShown { Terminal.printError("\r\u{1B}[K") } }
+    func end() { if wasShown { Terminal.draw("\r\u{1B}[K", to: 2) } }
 }

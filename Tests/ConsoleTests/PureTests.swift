@@ -177,7 +177,7 @@ import Testing
     @Test("A server's words do not steer the terminal")
     func harmless() {
         func text(_ reply: ReplyValue, isTerminal: Bool = true) -> String {
-            let output = Output()
+            let output = Output(escapesControls: isTerminal)
             output.capture()
             ReplyFormat.typed.write(reply, to: output, style: ReplyStyle(isTerminal: isTerminal))
             return String(decoding: output.captured(), as: UTF8.self)

@@ -31,12 +31,13 @@ struct LiveLine {
     }
 
     private mutating func write(_ text: String) {
-        Terminal.printError("\r" + text + String(repeating: " ", count: max(width - text.count, 0)))
+        let padding = String(repeating: " ", count: max(width - text.count, 0))
+        Terminal.draw("\r" + ControlCharacters.escaped(text) + padding, to: 2)
         width = text.count
     }
 
     mutating func clear() {
-        if isShown, width > 0 { Terminal.printError("\r" + String(repeating: " ", count: width) + "\r") }
+        if isShown, width > 0 { Terminal.draw("\r" + String(repeating: " ", count: width) + "\r", to: 2) }
         width = 0
     }
 }

@@ -30,7 +30,7 @@ extension LineEditor {
         let colours =
             session.settings.usesColor ? decoration.colouring(LineWords(before + behind).coloured(session.catalog)) : ""
         let added = behind.isEmpty && !isFinishing ? additions(to: before, decoration) : ""
-        Terminal.print(colours + added)
+        Terminal.draw(colours + added)
         if !added.isEmpty { decorated = .withHint }
     }
 
@@ -49,7 +49,7 @@ extension LineEditor {
             let text = decoration.replacingRowBelow(with: label + rows[1].dropFirst(4)),
             let undo = decoration.replacingRowBelow(with: rows[1])
         else { return }
-        Terminal.print(text)
+        Terminal.draw(text)
         decorated = .withSearchLabel(undo: undo)
     }
 
@@ -77,8 +77,8 @@ extension LineEditor {
 
     /// Before anything else is written: the cursor stands where the hint begins.
     func hideHint() {
-        if decorated == .withHint { Terminal.print("\u{1B}[J") }
-        if case .withSearchLabel(let undo) = decorated { Terminal.print(undo) }
+        if decorated == .withHint { Terminal.draw("\u{1B}[J") }
+        if case .withSearchLabel(let undo) = decorated { Terminal.draw(undo) }
         decorated = .not
     }
 }

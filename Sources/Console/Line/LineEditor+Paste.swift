@@ -101,7 +101,7 @@ extension LineEditor {
     func decide() {
         let question =
             (pasted.count == 1 ? "Run the pasted line?" : "Run the \(pasted.count) pasted lines?") + " (yes/no) "
-        if !session.settings.isSure { Terminal.print(pasted.preview(session.viewStyle)) }
+        if !session.settings.isSure { Terminal.draw(pasted.preview(session.viewStyle)) }
         let answer = session.settings.isSure ? "yes" : session.askLine?(question)
         let isWanted = ["y", "yes"].contains(answer?.lowercased() ?? "")
         if !isWanted { Terminal.print("Not run.\n") }

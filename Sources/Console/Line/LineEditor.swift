@@ -102,10 +102,10 @@ final class LineEditor {
         (isReading, isFinishing, decorated, menuWalk) = (true, false, .not, .idle)
         hasWalkedHistory = false
         // Only here: a program that the console starts would be surprised by the marks.
-        if !isDumb { Terminal.print("\u{1B}[?2004h") }
+        if !isDumb { Terminal.draw("\u{1B}[?2004h") }
         defer {
             isReading = false
-            if !isDumb { Terminal.print("\u{1B}[?2004l") }
+            if !isDumb { Terminal.draw("\u{1B}[?2004l") }
         }
         var length = 0
         guard let text = a2_editor_read(editor, &length) else {
@@ -211,9 +211,9 @@ final class LineEditor {
     private func suspend() {
         guard let editor else { return }
         erase()
-        if !isDumb { Terminal.print("\u{1B}[?2004l") }
+        if !isDumb { Terminal.draw("\u{1B}[?2004l") }
         a2_editor_suspend(editor)
-        if !isDumb { Terminal.print("\u{1B}[?2004h") }
+        if !isDumb { Terminal.draw("\u{1B}[?2004h") }
         a2_editor_redraw(editor)
     }
 
@@ -256,11 +256,11 @@ final class LineEditor {
         return false
     }
 
-    /// Prints a whole text above the line being typed.
+    /// Prints a whole text above the line being typed. It may be painted, so the caller escapes it.
     func printAbove(_ text: String) {
-        guard isReading, let editor else { return Terminal.print(text) }
-        if isDumb { Terminal.print("\n") } else { erase() }
-        Terminal.print(text.hasSuffix("\n") ? text : text + "\n")
+        guard isReading, let editor else { return Terminal.draw(text) }
+        if isDumb { Terminal.draw("\n") } else { erase() }
+        Terminal.draw(text.hasSuffix("\n") ? text : text + "\n")
         a2_editor_redraw(editor)
     }
 
@@ -279,7 +279,7 @@ final class LineEditor {
         let (before, behind) = lineAtCursor
         let up = LineDecoration.cursorRow(
             behind: shownPrompt + before, on: behind.unicodeScalars.first, columns: Int(columns))
-        Terminal.print("\r" + (up > 0 ? "\u{1B}[\(up)A" : "") + "\u{1B}[J")
+        Terminal.draw("\r" + (up > 0 ? "\u{1B}[\(up)A" : "") + "\u{1B}[J")
     }
 
     // MARK: Texts

@@ -78,11 +78,11 @@ struct KeyShowing {
         if let memoryBytes { facts.append(ViewNumber.bytes(memoryBytes) + " in memory") }
         facts.append(
             millisecondsToLive.map { "expires in " + ViewNumber.duration(milliseconds: $0) } ?? "never expires")
-        output.append([ViewLine(facts.joined(separator: ", "), .dim)].wrapped(style.view).written(style.view))
+        output.append(painted: [ViewLine(facts.joined(separator: ", "), .dim)].wrapped(style.view).written(style.view))
         for group in groups.map({ ClusterReply($0) }) {
             let text =
                 "group \(group.text("name")): \(group.text("pending")) pending; :groups \(ViewText.key(key)) shows where"
-            output.append(style.dim(text) + "\n")
+            output.append(painted: style.dim(text) + "\n")
         }
         let command = ["hash": "HGETALL", "zset": "ZPOPMIN", "stream": "XRANGE"][type] ?? "GET"
         if value.isNull

@@ -1,4 +1,4 @@
-/// Standard output, in large pieces, given up when the user has had enough.
+/// Standard output, in large pieces, given up when the user has had enough. On a terminal it escapes control characters.
 import CEdit
 import OS
 
@@ -17,13 +17,22 @@ final class Output {
     private(set) var isStopped = false
     /// Why nothing can be printed any more.
     private(set) var failure: SystemError?
+    private let escapesControls: Bool
 
-    func append(_ text: String) {
+    init(escapesControls: Bool = Terminal.isTerminal(1)) { self.escapesControls = escapesControls }
+
+    func append(_ text: String) { append(painted: escapesControls ? ControlCharacters.escaped(text) : text) }
+
+    func append(_ more: [UInt8]) { append(raw: escapesControls ? ControlCharacters.escaped(more) : more) }
+
+    /// For text from `ReplyStyle.paint` and `ViewLine.written`, which escape their input before they add colours.
+    func append(painted text: String) {
         bytes.append(contentsOf: text.utf8)
         flushIfLong()
     }
 
-    func append(_ more: [UInt8]) {
+    /// For the raw format, and for bytes that `captured` has returned.
+    func append(raw more: [UInt8]) {
         bytes.append(contentsOf: more)
         flushIfLong()
     }

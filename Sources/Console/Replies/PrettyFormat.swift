@@ -42,7 +42,7 @@ struct PrettyFormat {
         }
     }
 
-    private func write(_ lines: [ViewLine]) { output.append(lines.written(style.view)) }
+    private func write(_ lines: [ViewLine]) { output.append(painted: lines.written(style.view)) }
 
     private static func advice(on error: String, _ words: [String], _ catalog: Catalog) -> String? {
         func near(_ word: String, _ names: [String]) -> String? {
@@ -81,7 +81,7 @@ struct PrettyFormat {
             write(ClientReading.table(list).lines(style.view) + [ViewLine("CLIENT LIST | cat shows every field", .dim)])
         default:
             guard let text = IndentedJSON.text(bytes, style) else { return false }
-            output.append(text + "\n")
+            output.append(painted: text + "\n")
         }
         return true
     }
@@ -109,7 +109,7 @@ struct PrettyFormat {
             }
             shown += lines.filter { $0.width > nameWidth + 16 }
         }
-        output.append(shown.written(ViewStyle(width: .max, usesColour: style.usesColor)))
+        output.append(painted: shown.written(ViewStyle(width: .max, usesColour: style.usesColor)))
     }
 
     // MARK: Collections

@@ -1,6 +1,7 @@
 /// Replies as text, in redis-cli's formats to the letter: for people, raw and CSV; and as JSON and tables.
 import Base
 import Client
+import OS
 import RESP
 
 enum ReplyFormat: String, Sendable, CaseIterable {
@@ -21,7 +22,7 @@ enum ReplyFormat: String, Sendable, CaseIterable {
                 reply, indent: "")
         case .raw:
             RawFormat(output: output, delimiter: delimiters.elements, pairDelimiter: delimiters.pairs).write(reply)
-            output.append(delimiters.replies)
+            output.append(raw: delimiters.replies)
         case .csv:
             CSVFormat(output: output).write(reply)
             output.append(0x0A)
@@ -51,9 +52,14 @@ struct ReplyStyle: Sendable {
 
     var view: ViewStyle { ViewStyle(width: isTerminal ? width : 200, usesColour: usesColor, isUnicode: isUnicode) }
 
-    func paint(_ text: String, _ tone: ViewTone) -> String { usesColor ? tone.paint(text) : text }
+    func paint(_ text: String, _ tone: ViewTone) -> String {
+        (usesColor ? tone : .plain).paint(ControlCharacters.escaped(text))
+    }
 
-    func error(_ text: String) -> String { usesColor ? "\u{1B}[31m\(text)\u{1B}[0m" : text }
+    func error(_ text: String) -> String {
+        let escaped = ControlCharacters.escaped(text)
+        return usesColor ? "\u{1B}[31m\(escaped)\u{1B}[0m" : escaped
+    }
 
     /// Faint, and not grey: bright black is the background in some colour schemes, Solarized Dark among them.
     func dim(_ text: String) -> String { paint(text, .dim) }
@@ -72,17 +78,13 @@ private struct TypedFormat {
 
     func write(_ reply: ReplyValue, indent: String, endsLine: Bool = true) {
         switch reply {
-        case .simple(let text): output.append(harmless(text))
+        case .simple(let text): output.append(text)
         case .error(let text):
-            output.append(style.error("(error) " + String(decoding: harmless(text), as: UTF8.self)))
+            output.append(painted: style.error("(error) " + String(decoding: text, as: UTF8.self)))
         case .integer(let number): output.append("(integer) \(number)")
         case .bulk(let bytes): output.append(showsUTF8 ? ViewText.quoted(bytes) : Quoting.quoted(bytes))
-        case .verbatim(_, let text) where style.isTerminal:
-            let lines = text.split(separator: 0x0A, omittingEmptySubsequences: false)
-            output.append(
-                Array(lines.map { harmless(Array($0.last == 0x0D ? $0.dropLast() : $0)) }.joined(separator: [0x0A])))
         case .verbatim(_, let text): output.append(text)
-        case .null, .nullArray: output.append(style.dim("(nil)"))
+        case .null, .nullArray: output.append(painted: style.dim("(nil)"))
         case .double(let number):
             output.append("(double) ")
             output.append(doubleText(number))
@@ -97,12 +99,6 @@ private struct TypedFormat {
         case .attributed(_, let value): return write(value, indent: indent, endsLine: endsLine)
         }
         if endsLine { output.append(0x0A) }
-    }
-
-    /// A server's own words have no control characters, unless an attacker made them up to steer the terminal.
-    private func harmless(_ text: [UInt8]) -> [UInt8] {
-        guard style.isTerminal, text.contains(where: { $0 < 32 || $0 == 127 }) else { return text }
-        return Array(Quoting.quoted(text).utf8.dropFirst().dropLast())
     }
 
     private func list(
@@ -158,25 +154,25 @@ private struct RawFormat {
         switch reply {
         case .null, .nullArray: break
         case .error(let text):
-            output.append(text)
+            output.append(raw: text)
             output.append(0x0A)
         case .boolean(let value): output.append(value ? "(true)" : "(false)")
         case .array(let elements), .set(let elements), .push(let elements):
             for (index, element) in elements.enumerated() {
                 if output.isStopped { return }
-                if index > 0 { output.append(delimiter) }
+                if index > 0 { output.append(raw: delimiter) }
                 write(element)
             }
         case .map(let pairs):
             for (index, pair) in pairs.enumerated() {
                 if output.isStopped { return }
-                if index > 0 { output.append(delimiter) }
+                if index > 0 { output.append(raw: delimiter) }
                 write(pair.key)
-                output.append(pairDelimiter)
+                output.append(raw: pairDelimiter)
                 write(pair.value)
             }
         case .attributed(_, let value): write(value)
-        default: output.append(reply.bytes ?? [])
+        default: output.append(raw: reply.bytes ?? [])
         }
     }
 }

@@ -16,7 +16,7 @@ struct TableFormat {
             rows(["key", "value"], pairs.map { [cell($0.key), cell($0.value)] })
         case .array(let elements), .set(let elements), .push(let elements):
             list(elements)
-        case .error: output.append(style.error("(error) " + cell(reply)) + "\n")
+        case .error: output.append(painted: style.error("(error) " + cell(reply)) + "\n")
         default: output.append(cell(reply) + "\n")
         }
     }
@@ -87,7 +87,7 @@ struct TableFormat {
         let names = min(head.map(displayWidth).max() ?? 0, style.width / 2)
         for (index, row) in rows.enumerated() {
             if output.isStopped { return }
-            output.append(style.dim("-[ \(index + 1) ]" + String(repeating: "-", count: names)) + "\n")
+            output.append(painted: style.dim("-[ \(index + 1) ]" + String(repeating: "-", count: names)) + "\n")
             for (name, text) in zip(head, row) where !isLight || !text.isEmpty {
                 line([name, text], [names, max(style.width - names - separator.count, 1)])
             }
@@ -104,7 +104,7 @@ struct TableFormat {
                 + separator
         }.joined()
         for piece in Self.pieces(last, columns: room) {
-            output.append(before + style.paint(piece, tone(cells.count - 1)) + "\n")
+            output.append(painted: before + style.paint(piece, tone(cells.count - 1)) + "\n")
             before = widths.dropLast().map { String(repeating: " ", count: $0) + separator }.joined()
         }
     }

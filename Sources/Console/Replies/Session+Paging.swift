@@ -33,15 +33,15 @@ extension Session {
     }
 
     private func showNext(_ part: ArraySlice<UInt8>) {
-        output.append(Array(part))
+        output.append(raw: Array(part))
         unshown = part.count == unshown.count ? [] : unshown.dropFirst(part.count)
         if unshown.isEmpty { return }
-        if part.last != 0x0A { output.append(style.usesColor ? "\u{1B}[0m\n" : "\n") }
+        if part.last != 0x0A { output.append(painted: style.usesColor ? "\u{1B}[0m\n" : "\n") }
         let lines = unshown.count { $0 == 0x0A }
         let amount =
             unshown.count / max(lines, 1) > 1000
             ? ViewNumber.bytes(Int64(unshown.count)) : ViewNumber.count(lines, "line")
-        output.append(style.dim("\(viewStyle.sign("…", "...")) \(amount) more; :more, :more all") + "\n")
+        output.append(painted: style.dim("\(viewStyle.sign("…", "...")) \(amount) more; :more, :more all") + "\n")
     }
 
     /// The command, the note and the next prompt stay on the screen. The note is not worth a single row.

@@ -1,4 +1,5 @@
 /// `help`, `help COMMAND`, `help @GROUP`, `help :COMMAND`: from what the server says of its commands.
+import OS
 import Options
 
 enum HelpText {
@@ -13,7 +14,7 @@ enum HelpText {
             let group = String(first.dropFirst()).lowercased()
             let rows = catalog.entries.values.filter { $0.group == group }.sorted { $0.name < $1.name }
             return rows.isEmpty
-                ? "There is no group '\(first)'. Groups: \(catalog.groups.map { "@" + $0 }.joined(separator: " "))\n"
+                ? style.paint("There is no group '\(first)'. \(groups(catalog))\n", .plain)
                 : rows.map { entry($0, style, isShort: true) }.joined()
         }
         if first.hasPrefix(":") {
@@ -34,7 +35,7 @@ enum HelpText {
     private static func entry(_ entry: Catalog.Entry, _ style: ReplyStyle, isShort: Bool) -> String {
         let width = max(style.width, 40)
         let usage = wrapped("\(entry.name) \(entry.syntax)", indent: 2, width: width)
-        var text = "\n  \(entry.name)" + style.dim(String(usage.dropFirst(2 + entry.name.count).dropLast())) + "\n"
+        var text = "\n  " + style.paint(entry.name, .plain) + style.dim(String(usage.dropFirst(2 + entry.name.count).dropLast())) + "\n"
         func line(_ label: String, _ value: String) {
             if !value.isEmpty { text += wrapped("\(label): \(value)", indent: 2, width: width) }
         }
@@ -53,14 +54,17 @@ enum HelpText {
     }
 
     private static func lines(_ catalog: Catalog, width: Int) -> String {
-        let groups = "Groups: " + catalog.groups.map { "@" + $0 }.joined(separator: " ")
-        return (ConsoleCommand.lineNotes + [groups]).map { wrapped($0, indent: 0, width: width) }.joined()
+        (ConsoleCommand.lineNotes + [groups(catalog)]).map { wrapped($0, indent: 0, width: width) }.joined()
+    }
+
+    private static func groups(_ catalog: Catalog) -> String {
+        "Groups: " + catalog.groups.map { "@" + $0 }.joined(separator: " ")
     }
 
     private static func wrapped(_ text: String, indent: Int, width: Int) -> String {
         let margin = String(repeating: " ", count: indent)
         var (lines, line) = ("", margin)
-        for word in text.split(separator: " ") {
+        for word in ControlCharacters.escaped(text).split(separator: " ") {
             if line.count > indent, line.count + 1 + word.count > width {
                 lines += line + "\n"
                 line = margin

@@ -28,7 +28,7 @@ enum InteractiveConsole {
             if error.exitStatus == ExitStatus.authentication { return error.exitStatus }
         }
         if let server = session.server, !session.settings.isQuiet {
-            Terminal.print(session.style.dim(server.greeting(columns: session.style.width)) + "\n")
+            Terminal.draw(session.style.dim(server.greeting(columns: session.style.width)) + "\n")
         }
         if session.connection?.needsAuthentication == true {
             Terminal.print("This server wants a password: AUTH [user] password\n")

@@ -51,7 +51,8 @@ enum KeyModes {
                 case .typed: session.output.append(Quoting.quoted(key))
                 case .json: JSONFormat(output: session.output).write(.bulk(key))
                 case .csv: session.output.append(Quoting.quoted(key))
-                case .raw, .table: session.output.append(key)
+                case .table: session.output.append(key)
+                case .raw: session.output.append(raw: key)
                 }
                 session.output.append(0x0A)
             }

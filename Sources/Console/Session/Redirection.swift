@@ -51,7 +51,7 @@ extension Session {
             (target.host, target.port) = (redirection.host ?? endpoint.host, redirection.port)
             (target.socketPath, target.name, target.database) = (nil, nil, prompt.database)
             if isInteractive, !output.isCapturing {
-                Terminal.print(style.dim(viewStyle.sign("→ ", "-> ") + ViewText.plain(target.description)) + "\n")
+                Terminal.draw(style.dim(viewStyle.sign("→ ", "-> ") + ViewText.plain(target.description)) + "\n")
             }
             let other = try connection(to: target)
             if moves {

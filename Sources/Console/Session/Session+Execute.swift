@@ -48,7 +48,7 @@ extension Session {
         case "help" where isInteractive, "?" where isInteractive:
             return ColonCommand.run([Array(":help".utf8)] + words.dropFirst(), self)
         case "clear" where isInteractive && words.count == 1:
-            Terminal.print("\u{1B}[H\u{1B}[2J")
+            Terminal.draw("\u{1B}[H\u{1B}[2J")
             return ExitStatus.success
         case "connect" where isInteractive:
             return ColonCommand.run([Array(":connect".utf8)] + words.dropFirst(), self)
@@ -114,9 +114,12 @@ extension Session {
     /// In the format chosen; what is a text for people is printed as one.
     private func write(_ reply: ReplyValue, of words: [[UInt8]]) {
         if format == .pretty, PrettyFormat(output: output, style: style).write(reply, of: words, catalog) { return }
-        if [.pretty, .typed, .table].contains(format), Self.isText(words), reply.bytes != nil, !reply.isError {
-            output.append(reply.bytes ?? [])
-            if reply.bytes?.last != 0x0A { output.append(0x0A) }
+        if format != .json, format != .csv, Self.isText(words), let bytes = reply.bytes, !reply.isError {
+            // Also in a pipe: `CLIENT LIST | grep` ends on a terminal, and these replies are text, not data.
+            let text = ControlCharacters.escaped(bytes)
+            if format == .raw { return format.write(.bulk(text), to: output, delimiters: settings.delimiters) }
+            output.append(text)
+            if text.last != 0x0A { output.append(0x0A) }
             return
         }
         if format == .table, case .array(let elements) = reply.plain, elements.count.isMultiple(of: 2),
@@ -160,7 +163,7 @@ extension Session {
     func fail(_ message: String, _ status: Int32) -> Int32 {
         output.flush()
         let text = style.error(isInteractive ? message : "a2: " + message)
-        Terminal.printError(text + "\n")
+        Terminal.draw(text + "\n", to: 2)
         return status
     }
 
@@ -279,7 +282,7 @@ extension Session {
     /// row from everywhere but the beginning of one.
     private func beginRow() {
         guard isInteractive, isTerminalOutput, settings.hasCursor else { return }
-        Terminal.print(String(repeating: " ", count: style.width) + "\r\u{1B}[K")
+        Terminal.draw(String(repeating: " ", count: style.width) + "\r\u{1B}[K")
     }
 
 }

@@ -87,7 +87,7 @@ extension Session {
                 output.append((count == 1 ? "{" : ",") + JSONSpelling.quoted(node) + ":")
                 return JSONFormat(output: output).write(reply)
             }
-            if targets.count + unaddressed.count > 1 { output.append(style.dim("\(node):") + "\n") }
+            if targets.count + unaddressed.count > 1 { output.append(painted: style.dim("\(node):") + "\n") }
             self.show(reply, of: words)
         }
         for target in targets {

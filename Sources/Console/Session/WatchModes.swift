@@ -67,7 +67,7 @@ enum WatchModes {
             if let error = reply.errorText { return session.fail(error, ExitStatus.negative) }
             figures.add(SystemClock.monotonicNanoseconds - started)
             let now = SystemClock.monotonicMilliseconds
-            if isLive { session.output.append("\r\u{1B}[0K" + figures.text) }
+            if isLive { session.output.append(painted: "\r\u{1B}[0K" + figures.text) }
             if let window, now - began >= window {
                 let seconds = String(fixed: Double(now - began) / 1000, decimals: 2)
                 session.output.append(

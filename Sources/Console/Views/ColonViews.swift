@@ -29,7 +29,7 @@ enum ColonViews {
         context.isReadOnly = session.settings.isReadOnly
         if !context.isTerminal {
             context.print = { text in
-                session.output.append(text)
+                session.output.append(painted: text)
                 session.output.flush()
             }
         }

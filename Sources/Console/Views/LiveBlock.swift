@@ -13,7 +13,7 @@ struct LiveBlock {
         let shown =
             lines.count > room
             ? lines.prefix(room - 1) + [ViewLine("and \(lines.count - room + 1) more lines", .dim)] : lines
-        Terminal.print(
+        Terminal.draw(
             "\r" + (rows > 0 ? "\u{1B}[\(rows)A" : "") + shown.map { "\u{1B}[K" + $0.written(style) + "\n" }.joined()
                 + "\u{1B}[J")
         rows = shown.count

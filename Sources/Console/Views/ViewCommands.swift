@@ -19,7 +19,7 @@ struct ViewContext {
     var isTerminal = false
     var isReadOnly = false
     var isStopped: () -> Bool = { false }
-    var print: (String) -> Void = { Terminal.print($0) }
+    var print: (String) -> Void = { Terminal.draw($0) }
 }
 
 /// Words that make no sense, and what would.

@@ -27,7 +27,7 @@ final class ViewScreen {
         current.c_iflag &= ~tcflag_t(IXON | ICRNL)
         tcsetattr(0, TCSADRAIN, &current)
         a2_terminal_screen(1)
-        Terminal.print("\u{1B}[?1049h\u{1B}[?25l\u{1B}[H\u{1B}[2J")
+        Terminal.draw("\u{1B}[?1049h\u{1B}[?25l\u{1B}[H\u{1B}[2J")
     }
 
     deinit { restore() }
@@ -35,7 +35,7 @@ final class ViewScreen {
     func restore() {
         guard isOpen else { return }
         isOpen = false
-        Terminal.print("\u{1B}[0m\u{1B}[?25h\u{1B}[?1049l")
+        Terminal.draw("\u{1B}[0m\u{1B}[?25h\u{1B}[?1049l")
         a2_terminal_screen(0)
         var former = former
         tcsetattr(0, TCSADRAIN, &former)
@@ -61,7 +61,7 @@ final class ViewScreen {
         for (index, line) in lines.enumerated() {
             text += (index > 0 ? "\r\n" : "") + line.written(style) + (line.width < style.width ? "\u{1B}[K" : "")
         }
-        Terminal.print(text)
+        Terminal.draw(text)
     }
 
     /// Keys that have been pressed; nil at the end of the terminal.

@@ -63,7 +63,7 @@ struct ViewLine: Equatable {
         var room = style.width
         for cell in cells where !cell.text.isEmpty {
             guard room > 0 else { break }
-            let kept = ViewText.cut(cell.text, to: room, isUnicode: style.isUnicode)
+            let kept = ViewText.cut(ViewText.plain(cell.text), to: room, isUnicode: style.isUnicode)
             room -= ViewText.width(kept)
             text += style.usesColour ? cell.tone.paint(kept) : kept
         }

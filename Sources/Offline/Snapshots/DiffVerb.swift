@@ -75,13 +75,11 @@ enum DiffVerb {
             case "\"", "\\": text += "\\\(scalar)"
             case "\n": text += "\\n"
             case "\r": text += "\\r"
-            default: text += scalar.value < 32 || scalar.value == 127 ? "\\x" + hexadecimal(scalar.value) : "\(scalar)"
+            default: text += JSONSpelling.isControl(scalar) ? ControlCharacters.spelled(scalar) : "\(scalar)"
             }
         }
         return text + "\""
     }
-
-    private static func hexadecimal(_ value: UInt32) -> String { (value < 16 ? "0" : "") + String(value, radix: 16) }
 }
 
 /// A key as one side has it.
