@@ -282,7 +282,7 @@ extension NodeReading {
             return
         }
         take(information: information.informationFields)
-        peers = isAnswering ? (reply?.elements ?? []).compactMap { PeerReading($0) } : []
+        peers = isAnswering ? PeerReading.current(among: (reply?.elements ?? []).compactMap { PeerReading($0) }) : []
         let shards = isShard ? ShardNode.all(in: reply?.value ?? .null) : []
         shardAddresses = shards.filter(\.isMyself).map(\.address) + shards.filter { !$0.isMyself }.map(\.address).sorted()
     }

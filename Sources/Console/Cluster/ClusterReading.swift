@@ -81,6 +81,7 @@ struct NodeReading: Equatable {
     var keysRepaired: Int64 = 0
     var keysDiverged: Int64 = 0
     var comparisons: Int64 = 0
+    /// At most one for each node id.
     var peers: [PeerReading] = []
     /// All that INFO has said.
     var information: [String: String] = [:]
@@ -181,6 +182,14 @@ struct ClusterReading: Equatable {
 }
 
 extension PeerReading {
+    /// One entry for each node id. A2.PEERS also lists the earlier generations of a node, whose links are down for ever.
+    static func current(among peers: [PeerReading]) -> [PeerReading] {
+        func rank(_ peer: PeerReading) -> (Int, Int, Int) {
+            (peer.isPresent ? 1 : 0, [peer.outgoing, peer.incoming].count { $0 != "down" }, peer.generation)
+        }
+        return Dictionary(peers.map { ($0.id, $0) }) { rank($0) < rank($1) ? $1 : $0 }.values.sorted { $0.id < $1.id }
+    }
+
     init?(_ reply: ClusterReply) {
         guard let id = reply.number("id"), 1...255 ~= id else { return nil }
         self.id = Int(id)

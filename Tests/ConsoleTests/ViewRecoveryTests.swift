@@ -1,0 +1,87 @@
+/// The views after a node has crashed, moved or left, and when they could not do all that was asked.
+import Base
+import TestSupport
+import Testing
+
+@testable import Console
+
+private struct ScriptedPeer {
+    var id: Int
+    var port: Int
+    var generation = 0
+    var membership = "member"
+    var link = "up"
+
+    var reply: String {
+        let fields = [
+            ("id", "\(id)"), ("generation", "\(generation)"), ("name", "node-\(id)"), ("membership", membership),
+            ("outgoing", link), ("incoming", link), ("client-address", "127.0.0.1:\(port)"),
+        ]
+        return "%\(fields.count)\r\n" + fields.flatMap { [$0.0, $0.1] }.map(ViewScriptedNode.bulk).joined()
+    }
+}
+
+/// Nodes 1 to 3, which all report the same members.
+private final class ScriptedCluster {
+    private final class Script: Sendable {
+        let members = Guarded<[ScriptedPeer]>([])
+        /// Indices of `servers`.
+        let stopped = Guarded<Set<Int>>([])
+    }
+
+    private let script = Script()
+    private(set) var servers: [ViewScriptedNode] = []
+
+    var members: [ScriptedPeer] {
+        get { script.members.withLock { $0 } }
+        set { script.members.withLock { $0 = newValue } }
+    }
+
+    var first: ClusterEndpoint { ClusterEndpoint(host: "127.0.0.1", port: UInt16(servers[0].port)) }
+
+    init() throws { members = try (1...3).map { ScriptedPeer(id: $0, port: try start($0)) } }
+
+    deinit { for server in servers { server.close() } }
+
+    /// Returns the port.
+    func start(_ id: Int) throws -> Int {
+        let (script, index) = (script, servers.count)
+        let information = ViewScriptedNode.bulk("a2_version:1\r\na2_node_id:\(id)\r\na2_name:node-\(id)\r\n")
+        let server = try ViewScriptedNode { command in
+            if script.stopped.withLock({ $0.contains(index) }) { return .close }
+            let peers = script.members.withLock { $0 }.filter { $0.id != id }
+            switch command {
+            case "INFO": return .bytes(information)
+            case "A2.DIGEST": return .bytes(ViewScriptedNode.bulk("same"))
+            case "A2.PEERS": return .bytes("*\(peers.count)\r\n" + peers.map(\.reply).joined())
+            default: return .bytes("*0\r\n")
+            }
+        }
+        servers.append(server)
+        return server.port
+    }
+
+    func stop(server index: Int) { script.stopped.withLock { _ = $0.insert(index) } }
+
+    func console(_ arguments: [String]) throws -> (exit: ChildProcess.Exit, output: String) {
+        try ChildProcess.run(try TestEnvironment.a2Binary(), ["console", "--node", first.address] + arguments)
+    }
+}
+
+@Suite struct ViewRecoveryTests {
+    private let limits = ClusterLimits(
+        connectMilliseconds: 60_000, silenceMilliseconds: 60_000, digestMilliseconds: 60_000)
+
+    @Test("Earlier generations of a node do not make it cut off", arguments: [(0, 1), (3, 0)], ["left", "member"])
+    func generations(_ generations: (old: Int, new: Int), oldMembership: String) throws {
+        let cluster = try ScriptedCluster()
+        var old = cluster.members[2]
+        (old.generation, old.membership, old.link) = (generations.old, oldMembership, "down")
+        cluster.members[2].generation = generations.new
+        cluster.members = (cluster.members + [old]).sorted { ($0.id, $0.generation) < ($1.id, $1.generation) }
+        for view in ["nodes", "lag", "map", "top", "digest"] {
+            let result = try cluster.console(["-c", ":\(view) --timeout 60s"])
+            #expect(result.exit == .exited(0) && !result.output.contains("cut off"), "\(view): \(result)")
+        }
+    }
+}
