@@ -84,4 +84,20 @@ private final class ScriptedCluster {
             #expect(result.exit == .exited(0) && !result.output.contains("cut off"), "\(view): \(result)")
         }
     }
+
+    @Test("A view that stays open finds a node at its new address, and drops one that was expelled")
+    func replacement() throws {
+        let cluster = try ScriptedCluster()
+        let gatherer = ClusterGatherer([cluster.first], limits: limits)
+        #expect(gatherer.read().isWhole)
+        cluster.stop(server: 1)
+        cluster.members[1].link = "down"
+        #expect(gatherer.read().nodes.map(\.isAnswering) == [true, false, true])
+        cluster.members[1] = ScriptedPeer(id: 2, port: try cluster.start(2), generation: 1)
+        #expect(gatherer.read().isWhole)
+        cluster.stop(server: 3)
+        (cluster.members[1].membership, cluster.members[1].link) = ("expelled", "down")
+        let reading = gatherer.read()
+        #expect(reading.nodes.map(\.id) == [1, 3] && reading.isWhole)
+    }
 }

@@ -1,7 +1,7 @@
 /// The nodes of a cluster, found and asked: from one that is named to all that know each other.
 ///
 /// Everything waits for all nodes together, never longer than its limits; a node that does not answer is a reading that
-/// says so. A node that has been found keeps its row when it goes down.
+/// says so. A node that has been found keeps its row when it goes down, until it is no longer a member.
 import Base
 import Client
 import OS
@@ -14,6 +14,8 @@ final class ClusterGatherer {
         /// How it is asked for the other nodes, once it has said what it is: a server counts a command that it does not
         /// know among its errors.
         var peerRequests: [String] = []
+        /// The user named this address, so it stays whatever the peers report.
+        var isNamed = false
 
         var hasPeers: Bool { !peerRequests.isEmpty }
 
@@ -51,6 +53,7 @@ final class ClusterGatherer {
         firstAddress = seeds.first?.address ?? ""
         for seed in seeds where !members.contains(where: { $0.link.endpoint.address == seed.address }) {
             members.append(Member(seed))
+            members.last?.isNamed = true
         }
     }
 
@@ -102,6 +105,8 @@ final class ClusterGatherer {
     final class Refresh {
         /// Places that have been asked, and those of them whose answers have been taken in.
         fileprivate var asked: [Int]
+        /// A node gets at most one new address in a reading, so that peers which disagree cannot prolong it.
+        fileprivate var moved: Set<Int> = []
         fileprivate(set) var links: [ClusterLink]
 
         fileprivate init(_ asked: [Int], _ links: [ClusterLink]) {
@@ -137,7 +142,11 @@ final class ClusterGatherer {
             if members.allSatisfy(\.reading.condition.isSilent) { remember() }
             discover()
         }
-        let next = refresh.asked.filter { members[$0].hasPeers && !withPeers.contains($0) } + (known..<members.count)
+        let moved = discovers && !isStopped() ? followMoves(except: refresh.moved) : []
+        refresh.moved.formUnion(moved)
+        let next =
+            refresh.asked.filter { members[$0].hasPeers && !withPeers.contains($0) && !moved.contains($0) }
+            + moved + (known..<members.count)
         if !next.isEmpty {
             refresh.asked = next
             refresh.links = refresh.asked.map { members[$0].link }
@@ -145,6 +154,7 @@ final class ClusterGatherer {
             return nil
         }
         identifySilent()
+        members.removeAll(where: hasLeft)
         sortOnce()
         var reading = ClusterReading(nodes: members.map(\.reading), unaddressed: unaddressed)
         reading.makeLabelsUnique()
@@ -218,6 +228,32 @@ final class ClusterGatherer {
                 members.append(member)
             }
         }
+    }
+
+    /// The entries that the answering nodes have for a discovered node that does not answer.
+    private func reports(ofSilent member: Member) -> [(teller: Member, peer: PeerReading)] {
+        guard !member.isNamed, member.reading.condition.isSilent else { return [] }
+        return members.flatMap { teller in teller.reading.peers.filter { $0.id == member.reading.id }.map { (teller, $0) } }
+    }
+
+    /// A replacement may have the old node's id at another address. Returns the places that got a new address.
+    private func followMoves(except done: Set<Int>) -> [Int] {
+        members.indices.filter { place in
+            let old = members[place]
+            let linked = reports(ofSilent: old).first { $0.peer.isPresent && $0.peer.incoming != "down" }
+            guard !done.contains(place), let linked, let endpoint = linked.teller.link.endpoint.sibling(linked.peer.clientAddress),
+                !members.contains(where: { $0.link.endpoint.address == endpoint.address })
+            else { return false }
+            members[place] = Member(endpoint, label: old.reading.label)
+            (members[place].reading.id, members[place].reading.region) = (old.reading.id, old.reading.region)
+            return true
+        }
+    }
+
+    /// It does not answer, and no node that answers counts it as a member.
+    private func hasLeft(_ member: Member) -> Bool {
+        guard !member.isNamed, member.reading.condition.isSilent, member.reading.id != nil else { return false }
+        return members.contains(where: \.reading.isAnswering) && !reports(ofSilent: member).contains(where: \.peer.isPresent)
     }
 
     /// Of a node that has never answered, its peers know who it is.

@@ -129,6 +129,10 @@ final class ClusterWatch {
         ClusterPoll.step(current.links)
         guard let reading = gatherer.finish(current) else { return false }
         refresh = nil
+        // A comparison refers to nodes by their places, which change when a node is removed.
+        if let former = self.reading, !reading.nodes.map(\.address).starts(with: former.nodes.map(\.address)) {
+            (phase, digests, digestLinks, nextDigest) = (.idle, nil, [:], now)
+        }
         self.reading = reading
         readingNumber += 1
         readMilliseconds = now

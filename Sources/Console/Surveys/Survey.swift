@@ -57,6 +57,7 @@ final class SurveyRun {
     @discardableResult
     func turn(_ reading: ClusterReading) -> Bool {
         var isNew = false
+        asked = asked.filter { address, _ in reading.nodes.contains { $0.address == address } }
         for (place, node) in reading.nodes.enumerated() {
             let now = SystemClock.monotonicMilliseconds
             let one = asked[node.address] ?? Asked(gatherer.link(place).endpoint)
