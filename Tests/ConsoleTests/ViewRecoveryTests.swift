@@ -68,6 +68,19 @@ private final class ScriptedCluster {
     }
 }
 
+private final class RequestCounter: Sendable {
+    private let value = Guarded(0)
+
+    var count: Int { value.withLock { $0 } }
+
+    func next() -> Int {
+        value.withLock {
+            $0 += 1
+            return $0
+        }
+    }
+}
+
 @Suite struct ViewRecoveryTests {
     private let limits = ClusterLimits(
         connectMilliseconds: 60_000, silenceMilliseconds: 60_000, digestMilliseconds: 60_000)
@@ -99,5 +112,28 @@ private final class ScriptedCluster {
         (cluster.members[1].membership, cluster.members[1].link) = ("expelled", "down")
         let reading = gatherer.read()
         #expect(reading.nodes.map(\.id) == [1, 3] && reading.isWhole)
+    }
+
+    @Test("Ctrl-C at any request of :digest ends it without a verdict", arguments: 1...4)
+    func interruptedDigest(atRequest last: Int) throws {
+        // Node 1 has a write in every partition that node 2 lacks.
+        let counter = RequestCounter()
+        let nodes = try [1, 2].map { id in
+            let versions = id == 1 ? "%1\r\n+1\r\n+1800000000000+0@1\r\n" : "%0\r\n"
+            let partition = "%2\r\n+digest\r\n+d\(id)\r\n+versions\r\n%1\r\n:0\r\n" + versions
+            let all = "*\(Slots.partitionCount)\r\n" + String(repeating: partition, count: Slots.partitionCount)
+            return try ViewScriptedNode.node(id) { command in
+                if command.hasSuffix("BUCKETS") { return .bytes("*0\r\n") }
+                if id == 2, counter.next() == last { return .silence }
+                return .bytes(command == "A2.DIGEST" ? "+root\(id)\r\n" : all)
+            }
+        }
+        defer { for node in nodes { node.close() } }
+        let gatherer = ClusterGatherer(
+            nodes.map { ClusterEndpoint(host: "127.0.0.1", port: UInt16($0.port)) }, limits: limits)
+        gatherer.isStopped = { counter.count >= last }
+        let view = ClusterQuestions(gatherer: gatherer).digest()
+        #expect(view.lines(ViewStyle()).written(ViewStyle()) == "interrupted: the nodes were not compared\n")
+        #expect(view.json.text.contains(#""state":null"#) && !view.json.text.contains(#""state":"down""#))
     }
 }

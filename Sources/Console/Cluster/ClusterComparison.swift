@@ -57,9 +57,11 @@ final class ClusterComparison {
     /// Begins anew without the nodes that stopped answering on the way: looks of different nodes cannot be compared.
     func run() -> DigestReading {
         while true {
-            let count = places.count
+            let (count, before) = (places.count, cluster)
             let result = attempt()
-            if places.count == count || gatherer.isStopped() { return result }
+            // The nodes whose replies were abandoned are not down, and half of a comparison proves nothing.
+            if gatherer.isStopped() { return DigestReading(cluster: before, isInterrupted: true) }
+            if places.count == count { return result }
         }
     }
 

@@ -33,6 +33,8 @@ struct DigestReading: Equatable {
     var partitionsOmitted = 0
     /// Between the first look and the last.
     var waitedMilliseconds: Int64 = 0
+    /// By Ctrl-C. Nothing counts as compared then.
+    var isInterrupted = false
 
     func count(_ agreement: Agreement) -> Int {
         if partitions.isEmpty { return agreement == .equal ? Slots.partitionCount : 0 }

@@ -26,6 +26,7 @@ struct ViewDigest: ClusterView {
     }
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
+        if reading.isInterrupted { return [ViewLine("interrupted: the nodes were not compared", .warning)] }
         var table = ViewTable([
             ViewColumn(title: "NODE"), ViewColumn(title: "DIGEST"), ViewColumn(title: "STATE"),
         ])
