@@ -68,8 +68,12 @@ import Testing
         #expect(try rows(server, ":versions", "replica") == (kind == .a2 ? ["1"] : []))
 
         _ = try console(
-            server, ":past", ":hot", ":top", ":diff s", ":meta s", ":digest",
+            server, ":past", ":hot", ":top", ":diff s", ":meta s",
             ":show user:1:name > \(directory.file("k.json"))")
+        // One Redis has no digest, so there is no answer.
+        let digest = try ChildProcess.run(
+            try TestEnvironment.a2Binary(), ["console", "-p", "\(server.port)", "-c", ":digest"])
+        #expect(digest.exit == .exited(kind == .a2 ? 0 : 1), "\(digest)")
         #expect(
             try String(contentsOfFile: directory.file("k.json"), encoding: .utf8).contains(#""whole":true,"value":"x""#)
         )

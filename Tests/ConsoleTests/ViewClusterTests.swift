@@ -139,7 +139,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         #expect(version.hasPrefix("Redis "))
         #expect(!questions.diff(Array("same".utf8)).isNegative)
         #expect(questions.diff(Array("other".utf8)).isNegative)
-        #expect(questions.digest().reading.agreement == nil && !questions.digest().isNegative)
+        #expect(questions.digest().reading.agreement == nil && questions.digest().isNegative)
     }
 
     @Test("Words that make no sense are refused, with what would make some")

@@ -136,4 +136,15 @@ private final class RequestCounter: Sendable {
         #expect(view.lines(ViewStyle()).written(ViewStyle()) == "interrupted: the nodes were not compared\n")
         #expect(view.json.text.contains(#""state":null"#) && !view.json.text.contains(#""state":"down""#))
     }
+
+    @Test(":digest does not say equal when a Redis is among the nodes")
+    func digestWithRedis() throws {
+        let (cluster, redis) = (try ScriptedCluster(), try ServerProcess.start(.redis))
+        let arguments = ["--node", "127.0.0.1:\(redis.port)", "-c", ":digest --timeout 60s"]
+        let text = try cluster.console(arguments)
+        #expect(text.exit == .exited(1) && !text.output.contains("equal:"), "\(text)")
+        #expect(text.output.contains("INCOMPLETE: 127.0.0.1:\(redis.port) not compared"), "\(text)")
+        #expect(try cluster.console(["--json"] + arguments).output.contains(#""state":"incomplete""#))
+        withExtendedLifetime(redis) {}
+    }
 }

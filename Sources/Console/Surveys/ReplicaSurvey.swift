@@ -103,9 +103,10 @@ final class ReplicaSurvey: Survey {
                 cells: [ViewCell(ViewText.key(key)), ViewCell(others.joined(separator: ", "), .bad)],
                 json: ["key": .bytes(key), "differs_on": .list(others.map { .text($0) })])
         }
+        let agreement = whole.count < reading.nodes.count ? "INCOMPLETE: not all servers were read;" : "equal:"
         let verdict =
             rows.isEmpty
-            ? "equal: \(whole.count) servers have the same values in this database"
+            ? "\(agreement) \(whole.count) servers have the same values in this database"
             : "DIFFERENT from \(reference?.node.label ?? ""): \(ViewNumber.count(rows.count, "key"))"
         return ViewList(
             name: "digest", summary: whole.count < 2 ? "fewer than two servers were read to the end" : verdict,

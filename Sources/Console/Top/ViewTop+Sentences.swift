@@ -107,6 +107,7 @@ extension ViewTop {
         // Much data is compared seldom.
         let age =
             digest.ageMilliseconds < 10_000 ? "" : " \(ViewNumber.duration(seconds: digest.ageMilliseconds / 1000)) ago"
-        return ViewCell("all well, " + (digest.inFlight > 0 ? "writes in flight" : "all equal") + age, .dim)
+        let equal = reading.nodes.contains(where: \.condition.isForeign) ? "a2 nodes equal" : "all equal"
+        return ViewCell("all well, " + (digest.inFlight > 0 ? "writes in flight" : equal) + age, .dim)
     }
 }

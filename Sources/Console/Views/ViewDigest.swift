@@ -21,9 +21,15 @@ struct ViewDigest: ClusterView {
     }
 
     var asked: [NodeReading] { reading.cluster.nodes }
-    var isNegative: Bool {
-        reading.agreement == .diverged || reading.cluster.nodes.contains { $0.condition.isSilent }
+    var isNegative: Bool { reading.agreement == .diverged || !leftOut.isEmpty }
+
+    /// The nodes whose data the verdict does not cover: they are down, unaddressed, or not a2.
+    private var leftOut: [String] {
+        reading.cluster.nodes.indices.filter { place in !reading.compared.contains { $0.index == place } }
+            .map { reading.cluster.nodes[$0].label } + reading.cluster.unaddressed.map { "node \($0.id)" }
     }
+
+    private var isIncomplete: Bool { reading.agreement == .equal && !leftOut.isEmpty }
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
         if reading.isInterrupted { return [ViewLine("interrupted: the nodes were not compared", .warning)] }
@@ -53,6 +59,9 @@ struct ViewDigest: ClusterView {
     private var verdict: ViewLine {
         let count = reading.compared.count
         guard let agreement = reading.agreement else {
+            if count == 1, !leftOut.isEmpty {
+                return ViewLine("INCOMPLETE: \(leftOut.joined(separator: ", ")) not compared", .warning)
+            }
             return ViewLine(
                 count == 0
                     ? "no a2 node to ask for a digest; to compare Redis or Valkey servers, name each with --node"
@@ -62,6 +71,10 @@ struct ViewDigest: ClusterView {
             reading.waitedMilliseconds > 0
             ? ", looked at again after \(ViewNumber.duration(milliseconds: reading.waitedMilliseconds))" : ""
         switch agreement {
+        case .equal where isIncomplete:
+            return ViewLine(
+                "INCOMPLETE: \(leftOut.joined(separator: ", ")) not compared; the other \(count) nodes agree\(waited)",
+                .warning)
         case .equal: return ViewLine("equal: \(count) nodes show the same data\(waited)", .good)
         case .inFlight:
             return ViewLine("in flight: \(partitionCounts), none diverged\(waited)", .warning)
@@ -169,7 +182,8 @@ struct ViewDigest: ClusterView {
         .view(
             "digest",
             [
-                "state": .text(reading.agreement?.word), "waited_ms": .integer(reading.waitedMilliseconds),
+                "state": .text(isIncomplete ? "incomplete" : reading.agreement?.word),
+                "not_compared": .list(leftOut.map { .text($0) }), "waited_ms": .integer(reading.waitedMilliseconds),
                 "nodes": .list(
                     reading.cluster.nodes.enumerated().map { index, node in
                         .node(node, ["digest": .text(reading.compared.first { $0.index == index }?.root)])
