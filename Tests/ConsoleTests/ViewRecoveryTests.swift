@@ -147,4 +147,16 @@ private final class RequestCounter: Sendable {
         #expect(try cluster.console(["--json"] + arguments).output.contains(#""state":"incomplete""#))
         withExtendedLifetime(redis) {}
     }
+
+    @Test("A cut fails every view of the cluster's health; later views still run, and later commands do not")
+    func statuses() throws {
+        let cluster = try ScriptedCluster()
+        cluster.members[2].link = "down"
+        for view in ["nodes", "lag", "map", "top"] {
+            #expect(try cluster.console(["-c", ":\(view) --timeout 60s"]).exit == .exited(1), "\(view)")
+        }
+        let result = try cluster.console(["-c", ":lag --timeout 60s", "-c", ":digest --timeout 60s", "-c", "FLUSHALL"])
+        #expect(result.exit == .exited(1) && result.output.contains("DIGEST"), "\(result)")
+        #expect(!cluster.servers[0].seen.contains("FLUSHALL"))
+    }
 }

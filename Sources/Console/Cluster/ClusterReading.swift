@@ -179,6 +179,9 @@ struct ClusterReading: Equatable {
 
     /// Every node answers, and every link between nodes of a2 is up.
     var isWhole: Bool { !nodes.contains { $0.condition.isSilent } && areAllLinksUp && unaddressed.isEmpty }
+
+    /// It is whole, and every node accepts writes.
+    var isHealthy: Bool { isWhole && nodes.allSatisfy(\.writeGate.isEmpty) }
 }
 
 extension PeerReading {

@@ -43,37 +43,41 @@ public enum ConsoleMain {
 
     private static func run(_ plan: ConsolePlan, _ session: Session) throws(ClientError) -> Int32 {
         switch plan.way {
-        case .lines: return plan.isOnTerminal ? InteractiveConsole.run(session) : script(session)
-        case .commands(let lines): return commands(lines, session)
+        case .lines where plan.isOnTerminal: return InteractiveConsole.run(session)
+        case .lines:
+            var input = InputLines()
+            return run(session, namesLine: true) { input.next() }
+        case .commands(let lines):
+            var rest = lines[...]
+            return run(session, namesLine: false) { rest.popFirst() }
         case .command(let words): return try repeated(words, plan, session)
         case .mode(let mode): return try mode.run(session, plan)
         }
     }
 
-    /// Lines of standard input. Errors end it, unless told otherwise.
-    private static func script(_ session: Session) -> Int32 {
-        var lines = InputLines()
-        var number = 0
-        while let line = lines.next() {
+    /// An error ends the script, unless --no-fail is given. After a view has found a fault, only further views run: a
+    /// report should be complete, but a command may depend on the check before it.
+    private static func run(_ session: Session, namesLine: Bool, next: () -> String?) -> Int32 {
+        var (number, result) = (0, ExitStatus.success)
+        func stop(_ status: Int32, _ place: String) -> Int32 {
+            if namesLine, number > 1 { Terminal.printError("a2: stopped \(place) line \(number) of the input\n") }
+            return status
+        }
+        while let line = next() {
             number += 1
+            let word = line.trimmingBlanks.prefix { !$0.isWhitespace }
+            let isView = word.hasPrefix(":") && ColonViews.names.contains(word.dropFirst().lowercased())
+            if result != ExitStatus.success, !isView, !word.isEmpty, !word.hasPrefix("#") {
+                return stop(result, "before")
+            }
             let status = session.run(line: line)
             if session.isQuitting { return status }
-            if status != ExitStatus.success, !session.settings.goesOnAfterErrors {
-                if number > 1 { Terminal.printError("a2: stopped at line \(number) of the input\n") }
-                return status
-            }
+            if status == ExitStatus.success || session.settings.goesOnAfterErrors { continue }
+            guard isView, status == ExitStatus.negative else { return stop(status, "at") }
+            result = status
         }
         session.output.flush()
-        return ExitStatus.success
-    }
-
-    private static func commands(_ lines: [String], _ session: Session) -> Int32 {
-        for line in lines {
-            let status = session.run(line: line)
-            if session.isQuitting { return status }
-            if status != ExitStatus.success, !session.settings.goesOnAfterErrors { return status }
-        }
-        return ExitStatus.success
+        return result
     }
 
     private static func repeated(_ words: [[UInt8]], _ plan: ConsolePlan, _ session: Session) throws(ClientError)

@@ -59,7 +59,7 @@ struct ViewTop: ClusterView {
     init(reading: ClusterReading) { self.reading = reading }
 
     var asked: [NodeReading] { reading.nodes }
-    var isNegative: Bool { !reading.isWhole || (digest?.diverged ?? 0) > 0 }
+    var isNegative: Bool { !reading.isHealthy || (digest?.diverged ?? 0) > 0 }
 
     var span: PastSpan { PastSpan(endMilliseconds: unixMilliseconds, lengthMilliseconds: choices.spanMilliseconds) }
 

@@ -4,9 +4,7 @@ import Base
 struct ViewNodes: ClusterView {
     let reading: ClusterReading
 
-    var isNegative: Bool {
-        reading.nodes.contains { $0.condition.isSilent || !$0.writeGate.isEmpty } || !reading.unaddressed.isEmpty
-    }
+    var isNegative: Bool { !reading.isHealthy }
     var asked: [NodeReading] { reading.nodes }
 
     func lines(_ style: ViewStyle) -> [ViewLine] {

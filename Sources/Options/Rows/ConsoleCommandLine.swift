@@ -21,7 +21,13 @@ extension Subcommand {
             ("a2 console --json HGETALL user:1", "print a reply as JSON"),
         ],
         manual: ManualNotes(
-            exitStatuses: [(1, "The server answered with an error, a view found a difference, or read-only refused.")],
+            exitStatuses: [
+                (
+                    1,
+                    "The server answered with an error, read-only refused, or a view found a fault or could not cover every node. "
+                        + "After such a view, further views still run, but no other command does."
+                )
+            ],
             environment: SharedFlags.connectionEnvironment + [
                 ("A2_CONFIG", "The file with [console.nodes]; default: as for a2 serve."),
                 ("A2_CONSOLE_HISTORY", "The history file; empty for none."),
