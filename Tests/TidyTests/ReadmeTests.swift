@@ -29,6 +29,14 @@ import Testing
         #expect(count > 10)
     }
 
+    @Test("README writes the configuration to a file that a2 reads")
+    func configurationPath() throws {
+        let line = try #require(readme.lines.first { $0.contains("--generate-config >") })
+        let path = try #require(line.split(separator: " ").first { $0.hasSuffix(".toml") })
+        let loading = try #require(SourceTree.swift.first { $0.path.hasSuffix("/SettingsLoading.swift") })
+        #expect(loading.tokens.contains { $0.kind == .literal && $0.text == path })
+    }
+
     @Test("Architecture.md shows the layers as Package.swift has them")
     func layers() throws {
         let architecture = try #require(SourceTree.all.first { $0.path == "Sources/Architecture.md" })
