@@ -40,9 +40,11 @@ enum NodeAccess {
     private static var replyBytesMax: Int { 1 << 40 }
 
     static func connect(_ text: String, _ arguments: Arguments) throws -> Connection {
-        try Connection(
-            try endpoint(text, arguments), protocolVersion: .preferThree,
-            clientName: "a2-\(arguments.subcommand.name)", replyBytesMax: replyBytesMax)
+        try connect(try endpoint(text, arguments), tool: arguments.subcommand.name)
+    }
+
+    static func connect(_ endpoint: Endpoint, tool: String) throws -> Connection {
+        try Connection(endpoint, protocolVersion: .preferThree, clientName: "a2-\(tool)", replyBytesMax: replyBytesMax)
     }
 
     /// The nodes named by --node, or the one on this machine.

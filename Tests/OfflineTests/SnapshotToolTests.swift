@@ -248,6 +248,59 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         #expect(text.contains(#""increments":[{"replica":"1""#) && text.contains(#""sum":"41""#))
     }
 
+    @Test("An import or export that leaves something out says so, also with --quiet, and exits 1")
+    func incomplete() throws {
+        let (redis, tool) = (try ServerProcess.start(.redis, .init(settings: [("databases", "32")])), try Snapshots())
+        let (client, node) = (try redis.connect(), try ServerProcess.start(.a2))
+        for line in ["SET kept 1", "SELECT 20", "MSET a 1 b 2", "SAVE", "ACL SETUSER u on >p ~* +@all -function"] {
+            try #require(try client.call(line.split(separator: " ").map(String.init)) == .ok)
+        }
+        let dump = (try client.call("CONFIG", "GET", "dir").children.last?.string ?? "") + "/dump.rdb"
+        let into = "127.0.0.1:\(node.port)"
+        for source in [dump, "127.0.0.1:\(redis.port)"] {
+            let result = try tool.run("import-rdb", source, "--into", into, "-q")
+            #expect(result.status == 1 && result.output.contains("skipped 2: key in a database above"), "\(result)")
+        }
+        #expect(try node.connect().call("GET", "kept").string == "1")
+        _ = try client.call("FLUSHDB")
+        let denied = try tool.run("import-rdb", "redis://u:p@127.0.0.1:\(redis.port)", "--into", into, "-q")
+        #expect(denied.status == 1 && denied.output.contains("FUNCTION DUMP: NOPERM"), "\(denied)")
+
+        _ = try node.connect().call("HSETEX", "h", "EX", "5000", "FIELDS", "1", "f", "v")
+        for (version, status) in [("10", 1), ("12", 0)] {
+            let result = try tool.run("export-rdb", into, "-o", tool.file("out.rdb"), "--rdb-version", version, "-q")
+            #expect(result.status == status && result.output.contains("incomplete") == (status == 1), "\(result)")
+        }
+    }
+
+    @Test("A Redis Cluster is imported from all its shards, or not at all")
+    func redisCluster() throws {
+        let busPorts = [try ServerProcess.freePort(), try ServerProcess.freePort()]
+        let shards = try busPorts.map { port in
+            let settings = [("cluster-enabled", "yes"), ("cluster-port", "\(port)"), ("cluster-node-timeout", "600000")]
+            return try ServerProcess.start(.redis, .init(settings: settings))
+        }
+        let (clients, node, tool) = (try shards.map { try $0.connect() }, try ServerProcess.start(.a2), try Snapshots())
+        func importAll() throws -> (status: Int32, output: String) {
+            try tool.run("import-rdb", "127.0.0.1:\(shards[0].port)", "--into", "127.0.0.1:\(node.port)")
+        }
+        for (index, client) in clients.enumerated() {
+            _ = try client.call("CLUSTER", "SET-CONFIG-EPOCH", "\(index + 1)")
+            _ = try client.call("CLUSTER", "ADDSLOTSRANGE", "\(index * 8192)", "\(index * 8192 + 8191)")
+        }
+        #expect(try importAll().status == 1)
+        _ = try clients[0].call("CLUSTER", "MEET", "127.0.0.1", "\(shards[1].port)", "\(busPorts[1])")
+        // b is in slot 3300, a in 15495.
+        for (client, key) in zip(clients, ["b", "a"]) {
+            try #require(try poll(forSeconds: 60) { try client.call("SET", key, key, "PXAT", "4102444800123") == .ok })
+        }
+        let result = try importAll()
+        #expect(result.status == 0 && result.output.contains("2 keys written"), "\(result)")
+        #expect(try node.connect().call("PEXPIRETIME", "a") == .integer(4_102_444_800_123))
+        shards[1].stop()
+        #expect(try importAll().status == 3)
+    }
+
     @Test("A flipped byte anywhere in a snapshot is found, and nothing is made of it")
     func flippedBytes() throws {
         let node = try ServerProcess.start(.a2)

@@ -76,15 +76,14 @@ struct ImportReport {
     var counters = 0
     var expired = 0
     /// By type.
-    var skipped: [String: Int] = [:]
+    private(set) var skipped: [String: Int] = [:]
     var facts: [(name: String, value: String)] = []
 
-    var lines: [String] {
-        var lines = skipped.sorted { $0.key < $1.key }.map {
-            "\($0.value) of type \($0.key) skipped: not supported yet"
-        }
-        if expired > 0 { lines.append("\(expired) keys skipped: they have expired") }
-        return lines
+    /// Redis drops empty collections too when it loads a dump.
+    var isComplete: Bool { skipped.keys.allSatisfy { $0.hasPrefix("empty ") } }
+
+    mutating func skip(_ type: String, count: Int = 1) {
+        if count > 0 { skipped[type, default: 0] += count }
     }
 }
 
@@ -131,7 +130,7 @@ enum ImportVerb {
         let rules = ImportRules(tool)
         let source: any ImportSource =
             NodeAccess.isNode(from)
-            ? LiveRedis(try NodeAccess.connect(from, tool.arguments), rules, tool) : RDBFile(from, rules, tool)
+            ? try LiveRedis(try NodeAccess.connect(from, tool.arguments), rules, tool) : RDBFile(from, rules, tool)
         let output = tool.value("output")
         guard output != nil || tool.value("into") != nil else {
             throw UsageError("import-rdb needs --output FILE, --into URI or both")
@@ -156,7 +155,7 @@ enum ImportVerb {
             report = try ImportedSnapshot(source, rules, tool).write(to: try tool.output(isText: false))
         }
         print(report, writer, output, tool)
-        return status
+        return report.isComplete ? status : ExitStatus.negative
     }
 
     private static func write(
@@ -177,7 +176,9 @@ enum ImportVerb {
     }
 
     private static func print(_ report: ImportReport, _ writer: NodeWriter?, _ output: String?, _ tool: Tool) {
-        for line in report.lines { tool.note(line) }
+        for (type, count) in report.skipped.sorted(by: { $0.key < $1.key }) { tool.warn("skipped \(count): \(type)") }
+        if !report.isComplete { tool.warn("the import is incomplete: a2 cannot read or store what was skipped") }
+        if report.expired > 0 { tool.note("\(report.expired) keys skipped: they have expired") }
         if output == "-" { return tool.note("\(report.keys) keys") }
         if tool.isJSON {
             return tool.printJSON { json in
@@ -229,7 +230,7 @@ struct RDBFile: ImportSource {
             progress.show("\(report.keys) keys, \(String(humanBytes: reader.source.offset))")
         }
         progress.end()
-        for (name, count) in reader.passedOver { report.skipped[name, default: 0] += count }
+        for (name, count) in reader.passedOver { report.skip(name, count: count) }
         if rules.wants(StoredCode.libraries.key) { try ImportedKey.show(reader.libraries, body) }
         report.facts = reader.facts
     }
@@ -239,15 +240,14 @@ struct RDBFile: ImportSource {
         _ body: (ImportedKey) throws(ToolFailure) -> Void
     ) throws(ToolFailure) {
         guard rules.wants(reader.name.view) else { return }
-        if case .skipped(let name) = item { return report.skipped[name, default: 0] += 1 }
+        if case .skipped(let name) = item { return report.skip(name) }
         let (isPast, deadline) = rules.deadline(reader.deadline)
         guard
             let key = ImportedKey(
                 item, reader, database: reader.database, name: reader.name.view, deadline: deadline)
         else { return }
         guard reader.database < Limits.databasesMax else {
-            report.skipped["\(key.type.name) in a database above \(Limits.databasesMax - 1)", default: 0] += 1
-            return
+            return report.skip("key in a database above \(Limits.databasesMax - 1)")
         }
         if isPast {
             report.expired += 1

@@ -1,5 +1,5 @@
 /// A running Redis or Valkey, read with SCAN, DUMP and PEXPIRETIME, or PTTL before 7.0: as exact as its clients see it, and not one moment's
-/// picture.
+/// picture. Of a Redis Cluster, every primary is read.
 import Base
 import CRDT
 import Client
@@ -10,16 +10,35 @@ import Options
 import RESP
 
 struct LiveRedis: ImportSource {
-    private let connection: Connection
+    private let connections: [Connection]
     private let rules: ImportRules
     private let tool: Tool
 
     private static let footerBytes = 10
 
-    init(_ connection: Connection, _ rules: ImportRules, _ tool: Tool) {
-        self.connection = connection
+    /// Connects to all shards first, so that an unreachable one fails the import before it has written anything.
+    init(_ named: Connection, _ rules: ImportRules, _ tool: Tool) throws {
+        connections = try Self.shards(of: named)
         self.rules = rules
         self.tool = tool
+    }
+
+    private static func shards(of named: Connection) throws -> [Connection] {
+        let info = try named.info()
+        // Every a2 node has all keys, also with cluster-enabled.
+        guard info["cluster_enabled"] == "1", info["a2_version"] == nil else { return [named] }
+        let slots = InfoText(try named.ask("CLUSTER", "INFO").text ?? "").integer("cluster_slots_ok") ?? 0
+        guard slots == Slots.partitionCount * Slots.perPartition else {
+            throw ToolFailure.refused(
+                "\(named.endpoint) is in a Redis Cluster that serves only \(slots) of its slots: repair it first")
+        }
+        return try ShardNode.all(in: try named.ask("CLUSTER", "NODES")).filter(\.hasSlots).map { shard in
+            if shard.isMyself { return named }
+            guard let endpoint = named.endpoint.sibling(shard.address) else {
+                throw ToolFailure.refused("\(named.endpoint) names a shard by the invalid address \(shard.address)")
+            }
+            return try NodeAccess.connect(endpoint, tool: "snapshot")
+        }
     }
 
     var isRepeatable: Bool { false }
@@ -28,26 +47,21 @@ struct LiveRedis: ImportSource {
         _ report: inout ImportReport, _ body: (ImportedKey) throws(ToolFailure) -> Void
     ) throws(ToolFailure) {
         do {
-            let info = try connection.info("server")
-            let isValkey = info["valkey_version"] != nil || info["server_name"] == "valkey"
-            let keyspace = InfoText(try connection.ask("INFO", "keyspace").text ?? "")
-            let progress = Progress(tool, "reading \(connection.endpoint)")
-            for field in keyspace.sections.flatMap(\.fields) {
-                guard field.name.hasPrefix("db"), let database = Int(field.name.dropFirst(2)) else { continue }
-                guard database < Limits.databasesMax else {
-                    report.skipped["database above \(Limits.databasesMax - 1)", default: 0] += 1
-                    continue
+            var libraries: [LibraryText] = []
+            for connection in connections {
+                try read(connection, &report, body)
+                guard rules.wants(StoredCode.libraries.key) else { continue }
+                for library in try self.libraries(of: connection, &report) {
+                    if let known = libraries.first(where: { $0.field == library.field }) {
+                        if known.text != library.text { report.skip("function library that differs between shards") }
+                    } else {
+                        libraries.append(library)
+                    }
                 }
-                try read(database, isValkey: isValkey, &report, progress, body)
             }
-            // Before Redis 7 the reply is an error.
-            let dump = try connection.call("FUNCTION", "DUMP").bytes ?? []
-            if rules.wants(StoredCode.libraries.key),
-                let libraries = dump.withView({ try? LibraryText.all(inPayload: $0) })
-            {
-                try ImportedKey.show(libraries, body)
-            }
-            progress.end()
+            try ImportedKey.show(libraries, body)
+            if connections.count > 1 { tool.note("read \(connections.count) shards of a Redis Cluster") }
+            tool.note("not copied: writes made during the import, ACL users and cached scripts")
         } catch let failure as ToolFailure {
             throw failure
         } catch let failure as ClientError {
@@ -56,13 +70,39 @@ struct LiveRedis: ImportSource {
     }
 
     private func read(
-        _ database: Int, isValkey: Bool, _ report: inout ImportReport, _ progress: Progress,
+        _ connection: Connection, _ report: inout ImportReport, _ body: (ImportedKey) throws(ToolFailure) -> Void
+    ) throws {
+        let info = try connection.info("server")
+        let isValkey = info["valkey_version"] != nil || info["server_name"] == "valkey"
+        let keyspace = InfoText(try connection.ask("INFO", "keyspace").text ?? "")
+        let progress = Progress(tool, "reading \(connection.endpoint)")
+        for field in keyspace.sections.flatMap(\.fields) {
+            guard field.name.hasPrefix("db"), let database = Int(field.name.dropFirst(2)) else { continue }
+            try read(connection, database, isValkey: isValkey, &report, progress, body)
+        }
+        progress.end()
+    }
+
+    private func libraries(of connection: Connection, _ report: inout ImportReport) throws -> [LibraryText] {
+        let reply = try connection.call("FUNCTION", "DUMP")
+        // Redis has functions since 7.0.
+        if reply.errorText?.hasPrefix("ERR unknown command") == true { return [] }
+        if !reply.isError, let libraries = (reply.bytes ?? []).withView({ try? LibraryText.all(inPayload: $0) }) {
+            return libraries
+        }
+        tool.warn("\(connection.endpoint): FUNCTION DUMP: \(reply.errorText ?? "a2 cannot read its payload")")
+        report.skip("dump of functions")
+        return []
+    }
+
+    private func read(
+        _ connection: Connection, _ database: Int, isValkey: Bool, _ report: inout ImportReport, _ progress: Progress,
         _ body: (ImportedKey) throws(ToolFailure) -> Void
     ) throws {
         _ = try connection.ask("SELECT", "\(database)")
         var cursor = "0"
-        // A key that is surely not there: whether the command is.
-        let asksForDeadline = try !connection.call("PEXPIRETIME", "").isError
+        // Probes for the command. A shard that has it may answer MOVED.
+        let asksForDeadline = try connection.call("PEXPIRETIME", "").errorText?.hasPrefix("MOVED") ?? true
         // SCAN may show a key twice while the table moves.
         var seen: Set<UInt128> = []
         repeat {
@@ -74,12 +114,19 @@ struct LiveRedis: ImportSource {
             let wanted = names.filter { name in
                 name.withView { rules.wants($0) && seen.insert(Fingerprint.of($0)).inserted }
             }
+            guard database < Limits.databasesMax else {
+                report.skip("key in a database above \(Limits.databasesMax - 1)", count: wanted.count)
+                continue
+            }
             let now = SystemClock.wallMilliseconds
             let question = Array((asksForDeadline ? "PEXPIRETIME" : "PTTL").utf8)
             let commands = wanted.flatMap { [[Array("DUMP".utf8), $0], [question, $0]] }
             let replies = try connection.pipeline(commands, timeoutMilliseconds: 120_000)
             let base = asksForDeadline ? 0 : now
             for (index, name) in wanted.enumerated() {
+                if let error = replies[2 * index].errorText ?? replies[2 * index + 1].errorText {
+                    throw ToolFailure.refused("\(connection.endpoint): DUMP or its deadline: \(error)")
+                }
                 try take(
                     name, replies[2 * index], replies[2 * index + 1], base, database, isValkey: isValkey, &report, body)
             }
@@ -93,10 +140,9 @@ struct LiveRedis: ImportSource {
     ) throws {
         // Gone since SCAN has shown it.
         if dump.isNull { return }
-        if let error = dump.errorText ?? lifetime.errorText {
-            throw ToolFailure.refused("\(connection.endpoint): DUMP or its deadline: \(error)")
+        guard case .bulk(let payload) = dump, let left = lifetime.integer else {
+            throw ToolFailure.corrupt("\(DiffVerb.quoted(name)): unexpected reply to DUMP or to the question for its TTL")
         }
-        guard case .bulk(let payload) = dump, let left = lifetime.integer else { return }
         let given: Int64? = left >= 0 ? base + left : nil
         try payload.withView { (view) throws(ToolFailure) in
             guard view.count > Self.footerBytes else { throw .corrupt("a dumped value of \(view.count) bytes") }
@@ -109,7 +155,7 @@ struct LiveRedis: ImportSource {
             }
             let reader = RDBReader(payload: view.slice(0, bodyBytes), isValkey: isValkey)
             let item = try reader.nextOfPayload()
-            if case .skipped(let name) = item { return report.skipped[name, default: 0] += 1 }
+            if case .skipped(let name) = item { return report.skip(name) }
             let (isPast, deadline) = rules.deadline(given)
             if isPast {
                 report.expired += 1

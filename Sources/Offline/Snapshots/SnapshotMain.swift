@@ -160,9 +160,11 @@ enum ExportVerb {
         try writer.finish()
         losses.fieldDeadlines = writer.hashesWithoutDeadlines
         if writer.librariesLeftOut > 0 {
-            tool.note("\(writer.librariesLeftOut) function libraries left out: they need --rdb-version 10")
+            tool.warn("\(writer.librariesLeftOut) function libraries left out: they need --rdb-version 10")
         }
         for line in losses.lines { tool.note(line) }
+        let isComplete = writer.librariesLeftOut == 0 && losses.fieldDeadlines == 0
+        if !isComplete { tool.warn("the dump is incomplete: --rdb-version 12 holds functions and the TTLs of fields") }
         tool.note("stamps and what the node had seen of others are not in a dump")
         if path != "-" {
             if tool.isJSON {
@@ -177,6 +179,6 @@ enum ExportVerb {
                 tool.print("\(path): \(writer.keys) keys")
             }
         }
-        return ExitStatus.success
+        return isComplete ? ExitStatus.success : ExitStatus.negative
     }
 }

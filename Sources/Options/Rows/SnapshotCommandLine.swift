@@ -141,7 +141,9 @@ extension Subcommand {
         ] + into + SharedFlags.credentials,
         description:
             "From a dump file, - for standard input, or from a running server, as HOST:PORT or a URI, by SCAN and "
-            + "DUMP. Strings and collections come over with their times to live; what of other types is skipped is told.",
+            + "DUMP. Of a Redis Cluster, name any node: all primaries are read. Keys keep their times to live. If a key or a "
+            + "function library has to be skipped, the rest is imported and the exit status is 1. From a running server, writes "
+            + "made during the import may be missed, so stop the writers first.",
         examples: [
             ("a2 snapshot import-rdb dump.rdb -o from-redis.a2s", "a snapshot to restore a node from"),
             ("a2 snapshot import-rdb old:6379 --into localhost:6379", "move a running Redis into a node"),
@@ -154,7 +156,8 @@ extension Subcommand {
             output,
             CommandFlag("rdb-version", words: ["9", "10", "11", "12"], "Version of the format. Default: 10."),
         ] + SharedFlags.credentials,
-        description: "What a dump cannot hold is told on standard error.",
+        description: "Reports on standard error what a dump cannot hold. The exit status is 1 if the chosen version of the "
+            + "format loses function libraries or the TTLs of hash fields.",
         examples: [
             ("a2 snapshot export-rdb today.a2s -o dump.rdb", "take data to Redis"),
             ("a2 snapshot export-rdb localhost:6379 -o dump.rdb", "in place of redis-cli --rdb"),
