@@ -5,6 +5,7 @@
 import Base
 import Client
 import OS
+import RESP
 
 final class ClusterGatherer {
     /// A node, named by the user or told of by another.
@@ -233,7 +234,9 @@ final class ClusterGatherer {
     /// The entries that the answering nodes have for a discovered node that does not answer.
     private func reports(ofSilent member: Member) -> [(teller: Member, peer: PeerReading)] {
         guard !member.isNamed, member.reading.condition.isSilent else { return [] }
-        return members.flatMap { teller in teller.reading.peers.filter { $0.id == member.reading.id }.map { (teller, $0) } }
+        return members.flatMap { teller in
+            teller.reading.peers.filter { $0.id == member.reading.id }.map { (teller, $0) }
+        }
     }
 
     /// A replacement may have the old node's id at another address. Returns the places that got a new address.
@@ -241,7 +244,8 @@ final class ClusterGatherer {
         members.indices.filter { place in
             let old = members[place]
             let linked = reports(ofSilent: old).first { $0.peer.isPresent && $0.peer.incoming != "down" }
-            guard !done.contains(place), let linked, let endpoint = linked.teller.link.endpoint.sibling(linked.peer.clientAddress),
+            guard !done.contains(place), let linked,
+                let endpoint = linked.teller.link.endpoint.sibling(linked.peer.clientAddress),
                 !members.contains(where: { $0.link.endpoint.address == endpoint.address })
             else { return false }
             members[place] = Member(endpoint, label: old.reading.label)
@@ -253,7 +257,8 @@ final class ClusterGatherer {
     /// It does not answer, and no node that answers counts it as a member.
     private func hasLeft(_ member: Member) -> Bool {
         guard !member.isNamed, member.reading.condition.isSilent, member.reading.id != nil else { return false }
-        return members.contains(where: \.reading.isAnswering) && !reports(ofSilent: member).contains(where: \.peer.isPresent)
+        return members.contains(where: \.reading.isAnswering)
+            && !reports(ofSilent: member).contains(where: \.peer.isPresent)
     }
 
     /// Of a node that has never answered, its peers know who it is.
@@ -320,7 +325,8 @@ extension NodeReading {
         take(information: information.informationFields)
         peers = isAnswering ? PeerReading.current(among: (reply?.elements ?? []).compactMap { PeerReading($0) }) : []
         let shards = isShard ? ShardNode.all(in: reply?.value ?? .null) : []
-        shardAddresses = shards.filter(\.isMyself).map(\.address) + shards.filter { !$0.isMyself }.map(\.address).sorted()
+        shardAddresses =
+            shards.filter(\.isMyself).map(\.address) + shards.filter { !$0.isMyself }.map(\.address).sorted()
     }
 
     /// The node's clock was read at some time between question and reply; half way is the best guess.

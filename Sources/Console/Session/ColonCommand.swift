@@ -24,7 +24,8 @@ struct ColonCommand: Sendable {
             "help",
             run: { session, words in
                 session.output.append(
-                    painted: HelpText.text(words.map { String(decoding: $0, as: UTF8.self) }, session.catalog, session.style))
+                    painted: HelpText.text(
+                        words.map { String(decoding: $0, as: UTF8.self) }, session.catalog, session.style))
                 session.finishOutput()
                 return ExitStatus.success
             }),

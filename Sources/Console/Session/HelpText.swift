@@ -35,7 +35,9 @@ enum HelpText {
     private static func entry(_ entry: Catalog.Entry, _ style: ReplyStyle, isShort: Bool) -> String {
         let width = max(style.width, 40)
         let usage = wrapped("\(entry.name) \(entry.syntax)", indent: 2, width: width)
-        var text = "\n  " + style.paint(entry.name, .plain) + style.dim(String(usage.dropFirst(2 + entry.name.count).dropLast())) + "\n"
+        var text =
+            "\n  " + style.paint(entry.name, .plain)
+            + style.dim(String(usage.dropFirst(2 + entry.name.count).dropLast())) + "\n"
         func line(_ label: String, _ value: String) {
             if !value.isEmpty { text += wrapped("\(label): \(value)", indent: 2, width: width) }
         }

@@ -5,6 +5,7 @@
 /// CLUSTER NODES lists.
 import Client
 import OS
+import Options
 import RESP
 
 struct Redirection: Equatable {
@@ -44,7 +45,9 @@ extension Session {
             let name = String(decoding: words[0], as: UTF8.self).uppercased()
             guard moves || !prompt.isInTransaction && !["WATCH", "SSUBSCRIBE"].contains(name) else { break }
             guard try isInCluster(redirection) else {
-                fail("redirection not followed: CLUSTER NODES of \(endpoint) does not list its target", ExitStatus.negative)
+                fail(
+                    "redirection not followed: CLUSTER NODES of \(endpoint) does not list its target",
+                    ExitStatus.negative)
                 break
             }
             var target = endpoint

@@ -141,7 +141,8 @@ struct LiveRedis: ImportSource {
         // Gone since SCAN has shown it.
         if dump.isNull { return }
         guard case .bulk(let payload) = dump, let left = lifetime.integer else {
-            throw ToolFailure.corrupt("\(DiffVerb.quoted(name)): unexpected reply to DUMP or to the question for its TTL")
+            throw ToolFailure.corrupt(
+                "\(DiffVerb.quoted(name)): unexpected reply to DUMP or to the question for its TTL")
         }
         let given: Int64? = left >= 0 ? base + left : nil
         try payload.withView { (view) throws(ToolFailure) in
