@@ -277,7 +277,9 @@ private func fill(_ client: RESPClient, others: Bool) throws {
     func redisCluster() throws {
         let busPorts = [try ServerProcess.freePort(), try ServerProcess.freePort()]
         let shards = try busPorts.map { port in
-            let settings = [("cluster-enabled", "yes"), ("cluster-port", "\(port)"), ("cluster-node-timeout", "600000")]
+            let settings = [
+                ("cluster-enabled", "yes"), ("cluster-port", "\(port)"), ("cluster-node-timeout", "600000"),
+            ]
             return try ServerProcess.start(.redis, .init(settings: settings))
         }
         let (clients, node, tool) = (try shards.map { try $0.connect() }, try ServerProcess.start(.a2), try Snapshots())
