@@ -5,7 +5,7 @@ import Testing
 @testable import Commands
 
 @Suite struct CollectionCommandsTests {
-    let redis = KeyCommandsHarness()
+    let redis = NodeHarness()
 
     @Test("ZADD NX INCR leaves a member alone, whatever the sum would be")
     func noSum() {

@@ -5,7 +5,7 @@ import Testing
 @testable import Commands
 
 @Suite struct KeyCommandsTests {
-    let redis = KeyCommandsHarness()
+    let redis = NodeHarness()
 
     @Test func deletingAndCounting() {
         #expect(redis("SET", "a", "1") == "+OK")

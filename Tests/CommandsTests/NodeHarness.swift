@@ -1,4 +1,4 @@
-/// One node without threads, whose server commands are driven one by one.
+/// One node without threads or sockets: a test runs commands on one session, at a time that it sets.
 import Base
 import Commands
 import Core
@@ -7,7 +7,7 @@ import Options
 import RESP
 import Replication
 
-/// Nobody else is there: nothing to lock. Every command takes the ticks it is told to.
+/// There is one thread, so nothing is locked. A test sets how long commands seem to take.
 final class TickingLending: PartitionLending, @unchecked Sendable {
     var now: UInt64 = 0
     /// What each reading of the clock adds.
@@ -37,6 +37,8 @@ final class NodeHarness {
     private(set) var requests: [HostRequest] = []
     /// What the last EXEC left to be answered.
     private(set) var ordered: [OrderedRequest] = []
+    /// The size of a slice of KEYS, SCAN and other walks.
+    var walkBucketsMax = 4
 
     init(
         seed: UInt64 = 1, settings: Settings = Settings(), process: ProcessInterface = ProcessInterface(),
@@ -88,9 +90,27 @@ final class NodeHarness {
 
     var replyCapacityBytes: Int { reply.pointee.buffer.capacity }
 
+    var seconds: UInt32 {
+        get { executor.context.pointee.access.seconds }
+        set { executor.context.pointee.access.seconds = newValue }
+    }
+
+    var countsFrequency: Bool {
+        get { executor.context.pointee.access.countsFrequency }
+        set { executor.context.pointee.access.countsFrequency = newValue }
+    }
+
+    var database: Int {
+        get { session.pointee.database }
+        set { session.pointee.database = newValue }
+    }
+
+    var framesWritten: UInt64 { executor.context.pointee.framesWritten }
+
     func publishCounters() { executor.publishCounters() }
 
-    func run(_ words: [[UInt8]]) -> [UInt8] {
+    /// Returns the reply's bytes. `meanwhile` runs between two slices of a walk.
+    func run(_ words: [[UInt8]], meanwhile: () -> Void = {}) -> [UInt8] {
         var request = ByteBuffer()
         request.append("*\(words.count)\r\n")
         for word in words {
@@ -112,17 +132,45 @@ final class NodeHarness {
             switch effect {
             case .walk(let walk):
                 guard let found else { break }
-                while !executor.stepWalk(walk, bucketsMax: 4) {}
+                precondition(!reply.pointee.hasOutput, "a walk replied before its end")
+                while !executor.stepWalk(walk, bucketsMax: walkBucketsMax) { meanwhile() }
                 executor.finishWalk(walk, found, arguments, reply: reply, session: session)
             case .host(let request): requests.append(request)
             case .hostList(let list): ordered = list
             default: break
             }
-            let bytes = reply.pointee.takeAll()
             hasOverflowed = reply.pointee.hasOverflowed
-            reply.pointee.removeAll(release: ReplyWriter.release)
-            return bytes
+            return takeReply()
         }
+    }
+
+    /// Includes large values, which the reply only refers to.
+    private func takeReply() -> [UInt8] {
+        var bytes: [UInt8] = []
+        while reply.pointee.hasOutput {
+            let before = bytes.count
+            withUnsafeTemporaryAllocation(of: OutputPiece.self, capacity: 16) { pieces in
+                pieces.initialize(repeating: OutputPiece(start: nil, count: 0))
+                for piece in pieces[..<reply.pointee.gather(into: pieces)] {
+                    bytes += UnsafeRawBufferPointer(start: piece.start, count: piece.count)
+                }
+            }
+            reply.pointee.consume(bytes.count - before) { ReplyWriter.release($0) }
+        }
+        return bytes
+    }
+
+    /// A request and its reply in the notation of Tests/Transcripts.
+    func line(_ request: String) -> String { Transcript.shown(run(Transcript.words(of: request))) }
+
+    /// The elements of a flat array of bulk strings, after `skipping` lines.
+    func names(_ words: String..., skipping: Int = 1) -> [String] {
+        Self.names(run(words.map { Array($0.utf8) }), skipping: skipping)
+    }
+
+    static func names(_ reply: [UInt8], skipping: Int) -> [String] {
+        let lines = String(decoding: reply, as: UTF8.self).split(separator: "\r\n", omittingEmptySubsequences: false)
+        return Swift.stride(from: skipping + 1, to: lines.count, by: 2).map { String(lines[$0]) }
     }
 
     /// The reply as text, line ends shown as spaces.

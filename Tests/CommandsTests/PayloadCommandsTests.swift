@@ -5,7 +5,7 @@ import Testing
 @testable import Commands
 
 @Suite struct PayloadCommandsTests {
-    let redis = KeyCommandsHarness()
+    let redis = NodeHarness()
 
     private func command(_ words: String...) -> [[UInt8]] { words.map { Array($0.utf8) } }
 

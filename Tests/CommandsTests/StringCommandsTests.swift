@@ -1,44 +1,15 @@
-/// The string, counter and bitmap commands: recorded replies of Redis, and what no recording shows.
+/// The string, counter and bitmap commands: the behaviour that a transcript cannot show.
 import Base
 import Commands
 import Testing
 
-private func replay(_ transcript: String, protocolVersion: UInt8 = 2) {
-    let node = StringCommandsHarness(protocolVersion: protocolVersion)
-    for line in transcript.split(separator: "\n") {
-        guard let arrow = line.range(of: " => ") else {
-            Issue.record("no reply in \(line)")
-            continue
-        }
-        let command = String(line[..<arrow.lowerBound])
-        #expect(node.line(command) == String(line[arrow.upperBound...]), "\(command)")
-    }
-}
-
-extension Substring {
-    /// The first place where `text` stands; the standard library alone has no such search for strings.
-    fileprivate func range(of text: String) -> Range<Index>? {
-        indices.first { self[$0...].hasPrefix(text) }.map { $0..<index($0, offsetBy: text.count) }
-    }
-}
-
 @Suite struct StringCommandsTests {
-    @Test func setAndItsKinReplyAsRedis() { replay(setTranscript) }
-    @Test func partsReplyAsRedis() { replay(rangeTranscript) }
-    @Test func countersReplyAsRedis() { replay(counterTranscript) }
-    @Test func lcsRepliesAsRedis() { replay(lcsTranscript) }
-    @Test func lcsRepliesInMapsAsRedis() { replay(lcsTranscriptRESP3, protocolVersion: 3) }
-    @Test func bitmapsReplyAsRedis() { replay(bitmapTranscript) }
-    @Test func fieldsExpireAsInRedis() { replay(fieldExpiryTranscript) }
-    @Test func scriptsReplyAsRedis() { replay(scriptTranscript) }
-    @Test func bitfieldsReplyAsRedis() { replay(bitfieldTranscript) }
-
     @Test("A million elements are estimated well") func estimates() {
-        #expect(StringCommandsHarness().line("PFSELFTEST") == "+OK")
+        #expect(NodeHarness().line("PFSELFTEST") == "+OK")
     }
 
     @Test func lcsBoundsItsMemory() {
-        let node = StringCommandsHarness()
+        let node = NodeHarness()
         let long = [UInt8](repeating: 0x61, count: 13_000)
         #expect(node.run([Array("SET".utf8), [0x61], long]) == Array("+OK\r\n".utf8))
         let expected = "-ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"
@@ -48,7 +19,7 @@ extension Substring {
     }
 
     @Test func deadlinesFollowTheOptions() {
-        let node = StringCommandsHarness()
+        let node = NodeHarness()
         let start = node.nowMilliseconds
         func isAlive(_ command: String, then others: [String] = [], after milliseconds: Int64) -> Bool {
             node.nowMilliseconds = start
@@ -81,7 +52,7 @@ extension Substring {
     @Test(arguments: ["INCR k", "INCRBYFLOAT k 1", "APPEND k 1", "SETRANGE k 0 1", "BITFIELD k SET u8 0 49"])
     func aValueSetIntoThePastIsNoneForWhatFollows(command: String) {
         for isTransaction in [false, true] {
-            let node = StringCommandsHarness()
+            let node = NodeHarness()
             if isTransaction { _ = node.line("MULTI") }
             _ = node.line("SET k 5 PXAT 1000")
             _ = node.line(command)
@@ -91,7 +62,7 @@ extension Substring {
     }
 
     @Test func otherTypesAreRefusedAndLeftAlone() {
-        let node = StringCommandsHarness()
+        let node = NodeHarness()
         _ = node.line("SADD k x")
         let wrong = "-WRONGTYPE Operation against a key holding the wrong kind of value"
         let refused = [
@@ -112,7 +83,7 @@ extension Substring {
     }
 
     @Test func largeValuesAreSentWholeWhateverBecomesOfTheKey() {
-        let node = StringCommandsHarness()
+        let node = NodeHarness()
         let large = (0..<40_000).map { UInt8(truncatingIfNeeded: $0 &* 31 >> 3) }
         let header = Array("$40000\r\n".utf8)
         #expect(node.run([Array("SET".utf8), [0x6B], large]) == Array("+OK\r\n".utf8))

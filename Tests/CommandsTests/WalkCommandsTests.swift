@@ -5,7 +5,7 @@ import Testing
 @testable import Commands
 
 @Suite struct WalkCommandsTests {
-    let redis = KeyCommandsHarness()
+    let redis = NodeHarness()
 
     private func fill(_ count: Int, prefix: String = "k") {
         for number in 0..<count { _ = redis("SET", "\(prefix)\(number)", "v") }
@@ -16,7 +16,7 @@ import Testing
         let reply = redis.run((["SCAN"] + words).map { Array($0.utf8) }, meanwhile: meanwhile)
         let lines = String(decoding: reply, as: UTF8.self).split(separator: "\r\n", omittingEmptySubsequences: false)
         guard lines.count > 3 else { return (String(decoding: reply, as: UTF8.self), []) }
-        return (String(lines[2]), KeyCommandsHarness.names(reply, skipping: 4).filter { !$0.isEmpty })
+        return (String(lines[2]), NodeHarness.names(reply, skipping: 4).filter { !$0.isEmpty })
     }
 
     private func scanAll(_ options: String..., between: () -> Void = {}) -> [String] {
@@ -153,7 +153,7 @@ import Testing
             _ = redis("SET", "other\(count)", "v")
         }
         #expect(count > 256)
-        #expect(Set(KeyCommandsHarness.names(reply, skipping: 1)).isSuperset(of: (0..<1000).map { "k\($0)" }))
+        #expect(Set(NodeHarness.names(reply, skipping: 1)).isSuperset(of: (0..<1000).map { "k\($0)" }))
     }
 
     @Test("Every key has about the same chance")

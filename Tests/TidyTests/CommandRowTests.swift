@@ -31,7 +31,7 @@ import Testing
 
     @Test("Every row is named by a test")
     func coverage() {
-        let tested = CommandRules.testedNames(in: SourceTree.swift)
+        let tested = CommandRules.testedNames(in: SourceTree.all)
         for row in CommandRow.all where !tested.contains(row.name) {
             guard !Self.untested.contains(where: { $0.key == row.name }) else { continue }
             Issue.record("\(CommandRules.location(of: row.name, in: SourceTree.swift)): no test names \(row.name)")

@@ -161,10 +161,16 @@ enum CommandRules {
     }
 
     /// The words of every string literal of the tests, titles left out, and each pair of words that follow each
-    /// other in one literal or in neighbouring arguments.
+    /// other in one literal or in neighbouring arguments. Of a transcript, the first two words of each request count.
     static func testedNames(in files: [SourceFile]) -> Set<String> {
         var names: Set<String> = []
-        for file in files where file.isTest && file.target != "TidyTests" {
+        for file in files where file.target == "Transcripts" && file.path.hasSuffix(".txt") {
+            for line in file.lines where !line.hasPrefix("#") {
+                let words = line.split(separator: " ").prefix { $0 != "=>" }.prefix(2).map { $0.uppercased() }
+                names.formUnion(words.prefix(1) + [words.joined(separator: " ")])
+            }
+        }
+        for file in files where file.isSwift && file.isTest && file.target != "TidyTests" {
             var lastWord = ""
             for (index, token) in file.tokens.enumerated() {
                 guard token.kind == .literal else {

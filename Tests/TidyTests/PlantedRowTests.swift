@@ -79,5 +79,7 @@ import Testing
         let names = CommandRules.testedNames(in: [file])
         #expect(names.isSuperset(of: ["SET", "CLIENT KILL", "CONFIG GET", "OBJECT FREQ", "INCR"]))
         #expect(names.isDisjoint(with: ["DEL", "GETDEL", "INCR BY"]))
+        let transcript = SourceFile(path: "Tests/Transcripts/t.txt", text: "# DEL k\nxinfo groups GET => -ERR SET\n")
+        #expect(CommandRules.testedNames(in: [transcript]) == ["XINFO", "XINFO GROUPS"])
     }
 }
