@@ -40,6 +40,10 @@ public struct CellPlace {
 
     @inline(__always)
     public var isInCollection: Bool { type != .string }
+
+    /// Whether the cell can expire by itself. Readers of frames and states refuse a deadline on any other.
+    @inline(__always)
+    public var admitsDeadline: Bool { type == .string || part == .element && (type == .hash || type == .quota) }
 }
 
 extension ByteBuffer {

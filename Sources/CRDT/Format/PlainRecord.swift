@@ -95,7 +95,7 @@ extension PlainRecord {
             value = reader.boundedString()
             if flags.contains(.baseDeadline) {
                 let encoded = reader.varint()
-                guard encoded > 0, encoded <= UInt64(Int64.max) else { return nil }
+                guard encoded > 0, encoded <= UInt64(Int64.max), place.admitsDeadline else { return nil }
                 deadline = Int64(encoded - 1)
             }
         } else if flags.contains(.baseDeadline) {

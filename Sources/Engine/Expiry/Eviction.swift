@@ -63,7 +63,7 @@ extension Partition {
         case .allKeysRandom, .volatileRandom: return 1 + random.next() >> 1
         case .allKeysLRU, .volatileLRU: return 2 + UInt64(clock.idleSeconds(entry.access)) * 2 + own
         case .allKeysLFU, .volatileLFU: return 2 + UInt64(255 - clock.decayedFrequency(entry.access)) * 2 + own
-        case .volatileTTL: return UInt64(Int64.max - entry.deadlineMilliseconds) + 1
+        case .volatileTTL: return UInt64(Int64.max - max(entry.deadlineMilliseconds, 0)) + 1
         }
     }
 

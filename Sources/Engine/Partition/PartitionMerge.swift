@@ -158,6 +158,9 @@ extension Partition {
                 case .clearDatabase(let database): database
                 }
             guard database < databaseCount else { return nil }
+            if case .key(let key, let delta) = record, delta.base?.deadline != nil || delta.deadline != nil {
+                guard key.withPlace(\.admitsDeadline) else { return nil }
+            }
             decoded.append(record)
         }
         // No frame removes, or builds on, what is still to be written.

@@ -176,7 +176,9 @@ extension ByteReader {
         case StateExport.Tag.name: return isValid ? .name(littleEndian(UInt64.self)) : nil
         case StateExport.Tag.endOfSlice: return nil
         case StateExport.Tag.general:
-            guard let place = cellPlace(databases: databases), let state = KeyState.decode(&self), !state.isBlank else {
+            guard let place = cellPlace(databases: databases), let state = KeyState.decode(&self), !state.isBlank,
+                place.admitsDeadline || state.deadline.isBlank && state.cell.bases.allSatisfy({ $0.deadline == nil })
+            else {
                 fail()
                 return nil
             }
@@ -200,7 +202,9 @@ extension ByteReader {
         } else {
             entry.value = boundedString()
         }
-        guard isValid, !entry.stamp.isZero, entry.deadline != DeadlineRegister.persist else {
+        guard isValid, !entry.stamp.isZero, entry.deadline != DeadlineRegister.persist,
+            entry.deadline == nil || place.admitsDeadline
+        else {
             fail()
             return nil
         }
