@@ -31,11 +31,14 @@ let settings: [SwiftSetting] =
 
 /// The simulator and the differential tests spend their time in these modules, so a debug build optimizes them too.
 /// Assertions stay on, and files still compile one by one, so a rebuild after an edit stays short.
+/// Storage is not listed: compiled this way by Swift 6.3, a `DataDirectory` does not release its lock when it ends.
 let optimizedForTests: Set = [
     "Base", "CRDT", "RESP", "Replication", "Engine", "Commands", "Core", "Simulator", "TestSupport", "CRDTTests",
 ]
 
 func settings(of name: String) -> [SwiftSetting] {
+    // The console waits for people and for the network. Optimizing it would add a tenth to the release build.
+    if name == "Console" { return settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))] }
     guard !isForDebugger, optimizedForTests.contains(name) else { return settings }
     return settings + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 }
