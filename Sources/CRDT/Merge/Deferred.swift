@@ -111,7 +111,8 @@ public struct PendingClears: Sendable {
     /// Drops one clear that waited for `arrived`, or queues it under the next stamp that it lacks.
     private mutating func review(_ key: DatabaseKey, _ arrived: Stamp, _ versions: Versions) {
         countVisit()
-        guard let slot = keys.index(forKey: key), let index = keys.values[slot].firstIndex(where: { $0.awaited == arrived })
+        guard let slot = keys.index(forKey: key),
+            let index = keys.values[slot].firstIndex(where: { $0.awaited == arrived })
         else { preconditionFailure("a queued key has no pending clear that waits for \(arrived)") }
         if let missing = keys.values[slot][index].context.firstDependency(missingFrom: versions) {
             keys.values[slot][index].awaited = missing

@@ -28,7 +28,8 @@ final class StreamReading: Sendable {
     }
 
     func orderedCount(of entries: [StreamEntry], in stream: StreamHandle, _ node: Node) -> Int {
-        stream.orderedCount(of: entries, patienceMilliseconds: patienceMilliseconds.load(ordering: .relaxed)) { number in
+        stream.orderedCount(of: entries, patienceMilliseconds: patienceMilliseconds.load(ordering: .relaxed)) {
+            number in
             node.cluster.withLock { report in
                 // The report may be older than a member.
                 let replicas = report.peers.lazy.filter { $0.replica.node == number }

@@ -35,7 +35,9 @@ extension Executor {
             &context.pointee)
         if outcome == .applied, node.window.log != nil { enter(.foreign, .empty, bytes) }
         tellListeners()
-        if partitions[header.partition].pointee.hasWaiters { node.listeners[header.partition].wakeStalledReaders(node.post) }
+        if partitions[header.partition].pointee.hasWaiters {
+            node.listeners[header.partition].wakeStalledReaders(node.post)
+        }
         // Before any peer hears that the deadline is known here: then it could forget the collection.
         writeAmendments(header.partition)
         return outcome

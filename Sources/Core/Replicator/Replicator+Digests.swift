@@ -173,7 +173,9 @@ extension Replicator {
         output.pointee.endMessage(mark)
     }
 
-    private func answer(_ request: UInt64, _ level: DigestRequest.Level, with job: SurveyScheduler.Job, _ link: PeerLink) {
+    private func answer(
+        _ request: UInt64, _ level: DigestRequest.Level, with job: SurveyScheduler.Job, _ link: PeerLink
+    ) {
         let (found, expiry) = (job.survey, job.expiryUnixMilliseconds)
         switch level {
         case .partitions: preconditionFailure("a round is answered in batches")
@@ -242,7 +244,9 @@ extension Replicator {
     }
 
     /// Both sides have surveyed the same versions.
-    private func compare(_ level: DigestRequest.Level, _ job: SurveyScheduler.Job, with sums: ByteView, _ link: PeerLink) {
+    private func compare(
+        _ level: DigestRequest.Level, _ job: SurveyScheduler.Job, with sums: ByteView, _ link: PeerLink
+    ) {
         var reader = ByteReader(sums)
         let (here, partition, expiry) = (job.survey, job.partition, job.expiryUnixMilliseconds)
         switch level {

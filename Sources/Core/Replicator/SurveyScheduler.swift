@@ -102,7 +102,9 @@ struct SurveyScheduler {
 
     /// When there is work again; nil for never.
     func nextMilliseconds(_ now: Moment) -> Int64? {
-        if current != nil || !jobs.isEmpty || rounds.contains(where: { !$0.isPaced }) { return now.monotonicMilliseconds }
+        if current != nil || !jobs.isEmpty || rounds.contains(where: { !$0.isPaced }) {
+            return now.monotonicMilliseconds
+        }
         if rounds.isEmpty { return nil }
         let pause = creditSteps > 0 ? 0 : -creditSteps / Self.pacedStepsPerMillisecond + 1
         return (creditedMilliseconds ?? now.monotonicMilliseconds) + Int64(pause)

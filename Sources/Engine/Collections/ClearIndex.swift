@@ -49,7 +49,9 @@ extension Partition {
         var withHistory: [UInt64] = []
         for hash in Set(index.pointee.unsorted).sorted() {
             forEachElement(of: collection, hash) { slot in
-                guard slot.entry.isUnsettled else { return index.pointee.plain.insert(hash, awaiting: slot.entry.stamp) }
+                guard slot.entry.isUnsettled else {
+                    return index.pointee.plain.insert(hash, awaiting: slot.entry.stamp)
+                }
                 if slot.entry.isRemoveAlone { return }
                 withHistory.append(hash)
                 affected.append(DatabaseKey(collection.place(of: slot)))

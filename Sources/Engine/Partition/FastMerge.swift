@@ -77,7 +77,8 @@ extension Partition {
             record.clears = true
         }
         let onlyRemoves = record.clears && !record.setsBase && !record.increments
-        let findsNothing = onlyRemoves && record.resetCount == 0 && record.place.isInCollection
+        let findsNothing =
+            onlyRemoves && record.resetCount == 0 && record.place.isInCollection
             && findCollection(of: record.place) == nil
         guard findsNothing || applyToCell(record, frame, &context) else { return false }
         if onlyRemoves { returns.hasRemoval = true }

@@ -48,7 +48,9 @@ public struct PartitionSurvey {
     /// Looks at about so many buckets and cells. Returns whether the survey is over.
     public mutating func advance(_ partition: UnsafeMutablePointer<Partition>, stepsMax: Int) -> Bool {
         let present = partition.pointee.versions
-        if let versions, versions != present || invalidations != partition.pointee.digestCache.invalidations { return true }
+        if let versions, versions != present || invalidations != partition.pointee.digestCache.invalidations {
+            return true
+        }
         if versions == nil, case .buckets = subject,
             let kept = partition.pointee.digestCache.digest(of: present, before: milliseconds, key: clusterKey)
         {

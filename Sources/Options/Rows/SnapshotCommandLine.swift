@@ -156,7 +156,8 @@ extension Subcommand {
             output,
             CommandFlag("rdb-version", words: ["9", "10", "11", "12"], "Version of the format. Default: 10."),
         ] + SharedFlags.credentials,
-        description: "Reports on standard error what a dump cannot hold. The exit status is 1 if the chosen version of the "
+        description:
+            "Reports on standard error what a dump cannot hold. The exit status is 1 if the chosen version of the "
             + "format loses function libraries or the TTLs of hash fields.",
         examples: [
             ("a2 snapshot export-rdb today.a2s -o dump.rdb", "take data to Redis"),
