@@ -72,6 +72,10 @@ extension EndToEnd {
             let mesh = try DurableMesh(2)
             try mesh.write(0, rounds: 400)
             try mesh.waitUntilEqual()
+            // The peer records a position only after its log has been synced that far.
+            let client = try mesh.connect(0)
+            #expect(try client.call("SET", "synced", "yes") == .ok)
+            #expect(try client.call("WAITAOF", "1", "1", "0") == .array([.integer(1), .integer(1)]))
             try mesh.waitUntilRenewed(1)
             mesh.end(1, signal)
             try mesh.write(0)

@@ -49,6 +49,24 @@ final class Mesh {
 
     func waitUntilAllWritable() throws { for number in nodes.indices { try waitUntilWritable(number) } }
 
+    /// Waits until every node is linked with all others and has finished joining. Until then a node may give its writes new
+    /// timestamps, which changes the order of concurrent writes.
+    func waitUntilJoined() throws {
+        func field(_ name: String, _ number: Int) throws -> Int64 {
+            let lines = try connect(number).call("INFO", "a2").string?.split(whereSeparator: \.isNewline) ?? []
+            return lines.first { $0.hasPrefix(name + ":") }.flatMap { Int64($0.dropFirst(name.count + 1)) } ?? -1
+        }
+        func wait(_ condition: (Int) throws -> Bool) throws {
+            guard try poll(forSeconds: 40, until: { try nodes.indices.allSatisfy(condition) }) else {
+                throw TestSupportError(
+                    "the nodes do not join:\n\(nodes.compactMap { $0?.log }.joined(separator: "\n"))")
+            }
+        }
+        try wait { try field("a2_peers_up", $0) == nodes.count - 1 }
+        let linkedMilliseconds = nowMilliseconds()
+        try wait { try nowMilliseconds() - field("a2_stable_ms", $0) > linkedMilliseconds }
+    }
+
     func digest(_ number: Int) throws -> String {
         let reply = try connect(number).call("A2.DIGEST")
         guard let text = reply.string else { throw TestSupportError("A2.DIGEST: \(reply)") }
