@@ -140,6 +140,10 @@ public final class Cluster {
                 Slot(number: UInt8(number + 1), address: Self.address(number), clock: clock))
             delays.append((0..<Self.nodesMax).map { _ in [0, 1, 5, 40][random.below(4)] })
         }
+        if plan.profile == .unequalDelays {
+            delays = delays.map { $0.map { _ in 1 } }
+            delays[Int(seed % 2)][2] = 200
+        }
         if plan.durablePercent == 0 { return }
         for index in slots.indices where chance(plan.durablePercent) { slots[index].disk = makeDisk(index) }
     }

@@ -43,6 +43,8 @@ public struct ClusterPlan: Sendable {
         case alone
         /// Logs, snapshots, and all that else can go wrong.
         case diskEverything
+        /// Three nodes and no faults. One link is much slower than the others, so removes overtake the writes that they remove.
+        case unequalDelays
     }
 
     public var profile: Profile
@@ -101,10 +103,14 @@ public struct ClusterPlan: Sendable {
 
     public init(_ profile: Profile, nodes: Int) {
         self.profile = profile
-        self.nodes = nodes
+        self.nodes = profile == .unequalDelays ? 3 : nodes
         timing = Self.quickTiming
         switch profile {
         case .calm: faults = [(.slowDown, 1)]
+        case .unequalDelays:
+            faults = [(.slowDown, 1)]
+            clientMilliseconds = 8
+            overruns = false
         case .flaky: faults = [(.reset, 4), (.halfOpen, 1), (.cut, 3), (.slowDown, 1), (.twice, 1)]
         case .slow:
             faults = [(.reset, 2), (.slowDown, 5), (.cut, 2)]

@@ -50,7 +50,7 @@ private func environment(_ name: String) -> UInt64? {
     /// The sample is small, so this catches only a large change. `SoakTests` has a tighter bound.
     private static func unjudgedPercentMax(_ profile: ClusterPlan.Profile) -> Int {
         switch profile {
-        case .calm, .flaky, .slow, .flips: 0
+        case .calm, .flaky, .slow, .flips, .unequalDelays: 0
         case .names: 60
         default: 40
         }

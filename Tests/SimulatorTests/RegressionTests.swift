@@ -195,9 +195,12 @@
         func digestForSlowClock() throws {
             let desk = try Desk()
             let to = try desk.becomeWritable().to
+            // An empty partition has no digest.
+            #expect(desk.node.core.run(["SET", "k", "v"].map { Array($0.utf8) }) == .simple(Array("OK".utf8)))
             let cut = desk.now(minus: 0)
             desk.replicator.stability.resume(cut: cut, settleCut: cut)
-            let request = DigestRequest(request: 1, expiryUnixMilliseconds: desk.now - 300_000, level: .partitions)
+            let request = DigestRequest(
+                request: 1, expiryUnixMilliseconds: desk.now - 300_000, level: .partitions(isPaced: false))
             desk.say(.digestRequest(request), to)
             for _ in 0..<100 { desk.pass(1) }
             let expiries = try desk.heard(to) { message -> Int64? in

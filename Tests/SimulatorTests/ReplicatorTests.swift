@@ -532,11 +532,14 @@ final class Desk {
 
     @Test("Held frames go in order of stamp, each once, and only the first of an origin is looked at")
     func heldFrames() {
+        func header(_ stamp: Stamp, _ partition: Int) -> FrameHeader {
+            FrameHeader(partition: partition, stamp: stamp, prev: .zero, cut: .zero)
+        }
         var held = HeldFrames(bytesMax: 100)
         for tick in [7, 5, 6, 5, 7] as [UInt64] {
-            #expect([UInt8(tick)].withView { held.insert($0, Self.stamp(tick), partition: 1) })
+            #expect([UInt8(tick)].withView { held.insert($0, header(Self.stamp(tick), 1)) })
         }
-        #expect([UInt8(9)].withView { held.insert($0, Self.stamp(9, 3), partition: 1) })
+        #expect([UInt8(9)].withView { held.insert($0, header(Self.stamp(9, 3), 1)) })
         #expect(held.count(origin: Replica(node: 2, generation: 0)) == 3 && held.byteCount == 4)
         var looks: [UInt8] = []
         held.offer(partition: 1) { bytes in
@@ -556,7 +559,7 @@ final class Desk {
         for tick in [3, 4] as [UInt64] {
             for node in [2, 3] as [UInt8] {
                 for partition in [1, 5] {
-                    #expect([UInt8(tick)].withView { held.insert($0, Self.stamp(tick, node), partition: partition) })
+                    #expect([UInt8(tick)].withView { held.insert($0, header(Self.stamp(tick, node), partition)) })
                 }
             }
         }
@@ -566,6 +569,6 @@ final class Desk {
         for partition in [1, 5] { held.offer(partition: partition) { _ in true } }
         #expect(held.isEmpty)
         let tooMuch = [UInt8](repeating: 0, count: 101)
-        #expect(!tooMuch.withView { held.insert($0, Self.stamp(1), partition: 0) } && held.occupied.isEmpty)
+        #expect(!tooMuch.withView { held.insert($0, header(Self.stamp(1), 0)) } && held.occupied.isEmpty)
     }
 }

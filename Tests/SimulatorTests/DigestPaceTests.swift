@@ -1,0 +1,73 @@
+/// The comparison of digests shares a thread with replication, so it works in slices and skips what has not changed.
+#if DEBUG
+    import Base
+    import Commands
+    import Core
+    import RESP
+    import Replication
+    import TestSupport
+    import Testing
+
+    @testable import Engine
+    @testable import Simulator
+
+    @Suite(.longRunning) struct DigestPaceTests {
+        private static let memberCount = 60_000
+
+        private func filledPair() -> Scenario {
+            let scenario = Scenario([[1], [0]], windowBytes: 1 << 22) { $0.timing.antiEntropyMilliseconds = 30_000 }
+            scenario.pass(1500)
+            scenario.node(0).core.executor.takesBack = false
+            for first in stride(from: 0, to: Self.memberCount, by: 2000) {
+                scenario.run(0, "SADD {a}set" + (first..<first + 2000).map { " m\($0)" }.joined())
+            }
+            scenario.run(0, "SET {a}lease v EX 3600")
+            scenario.pass(4000)
+            return scenario
+        }
+
+        /// The visits of tables in each millisecond.
+        private func visits(_ scenario: Scenario, milliseconds: Int) -> [Int] {
+            (0..<milliseconds).map { _ in
+                let before = Table.visits
+                scenario.pass(1)
+                return Table.visits - before
+            }
+        }
+
+        @Test("A round is spread over many turns, and the next one skips an unchanged partition that has a TTL")
+        func slices() {
+            let scenario = filledPair()
+            let first = visits(scenario, milliseconds: 30_000)
+            let total = first.reduce(0, +)
+            #expect(total > Self.memberCount / 7)
+            #expect(first.max() ?? 0 < total / 5, "of \(total)")
+            // More than a minute, so that the rounds ask about a later time.
+            #expect(visits(scenario, milliseconds: 100_000).reduce(0, +) < total / 10)
+        }
+
+        @Test("A difference is still found while its partition's survey takes many turns")
+        func finds() {
+            let scenario = filledPair()
+            let core = scenario.node(1).core
+            _ = core.partition(Slots.partition("{a}")).pointee.corrupt(
+                database: 0, key: ByteView("{a}set"), &core.executor.context.pointee)
+            #expect(scenario.shown("{a}set").count == 2)
+            for _ in 0..<400 {
+                scenario.pass(100)
+                // The simulator stops where a node logs an error.
+                scenario.cluster.failures.removeAll { $0.contains("differ from") }
+            }
+            #expect(scenario.shown("{a}set").count == 1)
+        }
+
+        @Test("Cached sums are not used for a time at which a key has expired")
+        func expiry() {
+            var regions = Regions(2)
+            regions.run(0, "SET k v PX 5000")
+            let (partition, now) = (regions.simulation.nodes[0].partition(Slots.partition("{a}")), regions.now)
+            let sums = [1000, 9000, 2000].map { partition.pointee.digest(before: now + $0, key: (1, 2)).sum }
+            #expect(sums[0] != 0 && sums[1] == 0 && sums[2] == sums[0])
+        }
+    }
+#endif
