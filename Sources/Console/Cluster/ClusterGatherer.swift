@@ -155,7 +155,7 @@ final class ClusterGatherer {
             return nil
         }
         identifySilent()
-        members.removeAll(where: hasLeft)
+        members = members.filter { !hasLeft($0) }
         sortOnce()
         var reading = ClusterReading(nodes: members.map(\.reading), unaddressed: unaddressed)
         reading.makeLabelsUnique()
