@@ -46,7 +46,9 @@ extension Session {
             guard moves || !prompt.isInTransaction && !["WATCH", "SSUBSCRIBE"].contains(name) else { break }
             guard try isInCluster(redirection) else {
                 fail(
-                    "redirection not followed: CLUSTER NODES of \(endpoint) does not list its target",
+                    shardNodes.isEmpty
+                        ? "redirection not followed: \(endpoint) is not in a cluster, or this user lacks +cluster|nodes"
+                        : "redirection not followed: CLUSTER NODES of \(endpoint) does not list its target",
                     ExitStatus.negative)
                 break
             }
