@@ -58,6 +58,8 @@ enum ApplicationNotes {
                     + "That takes about one round trip, also for an entry of the reader's own node. A reader can miss entries of the "
                     + "first round trip after the second node begins, and entries of a node that is unreachable for longer than "
                     + "stream-ordered-wait. XREAD ORDERED, or stream-read ordered, closes the first gap by holding back every stream. "
+                    + "A node that stops holds readers up once, for stream-ordered-wait. MAXLEN must leave room for a round trip's "
+                    + "entries, or they are trimmed before a reader sees them. "
                     + "With stream-read eager nothing is held back, and a reader misses most entries of other regions.",
             ]
         ),

@@ -33,7 +33,7 @@ final class StreamReading: Sendable {
             node.cluster.withLock { report in
                 // The report may be older than a member.
                 let replicas = report.peers.lazy.filter { $0.replica.node == number }
-                return replicas.isEmpty || replicas.contains { ["member", "joining"].contains($0.membership) }
+                return replicas.isEmpty || replicas.contains(where: \.isPresent)
             }
         }
     }
