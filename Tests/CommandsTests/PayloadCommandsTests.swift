@@ -126,7 +126,7 @@ import Testing
     @Test("What Redis dumped is restored", arguments: recorded)
     func restoring(_ value: String, _ payload: [UInt8]) {
         #expect(restore("k", payload) == "+OK")
-        #expect(redis("GET", "k") == "$\(value.utf8.count) \(value)".replacingTrailingSpace)
+        #expect(redis("GET", "k") == "$\(value.utf8.count) \(value)")
     }
 
     @Test("What is not compressed is dumped as Redis dumps it", arguments: recorded)
@@ -222,14 +222,5 @@ import Testing
             if reply == "+OK" { restored += 1 }
         }
         #expect(restored > 1000)
-    }
-}
-
-extension String {
-    /// As the harness shows a reply that ends in an empty string.
-    fileprivate var replacingTrailingSpace: String {
-        var text = self
-        while text.last == " " { text.removeLast() }
-        return text
     }
 }

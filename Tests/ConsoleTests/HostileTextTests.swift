@@ -43,7 +43,8 @@ import Testing
 
     @Test("The errors of a hostile server, in every tool")
     func errors() throws {
-        let server = try ViewScriptedNode { _ in .bytes("-ERR \(Self.title)\r\n") }
+        // The bench shows only the first word of an error.
+        let server = try ViewScriptedNode { _ in .bytes("-\(Self.title) \(Self.title)\r\n") }
         defer { server.close() }
         let address = "127.0.0.1:\(server.port)"
         for arguments in [
@@ -57,8 +58,13 @@ import Testing
 
     @Test("Keys and values that inspect prints")
     func inspect() throws {
-        let server = try ServerProcess.start(.a2)
-        _ = try server.connect().call("SET", "k", Self.title)
-        expectEscaped(try onTerminal(["inspect", "key", "k", "--node", "127.0.0.1:\(server.port)"]), "key")
+        let directory = try TemporaryDirectory()
+        let data = directory.file("data")
+        let server = try ServerProcess.start(.a2, .init(settings: [("data-dir", data), ("fsync", "always")]))
+        try #require(try server.connect().call("SET", "k", Self.title) == .ok)
+        server.stop()
+        for verb in [["log"], ["key", "k"], ["history", "k"]] {
+            expectEscaped(try onTerminal(["inspect"] + verb + ["--data-dir", data]), "\(verb)")
+        }
     }
 }

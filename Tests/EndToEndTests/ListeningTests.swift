@@ -54,7 +54,12 @@ extension EndToEnd {
                     "RENAME y z",
                     "XADD s 1 f v", "XGROUP DESTROY s g", "BLPOP none 0.01", "BLPOP a -1", "BLPOP s 0",
                 ]
-                return try driver.pipeline(lines.map(words)) + waiting.map { try $0.receive() }
+                // Redis 7.2 has reworded the error for a reader whose group is destroyed; `NewerRedis` checks the text.
+                return try driver.pipeline(lines.map(words))
+                    + waiting.map { client in
+                        let reply = try client.receive()
+                        return reply.isError && reply.leaves[0].hasPrefix("NOGROUP ") ? .error(bytes("NOGROUP")) : reply
+                    }
             }
         }
 

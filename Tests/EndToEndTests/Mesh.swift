@@ -49,8 +49,8 @@ final class Mesh {
 
     func waitUntilAllWritable() throws { for number in nodes.indices { try waitUntilWritable(number) } }
 
-    /// Waits until every node is linked with all others and has finished joining. Until then a node may give its writes new
-    /// timestamps, which changes the order of concurrent writes.
+    /// Waits until every node is linked with all others and stamps by its clock. The stamps of a node that joins a running
+    /// cluster lead for some seconds, which changes the order of concurrent writes.
     func waitUntilJoined() throws {
         func field(_ name: String, _ number: Int) throws -> Int64 {
             let lines = try connect(number).call("INFO", "a2").string?.split(whereSeparator: \.isNewline) ?? []
@@ -63,8 +63,7 @@ final class Mesh {
             }
         }
         try wait { try field("a2_peers_up", $0) == nodes.count - 1 }
-        let linkedMilliseconds = nowMilliseconds()
-        try wait { try nowMilliseconds() - field("a2_stable_ms", $0) > linkedMilliseconds }
+        try wait { try (connect($0).increment("probe:\($0)") ?? .max) <= nowMilliseconds() }
     }
 
     func digest(_ number: Int) throws -> String {

@@ -132,15 +132,17 @@ struct RandomStates {
     private mutating func entry(_ out: inout ByteBuffer) {
         let value = bytes()
         let key = place(name(), isCell: true)
+        let admitsDeadline = key.withPlace(\.admitsDeadline)
         if random.below(3) == 0 {
             let state = keyState()
-            if state.isBlank { return }
+            let hasDeadline = !state.deadline.isBlank || state.cell.bases.contains { $0.deadline != nil }
+            if state.isBlank || hasDeadline && !admitsDeadline { return }
             return key.withPlace { StateEntry.general($0, state).encode(to: &out) }
         }
         if random.below(8) == 0 { return StateEntry.name(random.next()).encode(to: &out) }
         var plain = PlainEntry()
         plain.stamp = stamp()
-        plain.deadline = random.below(2) == 0 ? -Int64(random.below(1 << 40)) : nil
+        plain.deadline = random.below(2) == 0 && admitsDeadline ? -Int64(random.below(1 << 40)) : nil
         plain.isRaw = random.below(4) == 0
         plain.integer = random.below(3) == 0 ? Int64(bitPattern: random.next()) : nil
         key.withPlace { place in

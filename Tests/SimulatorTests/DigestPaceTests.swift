@@ -12,14 +12,14 @@
     @testable import Simulator
 
     @Suite(.longRunning) struct DigestPaceTests {
-        private static let memberCount = 60_000
+        private static let fieldCount = 60_000
 
         private func filledPair() -> Scenario {
             let scenario = Scenario([[1], [0]], windowBytes: 1 << 22) { $0.timing.antiEntropyMilliseconds = 30_000 }
             scenario.pass(1500)
             scenario.node(0).core.executor.takesBack = false
-            for first in stride(from: 0, to: Self.memberCount, by: 2000) {
-                scenario.run(0, "SADD {a}set" + (first..<first + 2000).map { " m\($0)" }.joined())
+            for first in stride(from: 0, to: Self.fieldCount, by: 2000) {
+                scenario.run(0, "HSET {a}hash" + (first..<first + 2000).map { " f\($0) v" }.joined())
             }
             scenario.run(0, "SET {a}lease v EX 3600")
             scenario.pass(4000)
@@ -40,7 +40,7 @@
             let scenario = filledPair()
             let first = visits(scenario, milliseconds: 30_000)
             let total = first.reduce(0, +)
-            #expect(total > Self.memberCount / 7)
+            #expect(total > Self.fieldCount / 7)
             #expect(first.max() ?? 0 < total / 5, "of \(total)")
             // More than a minute, so that the rounds ask about a later time.
             #expect(visits(scenario, milliseconds: 100_000).reduce(0, +) < total / 10)
@@ -51,14 +51,14 @@
             let scenario = filledPair()
             let core = scenario.node(1).core
             _ = core.partition(Slots.partition("{a}")).pointee.corrupt(
-                database: 0, key: ByteView("{a}set"), &core.executor.context.pointee)
-            #expect(scenario.shown("{a}set").count == 2)
+                database: 0, key: ByteView("{a}hash"), &core.executor.context.pointee)
+            #expect(scenario.shown("{a}hash").count == 2)
             for _ in 0..<400 {
                 scenario.pass(100)
                 // The simulator stops where a node logs an error.
                 scenario.cluster.failures.removeAll { $0.contains("differ from") }
             }
-            #expect(scenario.shown("{a}set").count == 1)
+            #expect(scenario.shown("{a}hash").count == 1)
         }
 
         @Test("Cached sums are not used for a time at which a key has expired")

@@ -55,7 +55,8 @@ public final class ServerProcess {
             if let password = options.password { arguments += ["--requirepass", password] }
         case .a2:
             program = try TestEnvironment.a2Binary()
-            arguments = ["serve", "--ephemeral", "--port", "\(port)", "--peer-port", "0"]
+            arguments = ["serve", "--port", "\(port)", "--peer-port", "0"]
+            if !options.settings.contains(where: { $0.name == "data-dir" }) { arguments.append("--ephemeral") }
             arguments += ["--threads", "\(options.threads)"]
             if let address = options.bindAddress { arguments += ["--bind", "127.0.0.1 \(address)"] }
             if let password = options.password {
