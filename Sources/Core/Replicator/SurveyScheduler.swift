@@ -33,9 +33,9 @@ struct SurveyScheduler {
         var nextPartition = 0
     }
 
-    /// A step is one bucket or one small cell, and takes about 0.2 µs.
+    /// A step is one bucket or one small cell, and takes about 0.4 µs.
     static let stepsPerTurn = 4096
-    static let pacedStepsPerMillisecond = 40
+    static let pacedStepsPerMillisecond = 24
     /// A small database is compared without any pause.
     private static let burstSteps = 250_000
     /// Enough for every slot to differ on two links. The next round finds again what is dropped beyond that.
