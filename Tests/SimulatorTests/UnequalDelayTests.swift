@@ -73,6 +73,18 @@
             #expect(uneven <= 2 * even, "\(even) visits a job with equal delays, \(uneven) with unequal ones")
         }
 
+        @Test("A peer's DEL fails a WATCH although every element outlives it")
+        func watch() {
+            var regions = Regions(2)
+            regions.run(1, "SADD k seen")
+            regions.synchronize()
+            for command in ["SADD k unseen", "SREM k seen", "WATCH k"] { regions.run(0, command) }
+            regions.run(1, "DEL k")
+            while regions.simulation.deliver(from: 1, to: 0) {}
+            for command in ["MULTI", "INCR l"] { regions.run(0, command) }
+            #expect(regions.run(0, "EXEC") == .nullArray)
+        }
+
         @Test("A pending clear goes when the last of its dependencies arrives, and not before")
         func purge() {
             let replicas = (1...3).map { Replica(node: $0, generation: 0) }

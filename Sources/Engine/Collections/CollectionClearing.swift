@@ -28,6 +28,8 @@ extension Partition {
         guard let earliestKept else { return }
         returns.noteRemoval(frame.stamp)
         returns.noteKept(from: earliestKept)
+        // For WATCH a peer's DEL is a write, even where it removes nothing.
+        announce(collection.pointee.database, collection.pointee.owner.key, removing: collection.pointee.type, &context)
     }
 
     /// Walks the collection and drops the plain cells that a clear covers. Returns what `indexedCells` does.
