@@ -17,6 +17,9 @@ let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"]
 /// which is enough for backtraces and profiles, and compiles and links faster.
 let isForDebugger = ProcessInfo.processInfo.environment["A2_DEBUGGER"] != nil
 
+/// `A2_UNOPTIMIZED=1` shortens the rebuild after a change in a low module, and slows the tests that search seeds.
+let isUnoptimized = isForDebugger || ProcessInfo.processInfo.environment["A2_UNOPTIMIZED"] != nil
+
 let settings: [SwiftSetting] =
     [
         .swiftLanguageMode(.v6),
@@ -39,7 +42,7 @@ let optimizedForTests: Set = [
 func settings(of name: String) -> [SwiftSetting] {
     // The console waits for people and for the network. Optimizing it would add a tenth to the release build.
     if name == "Console" { return settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))] }
-    guard !isForDebugger, optimizedForTests.contains(name) else { return settings }
+    guard !isUnoptimized, optimizedForTests.contains(name) else { return settings }
     return settings + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 }
 
