@@ -9,46 +9,66 @@ private let edits: CommandFlags = [flags, .managesUsers, .mayReplicate]
 
 private func row(
     _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ arguments: StaticString = "",
-    _ summary: StaticString, _ handler: @escaping Handler
+    _ summary: StaticString, complexity: StaticString = "O(1)", _ handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: flags, arguments: arguments, summary: summary, since: "6.0.0",
-        group: "server", handler: handler)
+        group: "server", complexity: complexity, handler: handler)
 }
 
 let accessCommands: [Command] = [
     Command(
-        name: "ACL", arity: -2, summary: "A container for Access List Control commands.", since: "6.0.0",
-        group: "server", complexity: "Depends on subcommand.",
+        name: "ACL", arity: -2, summary: "Groups the subcommands that manage users and their permissions.",
+        since: "6.0.0",
+        group: "server", complexity: "See each subcommand.",
         subcommands: [
             row(
                 "CAT", -2, [.noScript, .loading, .stale], "[category]",
-                "Lists the ACL categories, or the commands inside a category.", aclCategories),
+                "Names the command categories that rules can refer to, or the commands in one of them.",
+                complexity: "O(N) for the N commands that a2 implements.", aclCategories),
             row(
-                "DELUSER", -3, edits, "username [username ...]", "Deletes ACL users, and terminates their connections.",
+                "DELUSER", -3, edits, "username [username ...]",
+                "Removes users and disconnects their clients: on all nodes, unless this node has an aclfile.",
+                complexity: "O(N) for N stored rules.",
                 aclDeleteUser),
             row(
                 "DRYRUN", -4, flags, "username command [arg [arg ...]]",
-                "Simulates the execution of a command by a user, without executing the command.", aclDryRun),
+                "Checks a command line against a user's permissions. Replies OK or with the reason for denial.",
+                complexity: "O(K*P) for K keys or channels and P patterns of the user.", aclDryRun),
             row(
                 "GENPASS", -2, [.noScript, .loading, .stale], "[bits]",
-                "Generates a pseudorandom, secure password that can be used to identify ACL users.", aclNewPassword),
-            row("GETUSER", 3, flags, "username", "Lists the ACL rules of a user.", aclGetUser),
-            row("HELP", 2, [.loading, .stale], "", "Returns helpful text about the different subcommands.", aclHelp),
-            row("LIST", 2, flags, "", "Dumps the effective rules in ACL file format.", aclList),
-            row("LOAD", 2, flags.union(.managesUsers), "", "Reloads the rules from the configured ACL file.", aclLoad),
+                "Replies with random bits from the operating system in hexadecimal, 256 by default.", aclNewPassword),
             row(
-                "LOG", -2, flags, "[count | RESET]", "Lists recent security events generated due to ACL rules.", aclLog),
+                "GETUSER", 3, flags, "username",
+                "Shows one user's flags, password hashes, and permitted commands, keys and channels.",
+                complexity: "O(N) for a user with N rules.", aclGetUser),
+            row("HELP", 2, [.loading, .stale], "", "Lists the subcommands with their arguments.", aclHelp),
             row(
-                "SAVE", 2, flags.union(.managesUsers), "", "Saves the effective ACL rules in the configured ACL file.",
+                "LIST", 2, flags, "", "Shows every user as one line of rules, in the syntax of ACL SETUSER.",
+                complexity: "O(N) for N rules in total.", aclList),
+            row(
+                "LOAD", 2, flags.union(.managesUsers), "",
+                "Replaces this node's users with those in its aclfile. An error in the file changes nothing.",
+                complexity: "O(N) for N rules in total.", aclLoad),
+            row(
+                "LOG", -2, flags, "[count | RESET]",
+                "Shows the latest denied commands and failed logins on this node. RESET clears the record.",
+                complexity: "O(N) for N entries.", aclLog),
+            row(
+                "SAVE", 2, flags.union(.managesUsers), "", "Overwrites this node's aclfile with its current users.",
+                complexity: "O(N) for N rules in total.",
                 aclSave),
             row(
-                "SETUSER", -3, edits, "username [rule [rule ...]]", "Creates and modifies an ACL user and its rules.",
+                "SETUSER", -3, edits, "username [rule [rule ...]]",
+                "Applies rules to a new or existing user: on all nodes, unless this node has an aclfile.",
+                complexity: "O(N) for N stored rules.",
                 aclSetUser),
-            row("USERS", 2, flags, "", "Lists all ACL users.", aclUsers),
+            row(
+                "USERS", 2, flags, "", "Names the users that this node knows.", complexity: "O(N) for N users.",
+                aclUsers),
             row(
                 "WHOAMI", 2, [.noScript, .loading, .stale], "",
-                "Returns the authenticated username of the current connection.", aclWhoAmI),
+                "Names the user that this connection is logged in as.", aclWhoAmI),
         ])
 ]
 
@@ -212,30 +232,31 @@ private func aclSave(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func aclHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
-        "CAT [<category>]",
-        "    List all commands that belong to <category>, or all command categories",
-        "    when no category is specified.",
-        "DELUSER <username> [<username> ...]",
-        "    Delete users, and close their connections.",
-        "DRYRUN <username> <command> [<arg> ...]",
-        "    Tell whether the user may run the command.",
-        "GENPASS [<bits>]",
-        "    Make a random password, of 256 bits by default.",
-        "GETUSER <username>",
-        "    Get the user's details.",
+        "CAT [category]",
+        "    Names the command categories that rules can refer to, or the commands in one of them.",
+        "DELUSER username [username ...]",
+        "    Removes users and disconnects their clients. The default user cannot be removed.",
+        "DRYRUN username command [arg ...]",
+        "    Checks a command line against a user's permissions, without running it.",
+        "GENPASS [bits]",
+        "    Replies with random bits in hexadecimal: 256 by default, at most 4096.",
+        "GETUSER username",
+        "    Shows one user's flags, password hashes, and permitted commands, keys and channels.",
         "LIST",
-        "    Show users details in config file format.",
+        "    Shows every user as one line of rules, in the syntax of SETUSER.",
         "LOAD",
-        "    Read the users from aclfile again.",
-        "LOG [<count> | RESET]",
-        "    Show or forget what this node has refused.",
+        "    Replaces this node's users with those in its aclfile.",
+        "LOG [count | RESET]",
+        "    Shows the latest denied commands and failed logins on this node, 10 by default.",
+        "    RESET clears the record.",
         "SAVE",
-        "    Write the users to aclfile.",
-        "SETUSER <username> <rule> [<rule> ...]",
-        "    Make or change a user: on all nodes, unless this one has an aclfile.",
+        "    Overwrites this node's aclfile with its current users.",
+        "SETUSER username [rule ...]",
+        "    Applies rules to a new or existing user, for example: on >password ~cache:* +@read",
+        "    SETUSER and DELUSER take effect on all nodes, unless this node has an aclfile.",
         "USERS",
-        "    List all the registered usernames.",
+        "    Names the users that this node knows.",
         "WHOAMI",
-        "    Return the current connection username.",
+        "    Names the user that this connection is logged in as.",
     ])
 }

@@ -8,28 +8,35 @@ private let handshakeFlags: CommandFlags = [.noScript, .loading, .stale, .fast, 
 let connectionCommands: [Command] = [
     Command(
         name: "AUTH", arity: -2, flags: handshakeFlags, arguments: "[username] password",
-        summary: "Authenticates the connection.", since: "1.0.0", group: "connection",
-        complexity: "O(N) where N is the number of passwords defined for the user", handler: authenticate),
+        summary: "Logs this connection in as an ACL user, or as the default user if only a password is given.",
+        since: "1.0.0", group: "connection",
+        complexity: "O(N) for a user with N passwords.", handler: authenticate),
     Command(
         name: "ECHO", arity: 2, flags: [.loading, .stale, .fast], arguments: "message",
-        summary: "Returns the given string.", since: "1.0.0", group: "connection", handler: echo),
+        summary: "Replies with its argument, unchanged.", since: "1.0.0", group: "connection", handler: echo),
     Command(
         name: "HELLO", arity: -1, flags: handshakeFlags,
         arguments: "[protover [AUTH username password] [SETNAME clientname]]",
-        summary: "Handshakes with the server.", since: "6.0.0", group: "connection", handler: hello),
+        summary: "Selects RESP2 or RESP3 and describes the server. Can also log in and name the connection.",
+        since: "6.0.0", group: "connection", handler: hello),
     Command(
         name: "PING", arity: -1, flags: [.fast], arguments: "[message]",
-        summary: "Returns the server's liveliness response.", since: "1.0.0", group: "connection",
+        summary: "Replies PONG, or with its argument, to show that the connection works.", since: "1.0.0",
+        group: "connection",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: ping),
     Command(
-        name: "QUIT", arity: -1, flags: handshakeFlags.union(.notQueued), summary: "Closes the connection.",
+        name: "QUIT", arity: -1, flags: handshakeFlags.union(.notQueued),
+        summary: "Replies OK, then disconnects the client.",
         since: "1.0.0", group: "connection", handler: quit),
     Command(
-        name: "RESET", arity: 1, flags: handshakeFlags.union(.notQueued), summary: "Resets the connection.",
+        name: "RESET", arity: 1, flags: handshakeFlags.union(.notQueued),
+        summary:
+            "Puts this connection back in its initial state: RESP2, database 0, the default user, and no transaction, subscription or tracking.",
         since: "6.2.0", group: "connection", handler: reset),
     Command(
         name: "SELECT", arity: 2, flags: [.loading, .stale, .fast], arguments: "index",
-        summary: "Changes the selected database.", since: "1.0.0", group: "connection", handler: select),
+        summary: "Chooses the numbered database that this connection's later commands use.", since: "1.0.0",
+        group: "connection", handler: select),
 ]
 
 @Sendable

@@ -11,20 +11,22 @@ private let flags: CommandFlags = [.admin, .loading, .walks]
 let a2Commands: [Command] = [
     Command(
         name: "A2.EXPORT", arity: 2, flags: flags.union(.readsAllKeys), arguments: "partition",
-        summary: "Returns the whole state of a partition, as a snapshot keeps it.", since: "0.1.0", group: "a2",
-        complexity: "O(N) where N is the number of keys in the partition",
-        conflict: "joined with any other state of the partition, nothing of either is lost", handler: export),
+        summary: "Exports one partition, including its replication metadata, in the snapshot format.", since: "0.1.0",
+        group: "a2",
+        complexity: "O(N) for N keys and elements in the partition.",
+        conflict: "merging it with another export of the partition loses no write of either", handler: export),
     Command(
         name: "A2.META", arity: -2, flags: [.readOnly, .admin], keys: [.one("RO", at: 1)], arguments: "key [element]",
         summary:
-            "Returns what is remembered of a key, or of a field, a member or a list's index: type, stamp, per-replica parts, deadline and size.",
-        since: "0.1.0", group: "a2", conflict: "shows the parts that concurrent writes left side by side",
+            "Shows the replication metadata of a key, field, member or list index: type, timestamp, writing replica, concurrent values, expiration time and size.",
+        since: "0.1.0", group: "a2", conflict: "shows every concurrent value that has not been compacted yet",
         handler: meta),
     Command(
         name: "A2.VERSIONS", arity: -1, flags: flags, arguments: "[partition]",
-        summary: "Returns the latest stamp of each replica that this node has applied, by partition.",
-        since: "0.1.0", group: "a2", complexity: "O(P) where P is the number of partitions",
-        conflict: "equal on every node that has seen the same writes", handler: versions),
+        summary:
+            "Shows the version vector of one partition or of all: the latest timestamp that this node has applied from each replica.",
+        since: "0.1.0", group: "a2", complexity: "O(R) per partition, for R replicas.",
+        conflict: "equal on all nodes that have applied the same writes", handler: versions),
 ]
 
 extension Arguments {

@@ -5,42 +5,64 @@ import RESP
 
 let clusterCommands: [Command] = [
     Command(
-        name: "CLUSTER", arity: -2, summary: "A container for Redis Cluster commands.", since: "3.0.0",
-        group: "cluster", complexity: "Depends on subcommand.",
+        name: "CLUSTER", arity: -2,
+        summary:
+            "Groups the subcommands that let Redis Cluster clients spread their load over a region. Every node serves every key.",
+        since: "3.0.0",
+        group: "cluster", complexity: "See each subcommand.",
         subcommands: [
-            row("COUNTKEYSINSLOT", .walks, 3, "slot", "Returns the number of keys in a hash slot.", keysInSlot),
-            row("GETKEYSINSLOT", .walks, 4, "slot count", "Returns the key names in a hash slot.", keysInSlot),
-            row("HELP", [], 2, "", "Returns helpful text about the different subcommands.") { $0.replyHelpFromRows() },
-            row("INFO", [], 2, "", "Returns information about the state of a node.", information),
-            row("KEYSLOT", [], 3, "key", "Returns the hash slot for a key.") {
+            row(
+                "COUNTKEYSINSLOT", .walks, 3, "slot", "Counts the keys of the selected database that hash to a slot.",
+                complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", keysInSlot),
+            row(
+                "GETKEYSINSLOT", .walks, 4, "slot count",
+                "Lists up to count keys of the selected database that hash to a slot.",
+                complexity: "O(N) for N keys in the slot's partition, which has 64 slots.", keysInSlot),
+            row("HELP", [], 2, "", "Lists the subcommands with their arguments.") { $0.replyHelpFromRows() },
+            row(
+                "INFO", [], 2, "", "Reports a healthy cluster made of the reachable nodes in this region.", information),
+            row("KEYSLOT", [], 3, "key", "Computes which of the 16,384 slots a key belongs to, honoring {hash tags}.") {
                 $0.reply.integer(Slots.slot(of: $0.arguments[2]))
             },
-            row("LINKS", [], 2, "", "Refused: A2.PEERS shows the links.", refuse),
-            row("MEET", .admin, -4, "ip port [cluster-bus-port]", "Refused: a node joins with --peer.", refuse),
-            row("MYID", [], 2, "", "Returns the ID of a node.", ownID),
-            row("MYSHARDID", [], 2, "", "Returns the shard ID of a node.", ownID),
-            row("NODES", [], 2, "", "Returns the cluster configuration for a node.", nodes),
-            row("REPLICAS", .admin, 3, "node-id", "Returns no nodes: each is a master.") { $0.reply.array(0) },
-            row("RESET", [.admin, .noScript], -2, "[HARD | SOFT]", "Refused: a node leaves with A2.LEAVE.", refuse),
-            row("SHARDS", [], 2, "", "Returns the mapping of cluster slots to shards.", shards),
-            row("SLOTS", [], 2, "", "Returns the mapping of cluster slots to nodes.", slots),
+            row("LINKS", [], 2, "", "Always fails. Use A2.PEERS to see the links.", refuse),
+            row(
+                "MEET", .admin, -4, "ip port [cluster-bus-port]",
+                "Always fails. Start a node with --peer to join it to a cluster.", refuse),
+            row(
+                "MYID", [], 2, "", "Replies with the 40 hexadecimal digits that identify this node in CLUSTER NODES.",
+                ownID),
+            row("MYSHARDID", [], 2, "", "Replies like MYID, because each node is a shard of its own.", ownID),
+            row(
+                "NODES", [], 2, "",
+                "Describes each reachable node in this region on one line, with its address and slots.", nodes),
+            row("REPLICAS", .admin, 3, "node-id", "Always replies with an empty list, because every node is a master.")
+            { $0.reply.array(0) },
+            row(
+                "RESET", [.admin, .noScript], -2, "[HARD | SOFT]",
+                "Always fails. Use A2.LEAVE to remove this node from its cluster.", refuse),
+            row(
+                "SHARDS", [], 2, "",
+                "Describes each reachable node in this region as a shard, with its address and slots.", shards),
+            row(
+                "SLOTS", [], 2, "",
+                "Lists slot ranges, each with the node in this region that clients should prefer for it.", slots),
         ]),
     mode("READONLY"), mode("READWRITE"),
 ]
 
 private func row(
     _ name: StaticString, _ flags: CommandFlags, _ arity: Int, _ arguments: StaticString, _ summary: StaticString,
-    _ handler: @escaping Handler
+    complexity: StaticString = "O(1)", _ handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: flags.union(.stale), arguments: arguments, summary: summary, since: "3.0.0",
-        group: "cluster", handler: handler)
+        group: "cluster", complexity: complexity, handler: handler)
 }
 
 private func mode(_ name: StaticString) -> Command {
     Command(
         name: name, arity: 1, flags: [.loading, .stale, .fast],
-        summary: "Changes nothing: every node reads and writes every key.",
+        summary: "Has no effect, because every node serves reads and writes for every key.",
         since: "3.0.0", group: "cluster", categories: "@connection"
     ) { $0.reply.ok() }
 }

@@ -8,9 +8,10 @@ let digestCommands: [Command] = [
     Command(
         name: "A2.DIGEST", arity: -1, flags: [.admin, .loading, .walks, .readsAllKeys],
         arguments: "[PARTITIONS | partition [BUCKETS | bucket]] [WITHVERSIONS] [KEYS]",
-        summary: "Returns a fingerprint of all keys, values and deadlines; nodes with the same data return the same.",
-        since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of keys looked at",
-        conflict: "equal on every node that has seen the same writes", handler: digest)
+        summary:
+            "Computes a checksum of the keys, values and expiration times in all data, one partition or one bucket. Nodes with equal data have equal checksums.",
+        since: "0.1.0", group: "a2", complexity: "O(N) for N keys and elements in the partitions covered.",
+        conflict: "equal on all nodes that have applied the same writes", handler: digest)
 ]
 
 /// The keys that are looked at, and what of them has a digest of its own in the reply. A bucket is one of a partition's

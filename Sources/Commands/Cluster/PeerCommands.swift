@@ -12,43 +12,47 @@ let peerCommands: [Command] = [
     Command(
         name: "A2.EXPEL", arity: -2, flags: steeringFlags, arguments: "node-id [FORCE] [DEAD]",
         summary:
-            "Ends the membership of a node that will not come back; FORCE does not wait for the other members. DEAD says that it is off, which frees its share of quotas at once.",
+            "Permanently removes a node from the cluster. Do not expel a node that will return. FORCE does not wait for the other members; DEAD declares the node stopped, which releases its quota shares at once.",
         since: "0.1.0", group: "a2",
-        conflict: "two regions that expel one node agree; its writes that no other member has are lost",
+        conflict: "expelling a node twice is harmless; its writes that reached no other member are lost",
         handler: expel),
     Command(
         name: "A2.LEAVE", arity: 1, flags: steeringFlags,
-        summary: "Ends this node's own membership for good, once the others have what it wrote.", since: "0.1.0",
-        group: "a2", conflict: "what this node wrote before stays on the others", handler: leave),
+        summary: "Permanently removes this node from the cluster, after the other members have received its writes.",
+        since: "0.1.0",
+        group: "a2", conflict: "the other nodes keep this node's earlier writes", handler: leave),
     Command(
         name: "A2.LINK", arity: -3, flags: steeringFlags.union(.protected),
         arguments: "node-id <UP | DOWN | DELAY milliseconds>",
-        summary: "Cuts the links with a node, restores them, or delays what comes over them; for tests.",
-        since: "0.1.0", group: "a2", conflict: "steers this node's side of the links alone", handler: link),
+        summary: "Takes the links to a peer down, brings them up, or delays their incoming messages. Meant for tests.",
+        since: "0.1.0", group: "a2", conflict: "affects only this node's end of the links", handler: link),
     Command(
         name: "A2.PEERS", arity: 1, flags: [.admin, .loading, .stale, .fast],
-        summary: "Returns the other nodes of the cluster: who they are, how their links do and what waits for them.",
-        since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of nodes",
+        summary: "Shows each peer's identity, membership, link state, replication lag and unacknowledged writes.",
+        since: "0.1.0", group: "a2", complexity: "O(N) for N peers.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: peers),
     Command(
         name: "A2.SYNC", arity: -1, flags: steeringFlags, arguments: "[node-id]",
-        summary: "Compares all data with one node or with all of them now, and repairs what differs.",
-        since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of keys changed since the last time",
-        conflict: "of a key that differs the later write stays, on both sides", handler: sync),
+        summary: "Starts anti-entropy with one peer or with all: compares checksums and repairs the keys that differ.",
+        since: "0.1.0", group: "a2",
+        complexity:
+            "O(1) for the reply. The comparison runs in the background, in O(N) for N keys and elements in the partitions that changed since the last one.",
+        conflict: "if a key differs, both nodes keep the later write", handler: sync),
     Command(
-        name: "A2.DEBUG", arity: -2, flags: .protected, summary: "A container for debugging commands of a2's own.",
-        since: "0.1.0", group: "a2", complexity: "Depends on subcommand.",
+        name: "A2.DEBUG", arity: -2, flags: .protected,
+        summary: "Groups the subcommands that inject faults, for tests.",
+        since: "0.1.0", group: "a2", complexity: "See each subcommand.",
         subcommands: [
             Command(
                 name: "CORRUPT", arity: 3, flags: [.admin, .noScript, .protected],
                 keys: [.one("RW UPDATE", at: 2)], arguments: "key",
-                summary: "Changes a value behind replication's back, so that a repair has something to find.",
+                summary: "Alters a value on this node without replicating the change, to test anti-entropy.",
                 since: "0.1.0", group: "a2",
-                conflict: "changes this node alone, until a comparison makes it and its peers equal again",
+                conflict: "affects only this node, until anti-entropy makes the nodes equal again",
                 handler: corrupt),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Returns helpful text about the different subcommands.", since: "0.1.0", group: "a2",
+                summary: "Lists the subcommands with their arguments.", since: "0.1.0", group: "a2",
                 handler: debugHelp),
         ]),
 ]
@@ -214,8 +218,8 @@ private func corrupt(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func debugHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
-        "CORRUPT <key>",
-        "    Change the value of <key> on this node alone and tell no peer. The next comparison",
-        "    with a peer finds it: A2.SYNC asks for one.",
+        "CORRUPT key",
+        "    Alters the key's value on this node without replicating the change.",
+        "    The next round of anti-entropy finds the difference; A2.SYNC starts one.",
     ])
 }

@@ -6,15 +6,25 @@ import Engine
 import RESP
 
 let elementScanCommands: [Command] = [
-    row("SSCAN", "Iterates over members of a set.", group: "set") { (call) throws(CommandError) in try scan(&call, .set)
+    row(
+        "SSCAN",
+        "Reads the next batch of a set and a cursor to continue from. A member that is present throughout the scan appears exactly once.",
+        group: "set"
+    ) { (call) throws(CommandError) in try scan(&call, .set)
     },
     row(
-        "HSCAN", "Iterates over fields and values of a hash.", group: "hash",
+        "HSCAN",
+        "Reads the next batch of a hash and a cursor to continue from. A field that is present throughout the scan appears exactly once.",
+        group: "hash",
         arguments: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]"
     ) {
         (call) throws(CommandError) in try scan(&call, .hash)
     },
-    row("ZSCAN", "Iterates over members and scores of a sorted set.", group: "sorted-set") {
+    row(
+        "ZSCAN",
+        "Reads the next batch of a sorted set, in no particular order, and a cursor to continue from. A member that is present throughout the scan appears exactly once.",
+        group: "sorted-set"
+    ) {
         (call) throws(CommandError) in try scan(&call, .sortedSet)
     },
 ]
@@ -27,7 +37,7 @@ private func row(
         name: name, arity: -3, flags: [.readOnly], keys: [.one("RO ACCESS")],
         arguments: arguments, summary: summary, since: "2.8.0", group: group,
         complexity:
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.",
+            "O(COUNT) per call. A collection of up to 128 elements is returned in one call.",
         tips: "nondeterministic_output", handler: handler)
 }
 

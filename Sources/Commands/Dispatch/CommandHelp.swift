@@ -10,7 +10,7 @@ extension Invocation {
         "\(name) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:".withBytes { reply.simple($0) }
         for line in lines { reply.simple(line) }
         reply.simple("HELP")
-        reply.simple("    Prints this help.")
+        reply.simple("    Lists the subcommands with their arguments.")
     }
 }
 

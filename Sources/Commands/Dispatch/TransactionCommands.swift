@@ -5,25 +5,30 @@ import RESP
 let transactionCommands: [Command] = [
     Command(
         name: "MULTI", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued],
-        summary: "Starts a transaction.", since: "1.2.0", group: "transactions", handler: multi),
+        summary: "Begins queuing this connection's commands, until EXEC runs them or DISCARD drops them.",
+        since: "1.2.0", group: "transactions", handler: multi),
     Command(
         name: "EXEC", arity: 1, flags: [.noScript, .loading, .stale, .skipSlowLog, .notQueued],
-        summary: "Executes all commands in a transaction.", since: "1.2.0", group: "transactions",
-        complexity: "Depends on commands in the transaction",
+        summary:
+            "Runs the queued commands atomically on this node and replies with their results. Runs none and replies null if a watched key has changed.",
+        since: "1.2.0", group: "transactions",
+        complexity: "The sum of the queued commands.",
         conflict: "atomic for every local observer; a peer applies each partition's part at once", handler: exec),
     Command(
         name: "DISCARD", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued],
-        summary: "Discards a transaction.", since: "2.0.0", group: "transactions",
-        complexity: "O(N), when N is the number of queued commands", handler: discard),
+        summary: "Drops the queued commands, leaves MULTI, and clears the watched keys.", since: "2.0.0",
+        group: "transactions",
+        complexity: "O(N) for N queued commands and watched keys.", handler: discard),
     Command(
         name: "WATCH", arity: -2, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued],
         keys: [KeySpec(1, -1, "RO")], arguments: "key [key ...]",
-        summary: "Monitors changes to keys to determine the execution of a transaction.", since: "2.2.0",
-        group: "transactions", complexity: "O(1) for every key.",
+        summary: "Makes the next EXEC fail if any of these keys changes on this node before it runs.", since: "2.2.0",
+        group: "transactions", complexity: "O(1) per key.",
         conflict: "also fails when a write of another region arrived", handler: watch),
     Command(
         name: "UNWATCH", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy],
-        summary: "Forgets about watched keys of a transaction.", since: "2.2.0", group: "transactions",
+        summary: "Cancels every WATCH of this connection.", since: "2.2.0", group: "transactions",
+        complexity: "O(N) for N watched keys.",
         handler: unwatch),
 ]
 

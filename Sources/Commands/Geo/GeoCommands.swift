@@ -8,25 +8,26 @@ let geoCommands: [Command] = [
     Command(
         name: "GEOADD", arity: -5, flags: [.write, .denyOutOfMemory], keys: [.one("RW UPDATE")],
         arguments: "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]",
-        summary: "Adds one or more members to a geospatial index. The key is created if it doesn't exist.",
+        summary: "Stores named locations in a sorted set, encoding each pair of coordinates as a 52-bit score.",
         since: "3.2.0", group: "geo",
-        complexity: "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
+        complexity: "O(log N) per location, for a sorted set of N members.",
         conflict: "of two places of a member the later wins; an addition wins over a removal", handler: add),
     Command(
         name: "GEOPOS", arity: -2, flags: [.readOnly], keys: [.one("RO ACCESS")],
         arguments: "key [member [member ...]]",
-        summary: "Returns the longitude and latitude of members from a geospatial index.", since: "3.2.0",
-        group: "geo", complexity: "O(1) for each member requested.", handler: positions),
+        summary: "Decodes the coordinates of stored locations. A missing member yields null.", since: "3.2.0",
+        group: "geo", complexity: "O(1) per member.", handler: positions),
     Command(
         name: "GEODIST", arity: -4, flags: [.readOnly], keys: [.one("RO ACCESS")],
         arguments: "key member1 member2 [M | KM | FT | MI]",
-        summary: "Returns the distance between two members of a geospatial index.", since: "3.2.0", group: "geo",
+        summary: "Measures the great-circle distance from one stored location to another, in meters by default.",
+        since: "3.2.0", group: "geo",
         handler: distance),
     Command(
         name: "GEOHASH", arity: -2, flags: [.readOnly], keys: [.one("RO ACCESS")],
         arguments: "key [member [member ...]]",
-        summary: "Returns members from a geospatial index as geohash strings.", since: "3.2.0", group: "geo",
-        complexity: "O(1) for each member requested.", handler: hashes),
+        summary: "Encodes stored locations as standard geohashes of 11 characters.", since: "3.2.0", group: "geo",
+        complexity: "O(1) per member.", handler: hashes),
 ]
 
 extension Arguments {

@@ -5,16 +5,18 @@ import Engine
 import RESP
 
 private let searchComplexity: StaticString =
-    "O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the shape provided as the filter and M is the number of items inside the shape"
+    "O(log N + C) to check the C of N locations in the grid cells that cover the area, plus O(M log M) to sort M matches."
 private let radiusComplexity: StaticString =
-    "O(N+log(M)) where N is the number of elements inside the bounding box of the circular area delimited by center and radius and M is the number of items inside the index."
+    "O(log N + C) to check the C of N locations in the grid cells that cover the circle, plus O(M log M) to sort M matches."
 
 let geoSearchCommands: [Command] = [
     Command(
         name: "GEOSEARCH", arity: -7, flags: .readOnly, keys: [.one("RO ACCESS")],
         arguments:
             "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI>> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
-        summary: "Queries a geospatial index for members inside an area of a box or a circle.", since: "6.2.0",
+        summary:
+            "Finds the stored locations within a radius or rectangle, centered on a member or on given coordinates.",
+        since: "6.2.0",
         group: "geo", complexity: searchComplexity,
         handler: { (call) throws(CommandError) in try search(&call, .search) }),
     Command(
@@ -23,7 +25,7 @@ let geoSearchCommands: [Command] = [
         arguments:
             "destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI>> [ASC | DESC] [COUNT count [ANY]] [STOREDIST]",
         summary:
-            "Queries a geospatial index for members inside an area of a box or a circle, optionally stores the result.",
+            "Replaces the destination with the locations that GEOSEARCH would find. With STOREDIST, their scores are the distances.",
         since: "6.2.0", group: "geo", complexity: searchComplexity, conflict: storeConflict,
         handler: { (call) throws(CommandError) in try search(&call, .searchAndStore) }),
     Command(
@@ -31,14 +33,14 @@ let geoSearchCommands: [Command] = [
         arguments:
             "key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]",
         summary:
-            "Queries a geospatial index for members within a distance from a coordinate, optionally stores the result.",
+            "Works like GEOSEARCH with FROMLONLAT and BYRADIUS. STORE or STOREDIST writes the matches to a key.",
         since: "3.2.0", group: "geo", complexity: radiusComplexity, conflict: storeConflict,
         handler: { (call) throws(CommandError) in try search(&call, .radius(stores: true)) }),
     Command(
         name: "GEORADIUS_RO", arity: -6, flags: .readOnly, keys: [.one("RO ACCESS")],
         arguments:
             "key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]",
-        summary: "Returns members from a geospatial index that are within a distance from a coordinate.",
+        summary: "Works like GEORADIUS without STORE and STOREDIST, and therefore counts as a read.",
         since: "3.2.10", group: "geo", complexity: radiusComplexity,
         handler: { (call) throws(CommandError) in try search(&call, .radius(stores: false)) }),
     Command(
@@ -47,14 +49,14 @@ let geoSearchCommands: [Command] = [
         arguments:
             "key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]",
         summary:
-            "Queries a geospatial index for members within a distance from a member, optionally stores the result.",
+            "Works like GEOSEARCH with FROMMEMBER and BYRADIUS. STORE or STOREDIST writes the matches to a key.",
         since: "3.2.0", group: "geo", complexity: radiusComplexity, conflict: storeConflict,
         handler: { (call) throws(CommandError) in try search(&call, .radiusByMember(stores: true)) }),
     Command(
         name: "GEORADIUSBYMEMBER_RO", arity: -5, flags: .readOnly, keys: [.one("RO ACCESS")],
         arguments:
             "key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]",
-        summary: "Returns members from a geospatial index that are within a distance from a member.",
+        summary: "Works like GEORADIUSBYMEMBER without STORE and STOREDIST, and therefore counts as a read.",
         since: "3.2.10", group: "geo", complexity: radiusComplexity,
         handler: { (call) throws(CommandError) in try search(&call, .radiusByMember(stores: false)) }),
 ]

@@ -10,57 +10,69 @@ private let conflict: StaticString =
 let fieldExpiryCommands: [Command] = [
     expiryRow(
         "HEXPIRE", "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
-        "Set expiry for hash field using relative time to expire (seconds)"
+        "Gives hash fields a TTL in seconds. Replies with a status code for each field."
     ) { (call) throws(CommandError) in try expire(&call, .seconds) },
     expiryRow(
         "HPEXPIRE", "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
-        "Set expiry for hash field using relative time to expire (milliseconds)"
+        "Gives hash fields a TTL in milliseconds. Replies with a status code for each field."
     ) { (call) throws(CommandError) in try expire(&call, .milliseconds) },
     expiryRow(
         "HEXPIREAT", "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
-        "Set expiry for hash field using an absolute Unix timestamp (seconds)"
+        "Makes hash fields expire at a Unix time in seconds. A time in the past deletes them."
     ) { (call) throws(CommandError) in try expire(&call, .unixSeconds) },
     expiryRow(
         "HPEXPIREAT", "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
-        "Set expiry for hash field using an absolute Unix timestamp (milliseconds)"
+        "Makes hash fields expire at a Unix time in milliseconds. A time in the past deletes them."
     ) { (call) throws(CommandError) in try expire(&call, .unixMilliseconds) },
-    deadlineRow("HTTL", "Returns the TTL in seconds of a hash field.") { (call) throws(CommandError) in
+    deadlineRow(
+        "HTTL", "Reports the seconds that each named hash field has left: -1 without a TTL, -2 for a missing field."
+    ) { (call) throws(CommandError) in
         try replyDeadlines(&call, .seconds)
     },
-    deadlineRow("HPTTL", "Returns the TTL in milliseconds of a hash field.") { (call) throws(CommandError) in
+    deadlineRow(
+        "HPTTL",
+        "Reports the milliseconds that each named hash field has left: -1 without a TTL, -2 for a missing field."
+    ) { (call) throws(CommandError) in
         try replyDeadlines(&call, .milliseconds)
     },
-    deadlineRow("HEXPIRETIME", "Returns the expiration time of a hash field as a Unix timestamp, in seconds.") {
+    deadlineRow(
+        "HEXPIRETIME",
+        "Reports when each named hash field expires, in Unix seconds: -1 without a TTL, -2 for a missing field."
+    ) {
         (call) throws(CommandError) in try replyDeadlines(&call, .unixSeconds)
     },
-    deadlineRow("HPEXPIRETIME", "Returns the expiration time of a hash field as a Unix timestamp, in msec.") {
+    deadlineRow(
+        "HPEXPIRETIME",
+        "Reports when each named hash field expires, in Unix milliseconds: -1 without a TTL, -2 for a missing field."
+    ) {
         (call) throws(CommandError) in try replyDeadlines(&call, .unixMilliseconds)
     },
     Command(
         name: "HPERSIST", arity: -5, flags: [.write, .fast], keys: [.one("RW UPDATE")],
         arguments: "key FIELDS numfields field [field ...]",
-        summary: "Removes the expiration time for each specified field",
-        since: "7.4.0", group: "hash", complexity: "O(N) where N is the number of specified fields",
+        summary: "Clears the TTL of hash fields, so that they no longer expire.",
+        since: "7.4.0", group: "hash", complexity: "O(log N) per field, if N fields of the hash have a TTL.",
         conflict: "wins over every deadline set concurrently", handler: persist),
     Command(
         name: "HGETDEL", arity: -5, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")],
         arguments: "key FIELDS numfields field [field ...]",
-        summary: "Returns the value of a field and deletes it from the hash.", since: "8.0.0", group: "hash",
-        complexity: "O(N) where N is the number of specified fields",
+        summary: "Reads hash fields and deletes them in one step. A missing field yields null.", since: "8.0.0",
+        group: "hash",
+        complexity: "O(1) per field.",
         conflict: "two regions may get the same value; a field written elsewhere at the same time stays", handler: take),
     Command(
         name: "HGETEX", arity: -5, flags: [.write, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments:
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]",
-        summary: "Get the value of one or more fields of a given hash key, and optionally set their expiration.",
-        since: "8.0.0", group: "hash", complexity: "O(N) where N is the number of specified fields",
+        summary: "Reads hash fields, and sets or clears their TTL in the same step.",
+        since: "8.0.0", group: "hash", complexity: "O(log N) per field, if N fields of the hash have a TTL.",
         conflict: conflict, handler: getAndExpire),
     Command(
         name: "HSETEX", arity: -6, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW UPDATE")],
         arguments:
             "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
-        summary: "Set the value of one or more fields of a given hash key, and optionally set their expiration.",
-        since: "8.0.0", group: "hash", complexity: "O(N) where N is the number of fields being set.",
+        summary: "Stores hash fields together with a TTL. FNX requires that none of them exists, FXX that all do.",
+        since: "8.0.0", group: "hash", complexity: "O(log N) per field, if N fields of the hash have a TTL.",
         conflict: "of one field the later value wins, with its deadline; conditions look at this node",
         handler: setAndExpire),
 ]
@@ -70,7 +82,8 @@ private func expiryRow(
 ) -> Command {
     Command(
         name: name, arity: -6, flags: [.write, .fast], keys: [.one("RW UPDATE")], arguments: arguments,
-        summary: summary, since: "7.4.0", group: "hash", complexity: "O(N) where N is the number of specified fields",
+        summary: summary, since: "7.4.0", group: "hash",
+        complexity: "O(log N) per field, if N fields of the hash have a TTL.",
         conflict: conflict, handler: handler)
 }
 
@@ -78,7 +91,7 @@ private func deadlineRow(_ name: StaticString, _ summary: StaticString, handler:
     Command(
         name: name, arity: -5, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
         arguments: "key FIELDS numfields field [field ...]", summary: summary, since: "7.4.0", group: "hash",
-        complexity: "O(N) where N is the number of specified fields", tips: "nondeterministic_output", handler: handler)
+        complexity: "O(1) per field.", tips: "nondeterministic_output", handler: handler)
 }
 
 /// How a time is given.

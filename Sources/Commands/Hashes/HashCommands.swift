@@ -13,50 +13,57 @@ let hashCommands: [Command] = [
     Command(
         name: "HSET", arity: -4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW UPDATE")],
         arguments: "key field value [field value ...]",
-        summary: "Creates or modifies the value of a field in a hash.", since: "2.0.0", group: "hash",
+        summary:
+            "Stores field-value pairs in a hash, clearing those fields' TTLs, and replies with how many fields were new.",
+        since: "2.0.0", group: "hash",
         complexity:
-            "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the command is called with multiple field/value pairs.",
+            "O(1) per field.",
         conflict: setConflict, handler: { (call) throws(CommandError) in call.reply.integer(try set(&call)) }),
     Command(
         name: "HMSET", arity: -4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW UPDATE")],
-        arguments: "key field value [field value ...]", summary: "Sets the values of multiple fields.", since: "2.0.0",
-        group: "hash", complexity: "O(N) where N is the number of fields being set.", conflict: setConflict,
+        arguments: "key field value [field value ...]", summary: "Works like HSET, but replies OK instead of a count.",
+        since: "2.0.0",
+        group: "hash", complexity: "O(1) per field.", conflict: setConflict,
         handler: { (call) throws(CommandError) in
             _ = try set(&call)
             call.reply.ok()
         }),
     Command(
         name: "HSETNX", arity: 4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW INSERT")],
-        arguments: "key field value", summary: "Sets the value of a field in a hash only when the field doesn't exist.",
+        arguments: "key field value",
+        summary: "Stores a hash field if it is missing on this node. Replies 1 if it was stored, otherwise 0.",
         since: "2.0.0", group: "hash", conflict: "both regions may see 1; the later value stays", handler: setIfAbsent),
     Command(
         name: "HGET", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key field",
-        summary: "Returns the value of a field in a hash.", since: "2.0.0", group: "hash", handler: get),
+        summary: "Reads one field of a hash. Replies null if the field or the key is missing.", since: "2.0.0",
+        group: "hash", handler: get),
     Command(
         name: "HMGET", arity: -3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
-        arguments: "key field [field ...]", summary: "Returns the values of all fields in a hash.", since: "2.0.0",
-        group: "hash", complexity: "O(N) where N is the number of fields being requested.", handler: getSeveral),
+        arguments: "key field [field ...]",
+        summary: "Reads the named fields of a hash, in the order given. A missing field yields null.", since: "2.0.0",
+        group: "hash", complexity: "O(1) per field.", handler: getSeveral),
     Command(
         name: "HDEL", arity: -3, flags: [.write, .fast], keys: [.one("RW DELETE")], arguments: "key field [field ...]",
         summary:
-            "Deletes one or more fields and their values from a hash. Deletes the hash if no fields remain.",
-        since: "2.0.0", group: "hash", complexity: "O(N) where N is the number of fields to be removed.",
+            "Takes fields out of a hash and replies with how many were present. An empty hash ceases to exist.",
+        since: "2.0.0", group: "hash", complexity: "O(1) per field.",
         conflict: "removes what it had seen; a field written elsewhere at the same time stays", handler: delete),
     Command(
         name: "HEXISTS", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key field",
-        summary: "Determines whether a field exists in a hash.", since: "2.0.0", group: "hash", handler: exists),
+        summary: "Replies 1 if a hash contains the field, otherwise 0.", since: "2.0.0", group: "hash", handler: exists),
     Command(
         name: "HLEN", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
-        summary: "Returns the number of fields in a hash.", since: "2.0.0", group: "hash",
+        summary: "Reports how many fields a hash has, not counting expired ones.", since: "2.0.0", group: "hash",
         handler: { (call) throws(CommandError) in call.reply.integer(try call.collection(1, .hash)?.count ?? 0) }),
     Command(
         name: "HSTRLEN", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key field",
-        summary: "Returns the length of the value of a field.", since: "3.2.0", group: "hash", handler: length),
+        summary: "Reports the size of a hash field's value in bytes, or 0 for a missing field.", since: "3.2.0",
+        group: "hash", handler: length),
     Command(
         name: "HINCRBY", arity: 4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key field increment",
         summary:
-            "Increments the integer value of a field in a hash by a number. Uses 0 as initial value if the field doesn't exist.",
+            "Adds a signed amount to the 64-bit counter in a hash field and replies with the result. A missing field counts as 0.",
         since: "2.0.0", group: "hash",
         conflict: "increments add up; a concurrent HSET or HDEL takes away only those it had seen",
         handler: increment),
@@ -64,7 +71,7 @@ let hashCommands: [Command] = [
         name: "HINCRBYFLOAT", arity: 4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key field increment",
         summary:
-            "Increments the floating point value of a field by a number. Uses 0 as initial value if the field doesn't exist.",
+            "Adds a decimal amount to the number in a hash field and replies with the result. A missing field counts as 0.",
         since: "2.6.0", group: "hash",
         conflict: "increments add up; a concurrent HSET or HDEL takes away only those it had seen",
         handler: incrementFloat),

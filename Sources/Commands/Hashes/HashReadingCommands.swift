@@ -5,19 +5,24 @@ import Engine
 import RESP
 
 let hashReadingCommands: [Command] = [
-    row("HGETALL", "Returns all fields and values in a hash.", "O(N) where N is the size of the hash.") {
+    row("HGETALL", "Reads a whole hash as field-value pairs, in no particular order.", "O(N) for a hash of N fields.") {
         (call) throws(CommandError) in try reply(&call, [.names, .values])
     },
-    row("HKEYS", "Returns all fields in a hash.", "O(N) where N is the size of the hash.") {
+    row("HKEYS", "Lists the field names of a hash, in no particular order.", "O(N) for a hash of N fields.") {
         (call) throws(CommandError) in try reply(&call, .names)
     },
-    row("HVALS", "Returns all values in a hash.", "O(N) where N is the size of the hash.") {
+    row(
+        "HVALS", "Lists the values of a hash without their field names, in no particular order.",
+        "O(N) for a hash of N fields."
+    ) {
         (call) throws(CommandError) in try reply(&call, .values)
     },
     Command(
         name: "HRANDFIELD", arity: -2, flags: [.readOnly], keys: [.one("RO ACCESS")],
-        arguments: "key [count [WITHVALUES]]", summary: "Returns one or more random fields from a hash.",
-        since: "6.2.0", group: "hash", complexity: "O(N) where N is the number of fields returned",
+        arguments: "key [count [WITHVALUES]]",
+        summary:
+            "Samples the fields of a hash. A positive count yields distinct fields; a negative count allows repeats.",
+        since: "6.2.0", group: "hash", complexity: "O(1) on average per field in the reply.",
         tips: "nondeterministic_output", handler: randomField),
 ]
 

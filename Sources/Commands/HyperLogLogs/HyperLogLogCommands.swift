@@ -10,35 +10,41 @@ let hyperLogLogCommands: [Command] = [
     Command(
         name: "PFADD", arity: -2, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW INSERT")],
         arguments: "key [element [element ...]]",
-        summary: "Adds elements to a HyperLogLog key. Creates the key if it doesn't exist.", since: "2.8.9",
-        group: "hyperloglog", complexity: "O(1) to add every element.",
+        summary: "Records elements in a HyperLogLog. Replies 1 if a register changed or the key is new, otherwise 0.",
+        since: "2.8.9",
+        group: "hyperloglog", complexity: "O(1) per element, plus a pass over the value of at most 12 KB.",
         conflict: "the elements of both count; a concurrent DEL wins",
         handler: add),
     Command(
         name: "PFCOUNT", arity: -2, flags: [.readOnly], keys: [KeySpec(1, -1, "RW ACCESS")],
         arguments: "key [key ...]",
-        summary: "Returns the approximated cardinality of the set(s) observed by the HyperLogLog key(s).",
+        summary:
+            "Estimates how many distinct elements the given HyperLogLogs have recorded together. The standard error is 0.81%.",
         since: "2.8.9", group: "hyperloglog",
         complexity:
-            "O(1) with a very small average constant time when called with a single key. O(N) with N being the number of keys, and much bigger constant times, when called with multiple keys.",
+            "O(1) per key: each call reads all 16,384 registers, because the estimate is not cached.",
         handler: count),
     Command(
         name: "PFMERGE", arity: -2, flags: [.write, .denyOutOfMemory],
         keys: [KeySpec(1, 1, "RW ACCESS INSERT"), KeySpec(2, -1, "RO ACCESS")],
         arguments: "destkey [sourcekey [sourcekey ...]]",
-        summary: "Merges one or more HyperLogLog values into a single key.", since: "2.8.9", group: "hyperloglog",
-        complexity: "O(N) to merge N HyperLogLogs, but with high constant times.",
+        summary: "Adds everything that the source HyperLogLogs have recorded to the destination.", since: "2.8.9",
+        group: "hyperloglog",
+        complexity: "O(1) per key: a pass over its 16,384 registers.",
         conflict: "the elements of both count; a concurrent DEL wins",
         handler: merge),
     Command(
         name: "PFDEBUG", arity: 3, flags: [.write, .denyOutOfMemory, .admin], keys: [.one("RW ACCESS", at: 2)],
         arguments: "<GETREG | DECODE | ENCODING | TODENSE> key",
-        summary: "Internal commands for debugging HyperLogLog values.", since: "2.8.9", group: "hyperloglog",
-        complexity: "N/A", conflict: "as a SET of the value", handler: debug),
+        summary:
+            "Shows the registers or the encoding of a HyperLogLog, or converts it to the dense encoding. Meant for tests.",
+        since: "2.8.9", group: "hyperloglog",
+        complexity: "O(1): a pass over 16,384 registers.", conflict: "as a SET of the value", handler: debug),
     Command(
         name: "PFSELFTEST", arity: 1, flags: [.admin],
-        summary: "An internal command for testing HyperLogLog values.", since: "2.8.9", group: "hyperloglog",
-        complexity: "N/A", handler: test),
+        summary: "Checks the HyperLogLog encodings and the accuracy of the estimate on generated data. Touches no key.",
+        since: "2.8.9", group: "hyperloglog",
+        complexity: "O(1), but slow: it hashes a million elements.", handler: test),
 ]
 
 extension CommandError {

@@ -6,40 +6,49 @@ import RESP
 let expiryCommands: [Command] = [
     expiryRow(
         "EXPIRE", "key seconds [NX | XX | GT | LT]",
-        "Sets the expiration time of a key in seconds.", since: "1.0.0"
+        "Gives a key a TTL in seconds. A TTL of zero or less deletes the key.", since: "1.0.0"
     ) {
         (call) throws(CommandError) in try expire(&call, .seconds, isRelative: true)
     },
     expiryRow(
         "PEXPIRE", "key milliseconds [NX | XX | GT | LT]",
-        "Sets the expiration time of a key in milliseconds.", since: "2.6.0"
+        "Gives a key a TTL in milliseconds. A TTL of zero or less deletes the key.", since: "2.6.0"
     ) {
         (call) throws(CommandError) in try expire(&call, .milliseconds, isRelative: true)
     },
     expiryRow(
         "EXPIREAT", "key unix-time-seconds [NX | XX | GT | LT]",
-        "Sets the expiration time of a key to a Unix timestamp.", since: "1.2.0"
+        "Makes a key expire at a Unix time in seconds. A time in the past deletes it.", since: "1.2.0"
     ) { (call) throws(CommandError) in try expire(&call, .seconds, isRelative: false) },
     expiryRow(
         "PEXPIREAT", "key unix-time-milliseconds [NX | XX | GT | LT]",
-        "Sets the expiration time of a key to a Unix milliseconds timestamp.",
+        "Makes a key expire at a Unix time in milliseconds. A time in the past deletes it.",
         since: "2.6.0"
     ) { (call) throws(CommandError) in try expire(&call, .milliseconds, isRelative: false) },
-    deadlineRow("TTL", "Returns the expiration time in seconds of a key.", since: "1.0.0") {
+    deadlineRow(
+        "TTL", "Reports the seconds that a key has left: -1 without a TTL, -2 for a missing key.", since: "1.0.0"
+    ) {
         (call) throws(CommandError) in replyDeadline(&call, .seconds, isRelative: true)
     },
-    deadlineRow("PTTL", "Returns the expiration time in milliseconds of a key.", since: "2.6.0") {
+    deadlineRow(
+        "PTTL", "Reports the milliseconds that a key has left: -1 without a TTL, -2 for a missing key.", since: "2.6.0"
+    ) {
         (call) throws(CommandError) in replyDeadline(&call, .milliseconds, isRelative: true)
     },
-    deadlineRow("EXPIRETIME", "Returns the expiration time of a key as a Unix timestamp.", since: "7.0.0") {
+    deadlineRow(
+        "EXPIRETIME", "Reports when a key expires, in Unix seconds: -1 without a TTL, -2 for a missing key.",
+        since: "7.0.0"
+    ) {
         (call) throws(CommandError) in replyDeadline(&call, .seconds, isRelative: false)
     },
     deadlineRow(
-        "PEXPIRETIME", "Returns the expiration time of a key as a Unix milliseconds timestamp.", since: "7.0.0"
+        "PEXPIRETIME", "Reports when a key expires, in Unix milliseconds: -1 without a TTL, -2 for a missing key.",
+        since: "7.0.0"
     ) { (call) throws(CommandError) in replyDeadline(&call, .milliseconds, isRelative: false) },
     Command(
         name: "PERSIST", arity: 2, flags: [.write, .fast], keys: [.one("RW UPDATE")], arguments: "key",
-        summary: "Removes the expiration time of a key.", since: "2.2.0", group: "generic",
+        summary: "Clears a key's TTL, so that it no longer expires. Replies 0 if it had none.", since: "2.2.0",
+        group: "generic",
         conflict: "wins over every deadline set concurrently", handler: persist),
 ]
 

@@ -9,88 +9,114 @@ import Synchronization
 let keyCommands: [Command] = [
     Command(
         name: "DEL", arity: -2, flags: [.write], keys: [KeySpec(1, -1, "RM DELETE")], arguments: "key [key ...]",
-        summary: "Deletes one or more keys.", since: "1.0.0", group: "generic",
+        summary:
+            "Removes keys of any type and replies with how many existed. The memory of a large collection is freed in the background.",
+        since: "1.0.0", group: "generic",
         complexity:
-            "O(N) where N is the number of keys that will be removed. When a key to remove holds a value other than a string, the individual complexity for this key is O(M) where M is the number of elements in the list, set, sorted set or hash. Removing a single key that holds a string value is O(1).",
+            "O(1) per key, or O(N) for a collection of N elements that still holds metadata for concurrent writes.",
         conflict: "removes what it had seen; a write it had not seen survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
         name: "UNLINK", arity: -2, flags: [.write, .fast], keys: [KeySpec(1, -1, "RM DELETE")],
-        arguments: "key [key ...]", summary: "Asynchronously deletes one or more keys.", since: "4.0.0",
+        arguments: "key [key ...]",
+        summary: "Works exactly like DEL, which already frees large collections in the background.", since: "4.0.0",
         group: "generic",
         complexity:
-            "O(1) for each key removed regardless of its size. Then the command does O(N) work in a different thread in order to reclaim memory, where N is the number of allocations the deleted objects where composed of.",
+            "O(1) per key, or O(N) for a collection of N elements that still holds metadata for concurrent writes.",
         conflict: "removes what it had seen; a write it had not seen survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
         name: "EXISTS", arity: -2, flags: [.readOnly, .fast], keys: [KeySpec(1, -1, "RO")],
-        arguments: "key [key ...]", summary: "Determines whether one or more keys exist.", since: "1.0.0",
-        group: "generic", complexity: "O(N) where N is the number of keys to check.",
+        arguments: "key [key ...]",
+        summary: "Counts how many of the given keys are present. A key that is named twice counts twice.",
+        since: "1.0.0",
+        group: "generic", complexity: "O(1) per key.",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: exists),
     Command(
         name: "TOUCH", arity: -2, flags: [.readOnly, .fast], keys: [KeySpec(1, -1, "RO")],
         arguments: "key [key ...]",
         summary:
-            "Returns the number of existing keys out of those specified after updating the time they were last accessed.",
-        since: "3.2.1", group: "generic", complexity: "O(N) where N is the number of keys that will be touched.",
+            "Marks keys as recently used for eviction, and replies with how many of them are present.",
+        since: "3.2.1", group: "generic", complexity: "O(1) per key.",
         conflict: "access times stay on their node", tips: "request_policy:multi_shard response_policy:agg_sum",
         handler: touch),
     Command(
         name: "TYPE", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
-        summary: "Determines the type of value stored at a key.", since: "1.0.0", group: "generic", handler: type),
+        summary: "Names the data type of a key, or replies none if the key is missing.", since: "1.0.0",
+        group: "generic", handler: type),
     Command(
         name: "RENAME", arity: 3, flags: [.write, .copiesElements],
         keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "OW UPDATE")], arguments: "key newkey",
-        summary: "Renames a key and overwrites the destination.", since: "1.0.0", group: "generic",
+        summary: "Moves a value and its TTL to a new key, replacing any value there. Quotas cannot be renamed.",
+        since: "1.0.0", group: "generic",
+        complexity:
+            "O(1) for a string. A collection is rewritten: O(N) for a hash or set of N elements, O(N log N) for a list, sorted set or stream.",
         conflict:
             "the destination is a new write of the source's value; a write to the source that it had not seen stays there",
         handler: rename),
     Command(
         name: "RENAMENX", arity: 3, flags: [.write, .copiesElements, .fast],
         keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "OW INSERT")], arguments: "key newkey",
-        summary: "Renames a key only when the target key name doesn't exist.", since: "1.0.0", group: "generic",
+        summary: "Works like RENAME if the new key is missing on this node. Otherwise changes nothing and replies 0.",
+        since: "1.0.0", group: "generic",
+        complexity:
+            "O(1) for a string. A collection is rewritten: O(N) for a hash or set of N elements, O(N log N) for a list, sorted set or stream.",
         conflict: "NX looks at this node; of two strings the later wins, the elements of two collections add up",
         handler: renameIfAbsent),
     Command(
         name: "COPY", arity: -3, flags: [.write, .copiesElements, .denyOutOfMemory],
         keys: [KeySpec(1, 1, "RO ACCESS"), KeySpec(2, 2, "OW UPDATE")],
         arguments: "source destination [DB destination-db] [REPLACE]",
-        summary: "Copies the value of a key to a new key.", since: "6.2.0", group: "generic",
+        summary:
+            "Duplicates a value and its TTL under another key or in another database. An existing destination is kept unless REPLACE is given.",
+        since: "6.2.0", group: "generic",
         complexity:
-            "O(N) worst case for collections, where N is the number of nested items. O(1) for string values.",
+            "O(1) for a string, O(N) for a hash or set of N elements, O(N log N) for a list, sorted set or stream.",
         conflict: "a new write: of two strings the later wins, the elements of two collections add up", handler: copy),
     Command(
         name: "MOVE", arity: 3, flags: [.write, .copiesElements, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key db",
-        summary: "Moves a key to another database.", since: "1.0.0", group: "generic",
+        summary:
+            "Transfers a key and its TTL from the selected database to another one, unless the key already exists there.",
+        since: "1.0.0", group: "generic",
+        complexity:
+            "O(1) for a string. A collection is rewritten: O(N) for a hash or set of N elements, O(N log N) for a list, sorted set or stream.",
         conflict:
             "the destination is a new write of the source's value; a write to the source that it had not seen stays there",
         handler: move),
     Command(
-        name: "OBJECT", arity: -2, summary: "A container for object introspection commands.", since: "2.2.3",
-        group: "generic", complexity: "Depends on subcommand.",
+        name: "OBJECT", arity: -2, summary: "Groups the subcommands that show a key's encoding and access statistics.",
+        since: "2.2.3",
+        group: "generic", complexity: "See each subcommand.",
         subcommands: [
             Command(
                 name: "ENCODING", arity: 3, flags: [.readOnly], keys: [.one("RO", at: 2)], arguments: "key",
-                summary: "Returns the internal encoding of a Redis object.", since: "2.2.3", group: "generic",
+                summary:
+                    "Names the encoding that Redis would choose for the value. It does not describe how a2 stores it.",
+                since: "2.2.3", group: "generic",
                 tips: "nondeterministic_output", handler: objectEncoding),
             Command(
                 name: "FREQ", arity: 3, flags: [.readOnly], keys: [.one("RO", at: 2)], arguments: "key",
-                summary: "Returns the logarithmic access frequency counter of a Redis object.", since: "4.0.0",
+                summary: "Reports the counter by which LFU eviction ranks a key. Requires an LFU maxmemory-policy.",
+                since: "4.0.0",
                 group: "generic", conflict: "accesses are counted on their node", tips: "nondeterministic_output",
                 handler: objectFrequency),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Returns helpful text about the different subcommands.", since: "6.2.0", group: "generic",
+                summary: "Lists the subcommands with their arguments.", since: "6.2.0", group: "generic",
                 handler: objectHelp),
             Command(
                 name: "IDLETIME", arity: 3, flags: [.readOnly], keys: [.one("RO", at: 2)], arguments: "key",
-                summary: "Returns the time since the last access to a Redis object.", since: "2.2.3",
+                summary:
+                    "Reports for how many seconds a key has been unused on this node. Fails under an LFU maxmemory-policy.",
+                since: "2.2.3",
                 group: "generic", conflict: "access times stay on their node", tips: "nondeterministic_output",
                 handler: objectIdleTime),
             Command(
                 name: "REFCOUNT", arity: 3, flags: [.readOnly], keys: [.one("RO", at: 2)], arguments: "key",
-                summary: "Returns the reference count of a value of a key.", since: "2.2.3", group: "generic",
+                summary:
+                    "Exists for compatibility: replies 1, or 2147483647 for a small integer that Redis would share.",
+                since: "2.2.3", group: "generic",
                 tips: "nondeterministic_output", handler: objectReferenceCount),
         ]),
 ]
@@ -288,28 +314,18 @@ private func objectFrequency(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func objectHelp(_ call: inout Invocation) throws(CommandError) {
-    call.replyLines([
-        "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-        "ENCODING <key>",
-        "    Return the kind of internal representation used in order to store the value",
-        "    associated with a <key>.",
-        "FREQ <key>",
-        "    Return the access frequency index of the <key>. The returned integer is",
-        "    proportional to the logarithm of the recent access frequency of the key.",
-        "IDLETIME <key>",
-        "    Return the idle time of the <key>, that is the approximated number of",
-        "    seconds elapsed since the last access to the key.",
-        "REFCOUNT <key>",
-        "    Return the number of references of the value associated with the specified",
-        "    <key>.",
-        "HELP",
-        "    Prints this help.",
+    call.replyHelp([
+        "ENCODING key",
+        "    Names the encoding that Redis would choose for the value.",
+        "    It does not describe how a2 stores it; A2.META does.",
+        "FREQ key",
+        "    Reports the counter, from 0 to 255, by which LFU eviction ranks the key.",
+        "    Requires an LFU maxmemory-policy.",
+        "IDLETIME key",
+        "    Reports for how many seconds the key has been unused on this node.",
+        "    Fails under an LFU maxmemory-policy.",
+        "REFCOUNT key",
+        "    Exists for compatibility: replies 1, or 2147483647 for a small integer",
+        "    that Redis would share.",
     ])
-}
-
-extension Invocation {
-    fileprivate func replyLines(_ lines: [StaticString]) {
-        reply.array(lines.count)
-        for line in lines { reply.simple(line) }
-    }
 }

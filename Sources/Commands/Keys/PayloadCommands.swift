@@ -9,25 +9,29 @@ import RESP
 let payloadCommands: [Command] = [
     Command(
         name: "DUMP", arity: 2, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key",
-        summary: "Returns a serialized representation of the value stored at a key.", since: "2.6.0",
+        summary:
+            "Encodes a value in the RDB format, with a checksum, for use with RESTORE. The key's TTL is not included.",
+        since: "2.6.0",
         group: "generic",
         complexity:
-            "O(1) to access the key and additional O(N*M) to serialize it, where N is the number of Redis objects composing the value and M their average size. For small string values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1).",
+            "O(N) for a value of N bytes.",
         tips: "nondeterministic_output", handler: dump),
     Command(
         name: "RESTORE", arity: -4, flags: [.write, .denyOutOfMemory], keys: [.one("OW UPDATE")],
         arguments: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-        summary: "Creates a key from the serialized representation of a value.", since: "2.6.0", group: "generic",
+        summary:
+            "Stores a value from the output of DUMP, made by a2 or Redis. Fails if the key exists, unless REPLACE is given.",
+        since: "2.6.0", group: "generic",
         complexity:
-            "O(1) to create the new key and additional O(N*M) to reconstruct the serialized value, where N is the number of Redis objects composing the value and M their average size. For small string values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1). However for sorted set values the complexity is O(N*M*log(N)) because inserting values into sorted sets is O(log(N)).",
+            "O(N) for a payload of N bytes, plus O(M log M) for a list, sorted set or stream of M elements.",
         conflict: "a new write: of two strings the later wins, the elements of two collections add up",
         categories: "@dangerous", handler: restore),
     Command(
         name: "A2.RESTORE", arity: -4, flags: [.write, .denyOutOfMemory, .noMulti, .noScript],
         keys: [.one("OW UPDATE")],
         arguments: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-        summary: "Puts a key back as RESTORE does, without overwriting what other nodes write meanwhile.",
-        since: "0.1.0", group: "a2", complexity: "As RESTORE.",
+        summary: "Works like RESTORE, but concurrent writes on other nodes take precedence over the restored value.",
+        since: "0.1.0", group: "a2", complexity: "The same as RESTORE.",
         conflict:
             "a value or field that another node writes at the same time wins, earlier or later; increments add up",
         categories: "@keyspace @dangerous", handler: restoreYielding),

@@ -9,9 +9,11 @@ let scanCommands: [Command] = [
     Command(
         name: "SCAN", arity: -2, flags: [.readOnly, .walks],
         arguments: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-        summary: "Iterates over the key names in the database.", since: "2.8.0", group: "generic",
+        summary:
+            "Lists the next batch of keys and a cursor to continue from. A key that is present throughout the scan appears exactly once.",
+        since: "2.8.0", group: "generic",
         complexity:
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.",
+            "O(COUNT) per call, and O(N) to scan a database of N keys.",
         tips: "nondeterministic_output request_policy:special", handler: scan)
 ]
 

@@ -5,7 +5,7 @@ import Engine
 import RESP
 
 private let complexity: StaticString =
-    "O(N+M*log(M)) where N is the number of elements in the list or set to sort, and M the number of returned elements. When the elements are not sorted, complexity is O(N)."
+    "O(N log N) for N elements, also with LIMIT. At most O(N) if a BY pattern without * turns sorting off."
 
 let sortCommands: [Command] = [
     Command(
@@ -15,7 +15,8 @@ let sortCommands: [Command] = [
         ],
         arguments:
             "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE destination]",
-        summary: "Sorts the elements in a list, a set, or a sorted set, optionally storing the result.",
+        summary:
+            "Orders a list, set or sorted set numerically or, with ALPHA, by bytes. BY and GET take weights and output from other keys; STORE writes the result as a list.",
         since: "1.0.0", group: "generic", complexity: complexity, conflict: storeConflict,
         categories: "@set @sortedset @list @dangerous",
         handler: { (call) throws(CommandError) in try sort(&call, stores: true) }),
@@ -23,7 +24,7 @@ let sortCommands: [Command] = [
         name: "SORT_RO", arity: -2, flags: [.readOnly, .movableKeys],
         keys: [.one("RO ACCESS"), KeySpec(patternsFrom: 2, "RO ACCESS")],
         arguments: "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]",
-        summary: "Returns the sorted elements of a list, a set, or a sorted set.", since: "7.0.0", group: "generic",
+        summary: "Works like SORT without STORE, and therefore counts as a read.", since: "7.0.0", group: "generic",
         complexity: complexity, categories: "@set @sortedset @list @dangerous",
         handler: { (call) throws(CommandError) in try sort(&call, stores: false) }),
 ]

@@ -8,33 +8,41 @@ import RESP
 let walkCommands: [Command] = [
     Command(
         name: "KEYS", arity: 2, flags: [.readOnly, .walks], arguments: "pattern",
-        summary: "Returns all key names that match a pattern.", since: "1.0.0", group: "generic",
+        summary:
+            "Searches the whole selected database for keys that fit a glob pattern. Other clients are served during the search.",
+        since: "1.0.0", group: "generic",
         complexity:
-            "O(N) with N being the number of keys in the database, under the assumption that the key names in the database and the given pattern have limited length.",
+            "O(N) pattern matches for a database of N keys.",
         categories: "@dangerous", tips: "request_policy:all_shards nondeterministic_output_order", handler: keys),
     Command(
         name: "RANDOMKEY", arity: 1, flags: [.readOnly, .walks],
-        summary: "Returns a random key name from the database.", since: "1.0.0", group: "generic",
+        summary: "Picks a key of the selected database at random, among those that the user may see.", since: "1.0.0",
+        group: "generic",
+        complexity: "Usually O(1). O(N) for N keys if nearly all have expired or are hidden from the user.",
         tips: "request_policy:all_shards nondeterministic_output", handler: randomKey),
     Command(
         name: "DBSIZE", arity: 1, flags: [.readOnly, .fast, .walks],
-        summary: "Returns the number of keys in the database.", since: "1.0.0", group: "server",
+        summary: "Reports how many keys the selected database holds on this node.", since: "1.0.0", group: "server",
         categories: "@keyspace", tips: "request_policy:all_shards response_policy:agg_sum", handler: databaseSize),
     Command(
         name: "FLUSHDB", arity: -1, flags: [.write, .walks], arguments: "[ASYNC | SYNC]",
-        summary: "Removes all keys from the current database.", since: "1.0.0", group: "server",
-        complexity: "O(N) where N is the number of keys in the selected database",
+        summary:
+            "Empties the selected database on every node, one partition at a time. ASYNC and SYNC behave the same.",
+        since: "1.0.0", group: "server",
+        complexity: "O(N) for a database of N keys.",
         conflict: "removes what it had seen; writes it had not seen survive", categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushDatabase),
     Command(
         name: "FLUSHALL", arity: -1, flags: [.write, .walks], arguments: "[ASYNC | SYNC]",
-        summary: "Removes all keys from all databases.", since: "1.0.0", group: "server",
-        complexity: "O(N) where N is the total number of keys in all databases",
+        summary: "Empties every database on every node, one partition at a time. ASYNC and SYNC behave the same.",
+        since: "1.0.0", group: "server",
+        complexity: "O(N) for N keys in total.",
         conflict: "removes what it had seen; writes it had not seen survive", categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushAll),
     Command(
         name: "SWAPDB", arity: 3, flags: [.write, .fast], arguments: "index1 index2",
-        summary: "Is refused: what other nodes write at the same time would end up in either database.", since: "4.0.0",
+        summary: "Always fails, because concurrent writes on other nodes could end up in either database.",
+        since: "4.0.0",
         group: "server", complexity: "O(1)", conflict: "refused on every node",
         categories: "@keyspace @dangerous", handler: swapDatabases),
 ]

@@ -5,26 +5,34 @@ import Engine
 import RESP
 
 let blockingCommands: [Command] = [
-    popOne("BLPOP", .list, .left, "Removes and returns the first element in a list. Blocks until one is available."),
-    popOne("BRPOP", .list, .right, "Removes and returns the last element in a list. Blocks until one is available."),
+    popOne(
+        "BLPOP", .list, .left,
+        "Takes the head of the first non-empty list among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
+    ),
+    popOne(
+        "BRPOP", .list, .right,
+        "Takes the tail of the first non-empty list among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
+    ),
     popOne(
         "BZPOPMIN", .sortedSet, .left,
-        "Removes and returns the member with the lowest score. Blocks until one is available."),
+        "Takes the lowest-ranked member of the first non-empty sorted set among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
+    ),
     popOne(
         "BZPOPMAX", .sortedSet, .right,
-        "Removes and returns the member with the highest score. Blocks until one is available."),
+        "Takes the highest-ranked member of the first non-empty sorted set among the keys. If all are empty, waits up to timeout seconds; 0 means no limit."
+    ),
     popSeveral(
         "BLMPOP", .list, "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
-        "Pops elements from the first of several lists. Blocks until one is available."),
+        "Works like LMPOP, but waits up to timeout seconds if all the lists are empty; 0 means no limit."),
     popSeveral(
         "BZMPOP", .sortedSet, "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]",
-        "Pops members from the first of several sorted sets. Blocks until one is available."),
+        "Works like ZMPOP, but waits up to timeout seconds if all the sorted sets are empty; 0 means no limit."),
     Command(
         name: "BLMOVE", arity: 6, flags: [.write, .denyOutOfMemory, .blocking], keys: moveKeys,
         arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
         summary:
-            "Pops an element from a list, pushes it to another list and returns it. Blocks until one is available.",
-        since: "6.2.0", group: "list", conflict: byTurns
+            "Works like LMOVE, but waits up to timeout seconds if the source is empty; 0 means no limit.",
+        since: "6.2.0", group: "list", complexity: "O(log N) for lists of up to N elements.", conflict: byTurns
     ) { (call) throws(CommandError) in
         guard let from = ListEnd(call.arguments, 3), let to = ListEnd(call.arguments, 4) else { throw .syntax }
         try move(&call, from, to)
@@ -33,8 +41,8 @@ let blockingCommands: [Command] = [
         name: "BRPOPLPUSH", arity: 4, flags: [.write, .denyOutOfMemory, .blocking], keys: moveKeys,
         arguments: "source destination timeout",
         summary:
-            "Pops the last element of a list, pushes it to another list and returns it. Blocks until one is available.",
-        since: "2.2.0", group: "list", conflict: byTurns
+            "Works like RPOPLPUSH, but waits up to timeout seconds if the source is empty; 0 means no limit.",
+        since: "2.2.0", group: "list", complexity: "O(log N) for lists of up to N elements.", conflict: byTurns
     ) { (call) throws(CommandError) in try move(&call, .right, .left) },
 ]
 
@@ -46,7 +54,7 @@ private func popOne(_ name: StaticString, _ type: ValueType, _ end: ListEnd, _ s
         name: name, arity: -3, flags: [.write, .blocking, type == .list ? [] : .fast],
         keys: [KeySpec(1, -2, "RW ACCESS DELETE")], arguments: "key [key ...] timeout", summary: summary,
         since: type == .list ? "2.0.0" : "5.0.0", group: type == .list ? "list" : "sorted-set",
-        complexity: "O(N) where N is the number of provided keys.", conflict: byTurns
+        complexity: "O(K + log N) to try K keys and take one of N elements.", conflict: byTurns
     ) { (call) throws(CommandError) in
         let keys = 1..<call.arguments.count - 1
         let timeout = try call.timeoutMilliseconds(inSecondsAt: keys.upperBound)
@@ -66,7 +74,7 @@ private func popSeveral(_ name: StaticString, _ type: ValueType, _ arguments: St
         name: name, arity: -5, flags: [.write, .blocking, .movableKeys],
         keys: [KeySpec(countedAt: 2, "RW ACCESS DELETE")],
         arguments: arguments, summary: summary, since: "7.0.0", group: type == .list ? "list" : "sorted-set",
-        complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
+        complexity: "O(K + M log N) to try K keys and take M of N elements.",
         conflict: byTurns
     ) { (call) throws(CommandError) in
         let options = try PopOptions(call.arguments.dropFirst(1))

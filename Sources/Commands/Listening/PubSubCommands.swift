@@ -7,40 +7,52 @@ import Replication
 private let always: CommandFlags = [.pubsub, .loading, .stale]
 
 let pubSubCommands: [Command] = [
-    subscription("SUBSCRIBE", .channel, "channel [channel ...]", "Listens for messages published to channels."),
+    subscription(
+        "SUBSCRIBE", .channel, "channel [channel ...]",
+        "Delivers to this connection the messages that any node publishes on the named channels."),
     subscription(
         "PSUBSCRIBE", .pattern, "pattern [pattern ...]",
-        "Listens for messages published to channels that match one or more patterns."),
+        "Delivers to this connection the messages of every channel whose name fits one of the glob patterns."),
     subscription(
         "SSUBSCRIBE", .shardChannel, "shardchannel [shardchannel ...]",
-        "Listens for messages published to shard channels."),
+        "Delivers to this connection the messages that SPUBLISH sends on the named shard channels, from any node."),
     subscription(
         "UNSUBSCRIBE", .channel, begins: false, "[channel [channel ...]]",
-        "Stops listening to messages posted to channels."),
+        "Ends this connection's subscriptions to the named channels, or to all channels if none is named."),
     subscription(
         "PUNSUBSCRIBE", .pattern, begins: false, "[pattern [pattern ...]]",
-        "Stops listening to messages published to channels that match one or more patterns."),
+        "Ends this connection's subscriptions to the named patterns, or to all patterns if none is named."),
     subscription(
         "SUNSUBSCRIBE", .shardChannel, begins: false, "[shardchannel [shardchannel ...]]",
-        "Stops listening to messages posted to shard channels."),
-    publishing("PUBLISH", .channel, "channel message", "Posts a message to a channel."),
-    publishing("SPUBLISH", .shardChannel, "shardchannel message", "Posts a message to a shard channel."),
+        "Ends this connection's subscriptions to the named shard channels, or to all of them if none is named."),
+    publishing(
+        "PUBLISH", .channel, "channel message",
+        "Sends a message to a channel's subscribers on all nodes. Replies with the number of local receivers plus the peers that have any."
+    ),
+    publishing(
+        "SPUBLISH", .shardChannel, "shardchannel message",
+        "Works like PUBLISH for the subscribers of SSUBSCRIBE. Shard channels have their own namespace, and patterns do not apply."
+    ),
     Command(
-        name: "PUBSUB", arity: -2, summary: "A container for Pub/Sub commands.", since: "2.8.0", group: "pubsub",
-        complexity: "Depends on subcommand.",
+        name: "PUBSUB", arity: -2, summary: "Groups the subcommands that show the subscriptions on this node.",
+        since: "2.8.0", group: "pubsub",
+        complexity: "See each subcommand.",
         subcommands: [
-            listing("CHANNELS", .channel, "Returns the active channels."),
+            listing(
+                "CHANNELS", .channel,
+                "Lists the channels that have a subscriber on this node, optionally filtered by a pattern."),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Returns helpful text about the different subcommands.", since: "6.2.0", group: "pubsub"
+                summary: "Lists the subcommands with their arguments.", since: "6.2.0", group: "pubsub"
             ) { call in call.replyHelpFromRows() },
             Command(
-                name: "NUMPAT", arity: 2, flags: always, summary: "Returns a count of unique pattern subscriptions.",
-                since: "2.8.0", group: "pubsub"
+                name: "NUMPAT", arity: 2, flags: always,
+                summary: "Reports how many different patterns this node's clients subscribe to.",
+                since: "2.8.0", group: "pubsub", complexity: "O(N) for N patterns."
             ) { call in call.reply.integer(call.node.channels.topics(.pattern).count) },
-            counting("NUMSUB", .channel, "Returns a count of subscribers to channels."),
-            listing("SHARDCHANNELS", .shardChannel, "Returns the active shard channels."),
-            counting("SHARDNUMSUB", .shardChannel, "Returns the count of subscribers of shard channels."),
+            counting("NUMSUB", .channel, "Reports how many of this node's clients subscribe to each named channel."),
+            listing("SHARDCHANNELS", .shardChannel, "Works like CHANNELS for the subscriptions of SSUBSCRIBE."),
+            counting("SHARDNUMSUB", .shardChannel, "Works like NUMSUB for the subscriptions of SSUBSCRIBE."),
         ]),
 ]
 
@@ -60,7 +72,7 @@ private func subscription(
     Command(
         name: name, arity: begins ? -2 : -1, flags: always.union([.noScript, .subscribes]), arguments: arguments,
         summary: summary, since: kind == .shardChannel ? "7.0.0" : "2.0.0", group: "pubsub",
-        complexity: "O(N) where N is the number of channels or patterns.",
+        complexity: "O(1) per channel or pattern.",
         conflict: begins ? "hears all regions; what another publishes within one lag of this call may be missed" : ""
     ) { call in
         call.effect = .host(
@@ -76,7 +88,7 @@ private func publishing(
     Command(
         name: name, arity: 3, flags: always.union([.fast, .mayReplicate]), arguments: arguments, summary: summary,
         since: kind == .shardChannel ? "7.0.0" : "2.0.0", group: "pubsub",
-        complexity: "O(N+M) where N is the number of subscribers and M is the number of subscribed patterns.",
+        complexity: "O(S + P) for S receivers and P subscribed patterns.",
         conflict:
             "reaches all regions at most once, behind what was written before it; each other node counts as one receiver"
     ) { call in
@@ -93,7 +105,7 @@ private func listing(_ name: StaticString, _ kind: Topic.Kind, _ summary: Static
     Command(
         name: name, arity: -2, flags: always, arguments: "[pattern]", summary: summary,
         since: kind == .shardChannel ? "7.0.0" : "2.8.0", group: "pubsub",
-        complexity: "O(N) where N is the number of active channels.", conflict: "speaks of this node"
+        complexity: "O(N log N) for N channels with subscribers.", conflict: "covers only this node"
     ) { (call) throws(CommandError) in
         guard call.arguments.count <= 3 else { throw .badSubcommand(call) }
         let pattern = GlobPattern(call.arguments.count == 3 ? call.arguments[2] : ByteView("*"))
@@ -107,7 +119,7 @@ private func counting(_ name: StaticString, _ kind: Topic.Kind, _ summary: Stati
     Command(
         name: name, arity: -2, flags: always, arguments: "[channel [channel ...]]", summary: summary,
         since: kind == .shardChannel ? "7.0.0" : "2.8.0", group: "pubsub",
-        complexity: "O(N) where N is the number of requested channels.", conflict: "speaks of this node"
+        complexity: "O(1) per channel.", conflict: "covers only this node"
     ) { call in
         call.reply.array(2 * (call.arguments.count - 2))
         for name in call.arguments.dropFirst(2).words {

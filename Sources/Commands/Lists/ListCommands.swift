@@ -8,59 +8,75 @@ import Engine
 import RESP
 
 let listCommands: [Command] = [
-    push("LPUSH", "Prepends one or more elements to a list. Creates the key if it doesn't exist.", "1.0.0", .left),
-    push("RPUSH", "Appends one or more elements to a list. Creates the key if it doesn't exist.", "1.0.0", .right),
     push(
-        "LPUSHX", "Prepends one or more elements to a list only when the list exists.", "2.2.0", .left, needsList: true),
-    push("RPUSHX", "Appends an element to a list only when the list exists.", "2.2.0", .right, needsList: true),
+        "LPUSH",
+        "Inserts elements at the head of a list, one after the other, and replies with the new length. A missing key counts as an empty list.",
+        "1.0.0", .left),
+    push(
+        "RPUSH",
+        "Inserts elements at the tail of a list and replies with the new length. A missing key counts as an empty list.",
+        "1.0.0", .right),
+    push(
+        "LPUSHX", "Works like LPUSH, but does nothing and replies 0 if the key is missing.", "2.2.0", .left,
+        needsList: true),
+    push(
+        "RPUSHX", "Works like RPUSH, but does nothing and replies 0 if the key is missing.", "2.2.0", .right,
+        needsList: true),
     pop(
         "LPOP",
-        "Returns the first elements in a list after removing it. Deletes the list if the last element was popped.",
+        "Takes one element, or up to count, from the head of a list. An empty list ceases to exist.",
         .left),
     pop(
-        "RPOP", "Returns and removes the last elements of a list. Deletes the list if the last element was popped.",
+        "RPOP", "Takes one element, or up to count, from the tail of a list. An empty list ceases to exist.",
         .right),
     Command(
         name: "LLEN", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
-        summary: "Returns the length of a list.", since: "1.0.0", group: "list", handler: length),
+        summary: "Reports how many elements a list has, or 0 for a missing key.", since: "1.0.0", group: "list",
+        handler: length),
     Command(
         name: "LINDEX", arity: 3, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key index",
-        summary: "Returns an element from a list by its index.", since: "1.0.0", group: "list",
+        summary: "Reads the list element at a position. 0 is the head and -1 the tail.", since: "1.0.0", group: "list",
         complexity:
-            "O(N) where N is the number of elements to traverse to get to the element at index. This makes asking for the first or the last element of the list O(1).",
+            "O(log N) at any position of a list of N elements.",
         handler: element),
     Command(
         name: "LRANGE", arity: 4, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key start stop",
-        summary: "Returns a range of elements from a list.", since: "1.0.0", group: "list",
+        summary: "Reads the list elements between two inclusive positions. Negative positions count from the tail.",
+        since: "1.0.0", group: "list",
         complexity:
-            "O(S+N) where S is the distance of start offset from HEAD for small lists, from nearest end (HEAD or TAIL) for large lists; and N is the number of elements in the specified range.",
+            "O(log N + M) to read M elements of a list of N.",
         handler: range),
     Command(
         name: "LSET", arity: 4, flags: [.write, .denyOutOfMemory], keys: [.one("RW UPDATE")],
-        arguments: "key index element", summary: "Sets the value of an element in a list by its index.",
+        arguments: "key index element",
+        summary: "Overwrites the list element at a position. Fails if the key or the position does not exist.",
         since: "1.0.0", group: "list",
         complexity:
-            "O(N) where N is the length of the list. Setting either the first or the last element of the list is O(1).",
+            "O(log N) at any position of a list of N elements.",
         conflict: "the later of two values stays; an element popped elsewhere at the same time comes back", handler: set
     ),
     Command(
         name: "LINSERT", arity: 5, flags: [.write, .denyOutOfMemory], keys: [.one("RW INSERT")],
         arguments: "key <BEFORE | AFTER> pivot element",
-        summary: "Inserts an element before or after another element in a list.", since: "2.2.0", group: "list",
+        summary:
+            "Places a new element next to the first list element that equals the pivot. Replies with the new length, or -1 if there is no match.",
+        since: "2.2.0", group: "list",
         complexity:
-            "O(N) where N is the number of elements to traverse before seeing the value pivot. This means that inserting somewhere on the left end on the list (head) can be considered O(1) and inserting somewhere on the right end (tail) is O(N).",
+            "O(P + log N) for a pivot at position P of a list of N elements.",
         conflict: "both elements stay, at the same place, in the order of their time", handler: insert),
     Command(
         name: "LREM", arity: 4, flags: [.write], keys: [.one("RW DELETE")], arguments: "key count element",
-        summary: "Removes elements from a list. Deletes the list if the last element was removed.", since: "1.0.0",
+        summary:
+            "Deletes list elements that equal a value: up to count from the head, from the tail if count is negative, or all if it is 0.",
+        since: "1.0.0",
         group: "list",
-        complexity: "O(N+M) where N is the length of the list and M is the number of elements removed.",
+        complexity: "O(N + M log N) to search N elements and delete M.",
         conflict: removal, handler: remove),
     Command(
         name: "LTRIM", arity: 4, flags: [.write], keys: [.one("RW DELETE")], arguments: "key start stop",
-        summary: "Removes elements from both ends a list. Deletes the list if all elements were trimmed.",
+        summary: "Shortens a list to the elements between two inclusive positions. An empty range deletes the key.",
         since: "1.0.0", group: "list",
-        complexity: "O(N) where N is the number of elements to be removed by the operation.", conflict: removal,
+        complexity: "O(log N) per element deleted, for a list of N elements.", conflict: removal,
         handler: trim),
 ]
 
@@ -73,7 +89,7 @@ private func push(
         name: name, arity: -3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW INSERT")],
         arguments: "key element [element ...]", summary: summary, since: since, group: "list",
         complexity:
-            "O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments.",
+            "O(log N) per element, for a list of N elements.",
         conflict: "both elements stay, in the order of their time"
     ) { (call) throws(CommandError) in try push(&call, end, needsList: needsList) }
 }
@@ -82,7 +98,7 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
     Command(
         name: name, arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key [count]",
         summary: summary, since: "1.0.0", group: "list",
-        complexity: "O(N) where N is the number of elements returned",
+        complexity: "O(log N) per element taken, for a list of N elements.",
         conflict: "both regions may get the same element; BLPOP and BRPOP take turns"
     ) { (call) throws(CommandError) in try pop(&call, end) }
 }

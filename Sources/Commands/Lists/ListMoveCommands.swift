@@ -9,8 +9,8 @@ let listMoveCommands: [Command] = [
         name: "LMOVE", arity: 5, flags: [.write, .denyOutOfMemory], keys: moveKeys,
         arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT>",
         summary:
-            "Returns an element after popping it from one list and pushing it to another. Deletes the list if the last element was moved.",
-        since: "6.2.0", group: "list", conflict: moveConflict
+            "Transfers one element from an end of the source list to an end of the destination list, and replies with it.",
+        since: "6.2.0", group: "list", complexity: "O(log N) for lists of up to N elements.", conflict: moveConflict
     ) { (call) throws(CommandError) in
         guard let from = ListEnd(call.arguments, 3), let to = ListEnd(call.arguments, 4) else { throw .syntax }
         try move(&call, from, to)
@@ -19,16 +19,16 @@ let listMoveCommands: [Command] = [
         name: "RPOPLPUSH", arity: 3, flags: [.write, .denyOutOfMemory], keys: moveKeys,
         arguments: "source destination",
         summary:
-            "Returns the last element of a list after removing and pushing it to another list. Deletes the list if the last element was popped.",
-        since: "1.2.0", group: "list", conflict: moveConflict
+            "Transfers the tail of the source list to the head of the destination list, like LMOVE with RIGHT LEFT.",
+        since: "1.2.0", group: "list", complexity: "O(log N) for lists of up to N elements.", conflict: moveConflict
     ) { (call) throws(CommandError) in try move(&call, .right, .left) },
     Command(
         name: "LMPOP", arity: -4, flags: [.write, .movableKeys], keys: [KeySpec(countedAt: 1, "RW ACCESS DELETE")],
         arguments: "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
         summary:
-            "Returns multiple elements from a list after removing them. Deletes the list if the last element was popped.",
+            "Takes up to count elements from the first non-empty list among the keys, and replies with that key and the elements.",
         since: "7.0.0", group: "list",
-        complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
+        complexity: "O(K + M log N) to try K keys and take M elements from a list of N.",
         conflict: "both regions may get the same element; BLMPOP takes turns", handler: popFirst),
 ]
 

@@ -8,9 +8,10 @@ let listSearchCommands: [Command] = [
     Command(
         name: "LPOS", arity: -3, flags: [.readOnly], keys: [.one("RO ACCESS")],
         arguments: "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
-        summary: "Returns the index of matching elements in a list.", since: "6.0.6", group: "list",
+        summary: "Searches a list for a value and replies with the position of a match, or of several with COUNT.",
+        since: "6.0.6", group: "list",
         complexity:
-            "O(N) where N is the number of elements in the list, for the average case. When searching for elements near the head or the tail of the list, or when the MAXLEN option is provided, the command may run in constant time.",
+            "O(log N + M) to compare M elements of a list of N. MAXLEN limits M.",
         handler: position)
 ]
 

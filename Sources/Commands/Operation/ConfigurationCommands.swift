@@ -9,30 +9,34 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 
 let configurationCommands: [Command] = [
     Command(
-        name: "CONFIG", arity: -2, summary: "A container for server configuration commands.", since: "2.0.0",
-        group: "server", complexity: "Depends on subcommand.",
+        name: "CONFIG", arity: -2, summary: "Groups the subcommands that read and change this node's settings.",
+        since: "2.0.0",
+        group: "server", complexity: "See each subcommand.",
         conflict: "settings are each node's own; nothing of them is replicated",
         subcommands: [
             Command(
                 name: "GET", arity: -3, flags: flags, arguments: "parameter [parameter ...]",
-                summary: "Returns the effective values of configuration parameters.", since: "2.0.0",
-                group: "server", complexity: "O(N) when N is the number of configuration parameters provided",
+                summary: "Shows this node's settings whose names fit any of the glob patterns.", since: "2.0.0",
+                group: "server", complexity: "O(N*P) for N settings and P patterns.",
                 handler: configGet),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Returns helpful text about the different subcommands.", since: "5.0.0", group: "server",
+                summary: "Lists the subcommands with their arguments.", since: "5.0.0", group: "server",
                 handler: configHelp),
             Command(
-                name: "RESETSTAT", arity: 2, flags: flags, summary: "Resets the server's statistics.",
+                name: "RESETSTAT", arity: 2, flags: flags,
+                summary: "Sets this node's cumulative counters in INFO back to zero.",
                 since: "2.0.0", group: "server", handler: configResetStatistics),
             Command(
                 name: "REWRITE", arity: 2, flags: flags,
-                summary: "Persists the effective configuration to file.", since: "2.8.0", group: "server",
+                summary: "Saves the settings changed at run time in this node's configuration file.", since: "2.8.0",
+                group: "server", complexity: "O(N) for a file of N bytes.",
                 handler: configRewrite),
             Command(
                 name: "SET", arity: -4, flags: flags, arguments: "parameter value [parameter value ...]",
-                summary: "Sets configuration parameters in-flight.", since: "2.0.0", group: "server",
-                complexity: "O(N) when N is the number of configuration parameters provided",
+                summary: "Changes settings of this node while it runs. If one value is invalid, none is applied.",
+                since: "2.0.0", group: "server",
+                complexity: "O(N) for N settings.",
                 tips: "request_policy:all_nodes response_policy:all_succeeded", handler: configSet),
         ])
 ]
@@ -94,14 +98,15 @@ private func configResetStatistics(_ call: inout Invocation) throws(CommandError
 @Sendable
 private func configHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
-        "GET <pattern>",
-        "    Return parameters matching the glob-like <pattern> and their values.",
-        "SET <directive> <value>",
-        "    Set the configuration <directive> to <value>.",
+        "GET pattern [pattern ...]",
+        "    Shows this node's settings whose names fit any of the glob patterns.",
         "RESETSTAT",
-        "    Reset statistics reported by the INFO command.",
+        "    Sets this node's cumulative counters in INFO back to zero.",
         "REWRITE",
-        "    Rewrite the configuration file.",
+        "    Saves the settings changed at run time in this node's configuration file.",
+        "SET name value [name value ...]",
+        "    Changes settings of this node only. If one value is invalid, none is applied.",
+        "    Without REWRITE, the changes last until the node restarts.",
     ])
 }
 

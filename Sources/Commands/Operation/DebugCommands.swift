@@ -8,8 +8,10 @@ import Synchronization
 let debugCommands: [Command] = [
     Command(
         name: "DEBUG", arity: -2, flags: [.admin, .noScript, .loading, .stale, .protected, .walks],
-        arguments: "subcommand [arg [arg ...]]", summary: "A container for debugging commands.", since: "1.0.0",
-        group: "server", complexity: "Depends on subcommand.", handler: debug)
+        arguments: "subcommand [arg [arg ...]]",
+        summary: "Provides test aids, which DEBUG HELP lists. Available only if enable-debug-command allows it.",
+        since: "1.0.0",
+        group: "server", handler: debug)
 ]
 
 @Sendable
@@ -124,19 +126,17 @@ private func debugProtocol(_ call: inout Invocation) throws(CommandError) {
 
 private func replyDebugHelp(_ call: inout Invocation) {
     call.replyHelp([
-        "ERROR <string>",
-        "    Return a Redis protocol error with <string> as message. Useful for clients",
-        "    unit tests to simulate Redis errors.",
-        "OBJECT <key>",
-        "    Show low level info about `key` and associated value.",
-        "PROTOCOL <type>",
-        "    Reply with a test value of the specified type. <type> can be: string,",
-        "    integer, double, bignum, null, array, set, map, verbatim, true, false.",
-        "SET-ACTIVE-EXPIRE <0|1>",
-        "    Setting it to 0 disables expiring keys in background when they are not",
-        "    accessed (otherwise the Redis behavior). Setting it to 1 reenables back the",
-        "    default.",
-        "SLEEP <seconds>",
-        "    Suspend this client for <seconds>. Decimals allowed.",
+        "ERROR text",
+        "    Replies with the text as an error, to test a client's error handling.",
+        "OBJECT key",
+        "    Shows a key's address, encoding, size and idle time on one line.",
+        "PROTOCOL type",
+        "    Sends a sample of one RESP type, to test a client's parser. The types are",
+        "    array, bignum, double, false, integer, map, null, set, string, true and verbatim.",
+        "SET-ACTIVE-EXPIRE <0 | 1>",
+        "    Stops (0) or resumes (1) this node's background sweep of expired keys.",
+        "    Reads treat expired keys as missing in either case.",
+        "SLEEP seconds",
+        "    Delays the reply by that long, for example 0.5. Other clients are served meanwhile.",
     ])
 }

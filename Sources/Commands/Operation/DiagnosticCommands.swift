@@ -7,58 +7,76 @@ private let reading: CommandFlags = [.admin, .noScript, .loading, .stale]
 
 let diagnosticCommands: [Command] = [
     Command(
-        name: "SLOWLOG", arity: -2, summary: "A container for slow log commands.", since: "2.2.12", group: "server",
-        complexity: "Depends on subcommand.",
+        name: "SLOWLOG", arity: -2,
+        summary: "Groups the subcommands for this node's record of commands that exceeded slowlog-log-slower-than.",
+        since: "2.2.12", group: "server",
+        complexity: "See each subcommand.",
         subcommands: [
             Command(
                 name: "GET", arity: -2, flags: [.admin, .loading, .stale], arguments: "[count]",
-                summary: "Returns the slow log's entries.", since: "2.2.12", group: "server",
-                complexity: "O(N) where N is the number of entries returned",
+                summary: "Shows the most recent slow commands, newest first: 10 by default, or all for a count of -1.",
+                since: "2.2.12", group: "server",
+                complexity: "O(1) per entry in the reply.",
                 tips: "request_policy:all_nodes nondeterministic_output", handler: slowLogGet),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Show helpful text about the different subcommands", since: "6.2.0", group: "server",
+                summary: "Lists the subcommands with their arguments.", since: "6.2.0", group: "server",
                 handler: slowLogHelp),
             Command(
                 name: "LEN", arity: 2, flags: [.admin, .loading, .stale],
-                summary: "Returns the number of entries in the slow log.", since: "2.2.12", group: "server",
+                summary: "Reports how many slow commands this node currently has on record.", since: "2.2.12",
+                group: "server",
                 tips: "request_policy:all_nodes response_policy:agg_sum nondeterministic_output",
                 handler: slowLogLength),
             Command(
                 name: "RESET", arity: 2, flags: [.admin, .loading, .stale],
-                summary: "Clears all entries from the slow log.", since: "2.2.12", group: "server",
-                complexity: "O(N) where N is the number of entries in the slowlog",
+                summary: "Discards this node's record of slow commands.", since: "2.2.12", group: "server",
+                complexity: "O(N) for N entries.",
                 tips: "request_policy:all_nodes response_policy:all_succeeded", handler: slowLogReset),
         ]),
     Command(
-        name: "LATENCY", arity: -2, summary: "A container for latency diagnostics commands.", since: "2.8.13",
-        group: "server", complexity: "Depends on subcommand.",
+        name: "LATENCY", arity: -2,
+        summary: "Groups the subcommands that show this node's latency spikes and command durations.", since: "2.8.13",
+        group: "server", complexity: "See each subcommand.",
         subcommands: [
-            latencyRow("DOCTOR", 2, "", "Returns a human-readable latency analysis report.", latencyDoctor),
-            latencyRow("GRAPH", 3, "event", "Returns a latency graph for an event.", latencyGraph),
+            latencyRow(
+                "DOCTOR", 2, "",
+                "Summarizes the recorded spikes as text: their number, average and maximum for each event.",
+                latencyDoctor),
+            latencyRow("GRAPH", 3, "event", "Draws the most recent spikes of one event as a text chart.", latencyGraph),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Returns helpful text about the different subcommands.", since: "2.8.13", group: "server",
+                summary: "Lists the subcommands with their arguments.", since: "2.8.13", group: "server",
                 handler: latencyHelp),
             latencyRow(
                 "HISTOGRAM", -2, "[command [command ...]]", since: "7.0.0",
-                "Returns the cumulative distribution of latencies of a subset or all commands.", latencyHistogram),
-            latencyRow("HISTORY", 3, "event", "Returns timestamp-latency samples for an event.", latencyHistory),
-            latencyRow("LATEST", 2, "", "Returns the latest latency samples for all events.", latencyLatest),
+                "Shows how many calls of each command finished within each power of two of microseconds.",
+                complexity: "O(1) per command.", latencyHistogram),
+            latencyRow(
+                "HISTORY", 3, "event",
+                "Lists up to 160 recorded spikes of one event, each with its Unix time and milliseconds.",
+                latencyHistory),
+            latencyRow(
+                "LATEST", 2, "",
+                "Shows, for each event with spikes, the time and duration of the last one and the longest duration.",
+                latencyLatest),
             Command(
                 name: "RESET", arity: -2, flags: reading, arguments: "[event [event ...]]",
-                summary: "Resets the latency data for one or more events.", since: "2.8.13", group: "server",
+                summary:
+                    "Discards the spikes of the named events, or of all, and replies with how many events had any.",
+                since: "2.8.13", group: "server",
                 tips: "request_policy:all_nodes response_policy:all_succeeded", handler: latencyReset),
         ]),
 ]
 
 private func latencyRow(
     _ name: StaticString, _ arity: Int, _ arguments: StaticString, since: StaticString = "2.8.13",
-    _ summary: StaticString, _ handler: @escaping Handler
+    _ summary: StaticString, complexity: StaticString = "O(1)", _ handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: reading, arguments: arguments, summary: summary, since: since,
-        group: "server", tips: "nondeterministic_output request_policy:all_nodes response_policy:special",
+        group: "server", complexity: complexity,
+        tips: "nondeterministic_output request_policy:all_nodes response_policy:special",
         handler: handler)
 }
 
@@ -102,15 +120,14 @@ private func slowLogReset(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func slowLogHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
-        "GET [<count>]",
-        "    Return top <count> entries from the slowlog (default: 10, -1 mean all).",
-        "    Entries are made of:",
-        "    id, timestamp, time in microseconds, arguments array, client IP and port,",
-        "    client name",
+        "GET [count]",
+        "    Shows the most recent slow commands, newest first: 10 by default, or all for -1.",
+        "    Each has an ID, a Unix time, a duration in microseconds, the command line,",
+        "    and the client's address and name.",
         "LEN",
-        "    Return the length of the slowlog.",
+        "    Reports how many slow commands this node currently has on record.",
         "RESET",
-        "    Reset the slowlog.",
+        "    Discards this node's record of slow commands.",
     ])
 }
 
@@ -291,18 +308,19 @@ extension Node {
 private func latencyHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
         "DOCTOR",
-        "    Return a human readable latency analysis report.",
-        "GRAPH <event>",
-        "    Return an ASCII latency graph for the <event> class.",
-        "HISTORY <event>",
-        "    Return time-latency samples for the <event> class.",
+        "    Summarizes the recorded spikes as text. A spike is recorded when an event takes",
+        "    latency-monitor-threshold milliseconds or more. The events are command,",
+        "    fast-command, expire-cycle and eviction-cycle.",
+        "GRAPH event",
+        "    Draws the most recent spikes of one event as a text chart.",
+        "HISTOGRAM [command ...]",
+        "    Shows how many calls finished within each power of two of microseconds,",
+        "    for the named commands or for all that have been called.",
+        "HISTORY event",
+        "    Lists up to 160 spikes of one event, each with its Unix time and milliseconds.",
         "LATEST",
-        "    Return the latest latency samples for all events.",
-        "RESET [<event> ...]",
-        "    Reset latency data of one or more <event> classes.",
-        "    (default: reset all data for all event classes)",
-        "HISTOGRAM [COMMAND ...]",
-        "    Return a cumulative distribution of latencies in the format of a histogram for the specified command names.",
-        "    If no commands are specified then all histograms are replied.",
+        "    Shows, for each event, the time and duration of its last spike and the longest duration.",
+        "RESET [event ...]",
+        "    Discards the spikes of the named events, or of all.",
     ])
 }

@@ -10,7 +10,8 @@ import Synchronization
 let infoCommands: [Command] = [
     Command(
         name: "INFO", arity: -1, flags: [.loading, .stale, .walks], arguments: "[section [section ...]]",
-        summary: "Returns information and statistics about the server.", since: "1.0.0", group: "server",
+        summary: "Reports this node's state and counters as field:value lines, grouped in sections.", since: "1.0.0",
+        group: "server",
         categories: "@dangerous",
         tips: "nondeterministic_output request_policy:all_shards response_policy:special", handler: info)
 ]

@@ -9,33 +9,44 @@ private let about: StaticString = "nondeterministic_output request_policy:all_sh
 
 let memoryCommands: [Command] = [
     Command(
-        name: "MEMORY", arity: -2, summary: "A container for memory diagnostics commands.", since: "4.0.0",
-        group: "server", complexity: "Depends on subcommand.",
+        name: "MEMORY", arity: -2, summary: "Groups the subcommands that explain this node's memory use.",
+        since: "4.0.0",
+        group: "server", complexity: "See each subcommand.",
         subcommands: [
             Command(
-                name: "DOCTOR", arity: 2, summary: "Outputs a memory problems report.", since: "4.0.0",
+                name: "DOCTOR", arity: 2,
+                summary:
+                    "Checks for a high peak, excess resident memory and a nearly reached maxmemory, and describes the findings.",
+                since: "4.0.0",
                 group: "server", tips: about, handler: memoryDoctor),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Returns helpful text about the different subcommands.", since: "4.0.0", group: "server",
+                summary: "Lists the subcommands with their arguments.", since: "4.0.0", group: "server",
                 handler: memoryHelp),
             Command(
-                name: "MALLOC-STATS", arity: 2, flags: [.walks], summary: "Returns the allocator statistics.",
+                name: "MALLOC-STATS", arity: 2, flags: [.walks],
+                summary:
+                    "Reports the bytes reserved by a2's allocator, used by data, and reserved for the replication backlog.",
                 since: "4.0.0",
-                group: "server", complexity: "Depends on how much memory is allocated, could be slow", tips: about,
+                group: "server", complexity: "O(1): it adds up the counters of 256 partitions.", tips: about,
                 handler: memoryAllocator),
             Command(
-                name: "PURGE", arity: 2, summary: "Asks the allocator to release memory.", since: "4.0.0",
-                group: "server", complexity: "Depends on how much memory is allocated, could be slow",
+                name: "PURGE", arity: 2, summary: "Gives unused heap pages back to the operating system.",
+                since: "4.0.0",
+                group: "server", complexity: "Proportional to the size of the heap.",
                 tips: "request_policy:all_shards response_policy:all_succeeded", handler: memoryPurge),
             Command(
-                name: "STATS", arity: 2, flags: [.walks], summary: "Returns details about memory usage.",
+                name: "STATS", arity: 2, flags: [.walks],
+                summary:
+                    "Breaks this node's memory down into data, client buffers and replication backlog, with peak and fragmentation.",
                 since: "4.0.0",
                 group: "server", tips: about, handler: memoryStatistics),
             Command(
                 name: "USAGE", arity: -3, flags: [.readOnly], keys: [.one("RO", at: 2)],
-                arguments: "key [SAMPLES count]", summary: "Estimates the memory usage of a key.", since: "4.0.0",
-                group: "server", complexity: "O(N) where N is the number of samples.", handler: memoryUsage),
+                arguments: "key [SAMPLES count]",
+                summary: "Reports about how many bytes a key and its value occupy. SAMPLES is accepted and ignored.",
+                since: "4.0.0",
+                group: "server", handler: memoryUsage),
         ])
 ]
 
@@ -136,15 +147,16 @@ private func memoryPurge(_ call: inout Invocation) throws(CommandError) {
 private func memoryHelp(_ call: inout Invocation) throws(CommandError) {
     call.replyHelp([
         "DOCTOR",
-        "    Return memory problems reports.",
+        "    Checks for a high peak, excess resident memory and a nearly reached maxmemory.",
         "MALLOC-STATS",
-        "    Return internal statistics report from the memory allocator.",
+        "    Reports the bytes reserved by a2's allocator (spans), used by data (used),",
+        "    and reserved for the replication backlog (window).",
         "PURGE",
-        "    Attempt to purge dirty pages for reclamation by the allocator.",
+        "    Gives unused heap pages back to the operating system.",
         "STATS",
-        "    Return information about the memory usage of the server.",
-        "USAGE <key> [SAMPLES <count>]",
-        "    Return memory in bytes used by <key> and its value. Nested values are",
-        "    sampled up to <count> times (default: 5, 0 means sample all).",
+        "    Breaks this node's memory down into data, client buffers and replication backlog.",
+        "USAGE key [SAMPLES count]",
+        "    Reports about how many bytes a key and its value occupy. The size of a collection",
+        "    is extrapolated from about 64 elements, whatever SAMPLES says.",
     ])
 }

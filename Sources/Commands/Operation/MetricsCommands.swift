@@ -11,7 +11,8 @@ import Synchronization
 let metricsCommands: [Command] = [
     Command(
         name: "A2.METRICS", arity: 1, flags: [.loading, .stale, .walks, .allowBusy, .skipMonitor],
-        summary: "Returns the node's metrics in the text format of Prometheus.", since: "0.1.0", group: "a2",
+        summary: "Reports this node's metrics in the Prometheus text format, as /metrics does.", since: "0.1.0",
+        group: "a2",
         categories: "@dangerous"
     ) { call in
         call.effect = .walk(
@@ -21,7 +22,8 @@ let metricsCommands: [Command] = [
     },
     Command(
         name: "A2.READY", arity: 1, flags: [.loading, .stale, .fast, .allowBusy, .skipMonitor],
-        summary: "Returns OK where the node should get clients, else an error that says why not.", since: "0.1.0",
+        summary: "Replies OK if this node is ready for clients, otherwise with an error that gives the reason.",
+        since: "0.1.0",
         group: "a2",
         handler: ready),
 ]

@@ -7,20 +7,26 @@ import Replication
 let persistenceCommands: [Command] = [
     Command(
         name: "SAVE", arity: 1, flags: [.admin, .noScript, .noAsyncLoading, .noMulti],
-        summary: "Synchronously saves the database(s) to disk.", since: "1.0.0", group: "server",
-        complexity: "O(N) where N is the total number of keys in all databases",
+        summary: "Writes a snapshot of this node and replies when it is complete. Other clients are served meanwhile.",
+        since: "1.0.0", group: "server",
+        complexity: "O(N) for N keys and elements in total.",
         conflict: "writes a snapshot of this node; clients are served meanwhile", handler: save),
     Command(
         name: "BGSAVE", arity: -1, flags: [.admin, .noScript, .noAsyncLoading], arguments: "[SCHEDULE]",
-        summary: "Asynchronously saves the database(s) to disk.", since: "1.0.0", group: "server",
+        summary: "Starts a snapshot of this node and replies at once. SCHEDULE queues one if another is in progress.",
+        since: "1.0.0", group: "server",
+        complexity: "O(1) for the reply. The snapshot takes O(N) for N keys and elements.",
         conflict: "writes a snapshot of this node", handler: saveInBackground),
     Command(
         name: "BGREWRITEAOF", arity: 1, flags: [.admin, .noScript, .noAsyncLoading],
-        summary: "Asynchronously rewrites the append-only file to disk.", since: "1.0.0", group: "server",
+        summary: "Starts a snapshot, like BGSAVE. In a2, snapshots are how the write-ahead log is compacted.",
+        since: "1.0.0", group: "server",
+        complexity: "O(1) for the reply. The snapshot takes O(N) for N keys and elements.",
         conflict: "writes a snapshot of this node, which takes the place of the log before it", handler: rewriteLog),
     Command(
         name: "LASTSAVE", arity: 1, flags: [.loading, .stale, .fast],
-        summary: "Returns the Unix timestamp of the last successful save to disk.", since: "1.0.0", group: "server",
+        summary: "Reports when this node last completed a snapshot, in Unix seconds, or its start time if it has none.",
+        since: "1.0.0", group: "server",
         categories: "@admin @dangerous", tips: "nondeterministic_output", handler: lastSave),
 ]
 

@@ -7,53 +7,64 @@ import Replication
 let serverCommands: [Command] = [
     Command(
         name: "LOLWUT", arity: -1, flags: [.readOnly, .fast], arguments: "[VERSION version]",
-        summary: "Displays computer art and the server's version.", since: "5.0.0", group: "server", handler: lolwut),
+        summary: "Replies with the Redis version that a2 is compatible with. It draws no picture.", since: "5.0.0",
+        group: "server", handler: lolwut),
     Command(
         name: "MONITOR", arity: 1, flags: [.admin, .noScript, .loading, .stale],
-        summary: "Listens for all requests received by the server in real-time.", since: "1.0.0", group: "server",
+        summary:
+            "Streams the commands that clients run on this node to this connection. Replicated writes do not appear.",
+        since: "1.0.0", group: "server",
         handler: monitor),
     Command(
         name: "ROLE", arity: 1, flags: [.noScript, .loading, .stale, .fast],
-        summary: "Returns the replication role.", since: "2.8.12", group: "server",
+        summary: "Replies master, as every node does, with this node's replication offset and its connected peers.",
+        since: "2.8.12", group: "server", complexity: "O(N) for N peers.",
         conflict: "every node is a master: all take writes", categories: "@admin @dangerous", handler: role),
     Command(
         name: "SHUTDOWN", arity: -1, flags: [.admin, .noScript, .loading, .stale, .noMulti, .allowBusy],
         arguments: "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
-        summary: "Synchronously saves the database(s) to disk and shuts down the server.", since: "1.0.0",
+        summary:
+            "Stops this node after giving its peers time to receive its writes; NOW skips that wait. SAVE and NOSAVE have no effect, because the write-ahead log holds the data.",
+        since: "1.0.0",
         group: "server", conflict: "the other nodes go on, and wait for this one to come back",
         handler: shutdown),
     Command(
-        name: "TIME", arity: 1, flags: [.loading, .stale, .fast], summary: "Returns the server time.",
+        name: "TIME", arity: 1, flags: [.loading, .stale, .fast],
+        summary: "Reads this node's wall clock, as Unix seconds and microseconds.",
         since: "2.6.0", group: "server", tips: "nondeterministic_output", handler: time),
     Command(
         name: "WAIT", arity: 3, arguments: "numreplicas timeout",
         summary:
-            "Blocks until the asynchronous replication of all preceding write commands sent by the connection is completed.",
+            "Waits until numreplicas peers have applied this node's earlier writes, or for timeout milliseconds. Replies with how many have.",
         since: "3.0.0", group: "generic", conflict: "counts peers that have applied this connection's writes",
         categories: "@connection", tips: "request_policy:all_shards response_policy:agg_min", handler: wait),
     Command(
         name: "WAITAOF", arity: 4, arguments: "numlocal numreplicas timeout",
         summary:
-            "Blocks until all of the preceding write commands sent by the connection are written to the append-only file of the master and/or replicas.",
+            "Waits until this node's earlier writes are on its own disk (numlocal 1) and on the disks of numreplicas peers, or for timeout milliseconds. Replies with both counts.",
         since: "7.2.0", group: "generic", conflict: "counts peers that have this connection's writes on disk",
         categories: "@connection", tips: "request_policy:all_shards response_policy:agg_min", handler: waitDurably),
     Command(
-        name: "MODULE", arity: -2, summary: "A container for module commands.", since: "4.0.0", group: "server",
-        complexity: "Depends on subcommand.",
+        name: "MODULE", arity: -2, summary: "Exists for compatibility: a2 does not support Redis modules.",
+        since: "4.0.0", group: "server",
+        complexity: "See each subcommand.",
         subcommands: [
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Returns helpful text about the different subcommands.", since: "5.0.0", group: "server",
+                summary: "Lists the subcommands with their arguments.", since: "5.0.0", group: "server",
                 handler: moduleHelp),
             Command(
-                name: "LIST", arity: 2, flags: [.admin, .noScript], summary: "Returns all loaded modules.",
-                since: "4.0.0", group: "server", complexity: "O(N) where N is the number of loaded modules.",
+                name: "LIST", arity: 2, flags: [.admin, .noScript],
+                summary: "Always replies with an empty list, because a2 does not support modules.",
+                since: "4.0.0", group: "server",
                 tips: "nondeterministic_output_order", handler: moduleList),
-            moduleRow("LOAD", -3, "path [arg [arg ...]]", since: "4.0.0", "Loads a module."),
+            moduleRow(
+                "LOAD", -3, "path [arg [arg ...]]", since: "4.0.0", "Always fails, because a2 does not support modules."
+            ),
             moduleRow(
                 "LOADEX", -3, "path [CONFIG name value [CONFIG name value ...]] [ARGS args [args ...]]",
-                since: "7.0.0", "Loads a module using extended parameters."),
-            moduleRow("UNLOAD", 3, "name", since: "4.0.0", "Unloads a module."),
+                since: "7.0.0", "Always fails, because a2 does not support modules."),
+            moduleRow("UNLOAD", 3, "name", since: "4.0.0", "Always fails, because a2 does not support modules."),
         ]),
 ]
 
@@ -199,5 +210,9 @@ private func moduleRefused(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func moduleHelp(_ call: inout Invocation) throws(CommandError) {
-    call.replyHelp(["LIST", "    Return a list of loaded modules."])
+    call.replyHelp([
+        "LIST",
+        "    Always replies with an empty list. a2 does not support modules,",
+        "    so LOAD, LOADEX and UNLOAD always fail.",
+    ])
 }

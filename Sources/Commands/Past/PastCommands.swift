@@ -7,19 +7,21 @@ private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 let pastCommands: [Command] = [
     Command(
         name: "A2.EVENTS", arity: -1, flags: flags.union(.readsAllKeys), arguments: "[since-unix-ms]",
-        summary: "Returns the last 1000 notices, warnings and errors of the log, to a user that may read all keys.",
-        since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of events",
-        conflict: "tells of this node alone", tips: "nondeterministic_output", handler: events),
+        summary:
+            "Shows the last 1000 notices, warnings and errors in this node's log. Requires read access to all keys.",
+        since: "0.1.0", group: "a2", complexity: "O(N) for N events.",
+        conflict: "covers only this node", tips: "nondeterministic_output", handler: events),
     Command(
         name: "A2.HISTORY", arity: -1, flags: flags, arguments: "[since-unix-ms]",
-        summary: "Returns the last hour in steps of ten seconds: commands, frames of peers, memory, clients and lag.",
-        since: "0.1.0", group: "a2", complexity: "O(N) where N is the number of steps",
-        conflict: "tells of this node alone", tips: "nondeterministic_output", handler: history),
+        summary:
+            "Shows the last hour in ten-second samples: commands, replicated writes, memory, clients and replication lag.",
+        since: "0.1.0", group: "a2", complexity: "O(N) for N samples.",
+        conflict: "covers only this node", tips: "nondeterministic_output", handler: history),
     Command(
         name: "A2.HOT", arity: -1, flags: flags.union(.readsAllKeys), arguments: "[count]",
         summary:
-            "Returns the keys used most in the last five to ten seconds, from samples, to a user that may read all keys.",
-        since: "0.1.0", group: "a2", conflict: "counts the commands of this node's clients alone",
+            "Lists the most used keys of the last five to ten seconds, estimated by sampling. Requires read access to all keys.",
+        since: "0.1.0", group: "a2", conflict: "counts only the commands of this node's clients",
         tips: "nondeterministic_output", handler: hot),
 ]
 

@@ -9,16 +9,17 @@ let quotaCommands: [Command] = [
         name: "QUOTASET", arity: -4, flags: [.write, .denyOutOfMemory], keys: [.one("RW UPDATE")],
         arguments: "key limit seconds [FIXED | BUCKET burst] [APPROX]",
         summary:
-            "Limits a key to so many tokens in so many seconds, or with 0 for ever: never more in all regions together. With APPROX a node denies only when it knows the limit used up, and regions admit more by their delay, or a limit each while cut.",
+            "Defines a quota of limit tokens per window of seconds, shared by all regions; 0 seconds defines a budget that never refills. APPROX denies only when this node knows that the limit is reached, so the cluster can exceed it by the replication lag, or by one limit per region during a network partition.",
         since: "0.1.0", group: "quota", conflict: "two of one name are one quota, with the later rule", handler: set),
     Command(
         name: "QUOTAGET", arity: -2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key [DETAILS]",
         summary:
-            "Returns the limit of a quota, its window and what remains; with DETAILS also which node holds how much.",
+            "Reports a quota's limit, window and remaining tokens. DETAILS adds its state and each node's share.",
         since: "0.1.0", group: "quota", tips: "nondeterministic_output", handler: get),
     Command(
         name: "QUOTADEL", arity: 2, flags: [.write, .fast], keys: [.one("RM DELETE")], arguments: "key",
-        summary: "Deletes a quota. Its spent tokens come back no sooner for that.", since: "0.1.0", group: "quota",
+        summary: "Deletes a quota. Deleting and redefining it does not make spent tokens available any sooner.",
+        since: "0.1.0", group: "quota",
         conflict: "a concurrent QUOTASET stays"
     ) { call in
         call.reply.integer(call.key(1).type == .quota && call.key(1).deleteAndNotify() ? 1 : 0)

@@ -13,21 +13,21 @@ let spendingCommands: [Command] = [
         name: "QUOTAINCR", arity: -4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key limit seconds [amount]",
         summary:
-            "Takes tokens of a quota, which it makes where there is none. Returns what remains, or -1 where it took nothing.",
+            "Takes tokens from a quota, creating the quota if the key is missing. Replies with the remaining tokens, or -1 if the request is denied.",
         since: "0.1.0", group: "quota", conflict: spendingConflict, handler: increment),
     Command(
         name: "QUOTATAKE", arity: -3, flags: [.write, .denyOutOfMemory, .movableKeys],
         keys: [KeySpec(countedAt: 1, "RW ACCESS UPDATE")],
         arguments: "numkeys key [key ...] [AMOUNT amount] [DRYRUN] [WAIT milliseconds]",
         summary:
-            "Takes tokens of all these quotas or of none. Returns limited, limit, remaining, retry-ms, reset-ms and the index of the tightest key, from 0.",
-        since: "0.1.0", group: "quota", complexity: "O(N) where N is the number of keys.", conflict: spendingConflict,
+            "Takes tokens from all of the given quotas or from none. Replies with limited (0 or 1), limit, remaining, retry-ms, reset-ms and the 0-based index of the most restrictive key.",
+        since: "0.1.0", group: "quota", complexity: "O(1) per key.", conflict: spendingConflict,
         handler: takeAll),
     Command(
         name: "CL.THROTTLE", arity: -5, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key max-burst count seconds [amount]",
         summary:
-            "Takes tokens of a bucket, as redis-cell does. Returns limited, limit, remaining, and the seconds to retry and to reset.",
+            "Takes tokens from a token bucket, with the interface of redis-cell. Replies with limited (0 or 1), limit, remaining, and the seconds until retry and until reset.",
         since: "0.1.0", group: "quota", conflict: spendingConflict, handler: throttle),
 ]
 

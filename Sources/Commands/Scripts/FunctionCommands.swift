@@ -12,38 +12,52 @@ private let removal: StaticString = "removes what it had seen; a library loaded 
 
 let functionCommands: [Command] = [
     Command(
-        name: "FUNCTION", arity: -2, summary: "A container for function commands.", since: "7.0.0", group: "scripting",
-        complexity: "Depends on subcommand.",
+        name: "FUNCTION", arity: -2,
+        summary: "Groups the subcommands that manage Lua libraries, which are replicated to all nodes.", since: "7.0.0",
+        group: "scripting",
+        complexity: "See each subcommand.",
         subcommands: [
             row(
-                "DELETE", 3, reads.union(.write), "library-name", "Deletes a library and its functions.", removal,
+                "DELETE", 3, reads.union(.write), "library-name", "Removes the named library from all nodes.", removal,
                 delete),
-            row("DUMP", 2, reads, "", "Dumps all libraries into a serialized binary payload.", "", dump),
             row(
-                "FLUSH", -2, reads.union(.write), "[ASYNC | SYNC]", "Deletes all libraries and functions.", removal,
+                "DUMP", 2, reads, "", "Exports the source of every library in the format that FUNCTION RESTORE reads.",
+                complexity: "O(N) for N bytes of source.", "", dump),
+            row(
+                "FLUSH", -2, reads.union(.write), "[ASYNC | SYNC]",
+                "Removes every library from all nodes. ASYNC and SYNC behave the same.",
+                complexity: "O(N) for N libraries.", removal,
                 flush),
-            row("HELP", 2, [.loading, .stale], "", "Returns helpful text about the different subcommands.", "", help),
-            row("KILL", 2, [.noScript, .allowBusy], "", "Terminates a function during execution.", "", kill),
+            row("HELP", 2, [.loading, .stale], "", "Lists the subcommands with their arguments.", "", help),
+            row(
+                "KILL", 2, [.noScript, .allowBusy], "",
+                "Stops a long-running function on this node and rolls back its writes.", "", kill),
             row(
                 "LIST", -2, reads, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
-                "Returns information about all libraries.", "", list),
-            row("LOAD", -3, adds, "[REPLACE] function-code", "Creates a library.", laterStays, load),
+                "Shows each library with its functions and their flags. WITHCODE adds the source.",
+                complexity: "O(N) for N functions.", "", list),
+            row(
+                "LOAD", -3, adds, "[REPLACE] function-code",
+                "Checks a library's source, stores it on all nodes, and replies with its name.",
+                complexity: "O(N) for N bytes of source, plus the library's top-level code.", laterStays, load),
             row(
                 "RESTORE", -3, adds, "serialized-value [FLUSH | APPEND | REPLACE]",
-                "Restores all libraries from a payload.", laterStays, restore),
+                "Imports the output of FUNCTION DUMP. By default, fails if one of its libraries exists.",
+                complexity: "O(N) for N bytes of source, plus the libraries' top-level code.", laterStays, restore),
             row(
-                "STATS", 2, [.noScript, .allowBusy], "", "Returns information about a function during execution.", "",
+                "STATS", 2, [.noScript, .allowBusy], "",
+                "Shows the long-running function, if any, and counts the libraries and functions.", "",
                 statistics),
         ])
 ]
 
 private func row(
     _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ arguments: StaticString, _ summary: StaticString,
-    _ conflict: StaticString, _ handler: @escaping Handler
+    complexity: StaticString = "O(1)", _ conflict: StaticString, _ handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: flags, arguments: arguments, summary: summary, since: "7.0.0",
-        group: "scripting", conflict: conflict, handler: handler)
+        group: "scripting", complexity: complexity, conflict: conflict, handler: handler)
 }
 
 // MARK: changing

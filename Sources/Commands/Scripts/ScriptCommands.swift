@@ -8,54 +8,67 @@ private let conflict: StaticString =
     "each region runs it on what it has, so a check may pass in both; what it writes merges as the single commands do"
 
 let scriptCommands: [Command] = [
-    row("EVAL", "script numkeys [key [key ...]] [arg [arg ...]]", "Executes a server-side Lua script.", since: "2.6.0"),
     row(
-        "EVALSHA", "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Executes a server-side Lua script by SHA1 digest.",
+        "EVAL", "script numkeys [key [key ...]] [arg [arg ...]]",
+        "Runs Lua source code atomically on this node. Peers receive the script's writes, not the script.",
         since: "2.6.0"),
     row(
-        "EVAL_RO", "script numkeys [key [key ...]] [arg [arg ...]]", "Executes a read-only server-side Lua script.",
+        "EVALSHA", "sha1 numkeys [key [key ...]] [arg [arg ...]]",
+        "Works like EVAL for a script that this node already knows, identified by the SHA-1 of its source.",
+        since: "2.6.0"),
+    row(
+        "EVAL_RO", "script numkeys [key [key ...]] [arg [arg ...]]",
+        "Works like EVAL, but any write command in the script fails.",
         since: "7.0.0", isReadOnly: true),
     row(
         "EVALSHA_RO", "sha1 numkeys [key [key ...]] [arg [arg ...]]",
-        "Executes a read-only server-side Lua script by SHA1 digest.", since: "7.0.0", isReadOnly: true),
-    row("FCALL", "function numkeys [key [key ...]] [arg [arg ...]]", "Invokes a function.", since: "7.0.0"),
+        "Works like EVALSHA, but any write command in the script fails.", since: "7.0.0", isReadOnly: true),
     row(
-        "FCALL_RO", "function numkeys [key [key ...]] [arg [arg ...]]", "Invokes a read-only function.", since: "7.0.0",
+        "FCALL", "function numkeys [key [key ...]] [arg [arg ...]]",
+        "Runs a Lua function from a library that FUNCTION LOAD has stored, atomically on this node.", since: "7.0.0"),
+    row(
+        "FCALL_RO", "function numkeys [key [key ...]] [arg [arg ...]]",
+        "Works like FCALL for a function that has the no-writes flag.", since: "7.0.0",
         isReadOnly: true),
     Command(
-        name: "SCRIPT", arity: -2, summary: "A container for Lua scripts management commands.", since: "2.6.0",
-        group: "scripting", complexity: "Depends on subcommand.",
+        name: "SCRIPT", arity: -2, summary: "Groups the subcommands that store, look up and stop Lua scripts.",
+        since: "2.6.0",
+        group: "scripting", complexity: "See each subcommand.",
         subcommands: [
             Command(
                 name: "DEBUG", arity: 3, flags: [.noScript], arguments: "<YES | SYNC | NO>",
-                summary: "Sets the debug mode of server-side Lua scripts.", since: "3.2.0", group: "scripting",
+                summary: "Accepts only NO, because a2 has no Lua debugger.", since: "3.2.0", group: "scripting",
                 handler: chooseDebugging),
             Command(
                 name: "EXISTS", arity: -3, flags: [.noScript, .managesScripts], arguments: "sha1 [sha1 ...]",
-                summary: "Determines whether server-side Lua scripts exist in the script cache.", since: "2.6.0",
+                summary: "Replies with 1 or 0 for each SHA-1, according to whether EVALSHA would find it.",
+                since: "2.6.0",
                 group: "scripting",
                 complexity:
-                    "O(N) with N being the number of scripts to check (so checking a single script is an O(1) operation).",
+                    "O(1) per SHA-1.",
                 handler: exists),
             Command(
                 name: "FLUSH", arity: -2, flags: [.noScript, .managesScripts, .mayReplicate],
                 arguments: "[ASYNC | SYNC]",
-                summary: "Removes all server-side Lua scripts from the script cache.", since: "2.6.0",
-                group: "scripting", complexity: "O(N) with N being the number of scripts in cache",
+                summary: "Deletes the scripts of SCRIPT LOAD on all nodes, and those cached by EVAL on this node.",
+                since: "2.6.0",
+                group: "scripting", complexity: "O(N) for N scripts.",
                 conflict: "removes the loaded scripts it had seen from all nodes, and those of EVAL from this one",
                 handler: flush),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
-                summary: "Returns helpful text about the different subcommands.", since: "5.0.0", group: "scripting",
+                summary: "Lists the subcommands with their arguments.", since: "5.0.0", group: "scripting",
                 handler: help),
             Command(
                 name: "KILL", arity: 2, flags: [.noScript, .allowBusy],
-                summary: "Terminates a server-side Lua script during execution.", since: "2.6.0", group: "scripting",
+                summary: "Stops a long-running script on this node and rolls back its writes.", since: "2.6.0",
+                group: "scripting",
                 handler: kill),
             Command(
                 name: "LOAD", arity: 3, flags: [.noScript, .stale, .managesScripts, .mayReplicate], arguments: "script",
-                summary: "Loads a server-side Lua script to the script cache.", since: "2.6.0", group: "scripting",
-                complexity: "O(N) with N being the length in bytes of the script body.",
+                summary: "Compiles a script, stores it on all nodes, and replies with its SHA-1 for EVALSHA.",
+                since: "2.6.0", group: "scripting",
+                complexity: "O(N) for N bytes of source.",
                 conflict: "all nodes know the scripts of both", handler: load),
         ]),
 ]
@@ -68,7 +81,8 @@ private func row(
     return Command(
         name: name, arity: -3, flags: common.union(isReadOnly ? .readOnly : .mayReplicate),
         keys: [KeySpec(countedAt: 2, isReadOnly ? "RO ACCESS" : "RW ACCESS UPDATE")], arguments: arguments,
-        summary: summary, since: since, group: "scripting", complexity: "Depends on the script that is executed.",
+        summary: summary, since: since, group: "scripting",
+        complexity: "The cost of the Lua code and the commands it calls.",
         conflict: isReadOnly ? "" : conflict)
 }
 

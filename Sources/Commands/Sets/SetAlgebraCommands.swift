@@ -8,34 +8,45 @@ import RESP
 
 let setAlgebraCommands: [Command] = [
     row(
-        "SINTER", "Returns the intersect of multiple sets.", intersectionComplexity,
+        "SINTER", "Lists the members that occur in every one of the given sets.", intersectionComplexity,
         tips: "nondeterministic_output_order"
     ) { (call) throws(CommandError) in try reply(&call, .intersection) },
     storeRow(
-        "SINTERSTORE", "Stores the intersect of multiple sets in a key.", intersectionComplexity
+        "SINTERSTORE", "Replaces the destination with the result of SINTER and replies with its size.",
+        intersectionComplexity
     ) { (call) throws(CommandError) in try store(&call, .intersection) },
     Command(
         name: "SINTERCARD", arity: -3, flags: [.readOnly, .movableKeys], keys: [KeySpec(countedAt: 1, "RO ACCESS")],
         arguments: "numkeys key [key ...] [LIMIT limit]",
-        summary: "Returns the number of members of the intersect of multiple sets.",
+        summary: "Counts the members that occur in every one of the given sets, stopping at LIMIT.",
         since: "7.0.0", group: "set", complexity: intersectionComplexity, handler: countIntersection),
-    row("SUNION", "Returns the union of multiple sets.", sumComplexity, tips: "nondeterministic_output_order") {
+    row(
+        "SUNION", "Lists the members that occur in at least one of the given sets.", sumComplexity,
+        tips: "nondeterministic_output_order"
+    ) {
         (call) throws(CommandError) in try reply(&call, .union)
     },
-    storeRow("SUNIONSTORE", "Stores the union of multiple sets in a key.", sumComplexity) {
+    storeRow(
+        "SUNIONSTORE", "Replaces the destination with the result of SUNION and replies with its size.", sumComplexity
+    ) {
         (call) throws(CommandError) in try store(&call, .union)
     },
-    row("SDIFF", "Returns the difference of multiple sets.", sumComplexity, tips: "nondeterministic_output_order") {
+    row(
+        "SDIFF", "Lists the members of the first set that occur in none of the others.", sumComplexity,
+        tips: "nondeterministic_output_order"
+    ) {
         (call) throws(CommandError) in try reply(&call, .difference)
     },
-    storeRow("SDIFFSTORE", "Stores the difference of multiple sets in a key.", sumComplexity) {
+    storeRow(
+        "SDIFFSTORE", "Replaces the destination with the result of SDIFF and replies with its size.", sumComplexity
+    ) {
         (call) throws(CommandError) in try store(&call, .difference)
     },
 ]
 
 private let intersectionComplexity: StaticString =
-    "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets."
-private let sumComplexity: StaticString = "O(N) where N is the total number of elements in all given sets."
+    "O(K*N) for K sets, the smallest of N members."
+private let sumComplexity: StaticString = "O(K*N) for K sets with N members in total."
 
 private func row(
     _ name: StaticString, _ summary: StaticString, _ complexity: StaticString, tips: StaticString,

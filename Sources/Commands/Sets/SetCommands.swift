@@ -11,37 +11,42 @@ let setCommands: [Command] = [
     Command(
         name: "SADD", arity: -3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW INSERT")],
         arguments: "key member [member ...]",
-        summary: "Adds one or more members to a set. Creates the key if it doesn't exist.", since: "1.0.0",
+        summary: "Puts members into a set and replies with how many were new. A missing key counts as an empty set.",
+        since: "1.0.0",
         group: "set",
         complexity:
-            "O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments.",
+            "O(1) per member.",
         conflict: "an addition wins over a removal that had not seen it", handler: add),
     Command(
         name: "SREM", arity: -3, flags: [.write, .fast], keys: [.one("RW DELETE")],
         arguments: "key member [member ...]",
-        summary: "Removes one or more members from a set. Deletes the set if the last member was removed.",
-        since: "1.0.0", group: "set", complexity: "O(N) where N is the number of members to be removed.",
+        summary: "Takes members out of a set and replies with how many were present. An empty set ceases to exist.",
+        since: "1.0.0", group: "set", complexity: "O(1) per member.",
         conflict: "removes what it had seen; a member added elsewhere at the same time stays", handler: remove),
     Command(
         name: "SMOVE", arity: 4, flags: [.write, .fast],
         keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "RW INSERT")],
-        arguments: "source destination member", summary: "Moves a member from one set to another.", since: "1.0.0",
+        arguments: "source destination member",
+        summary: "Transfers one member between two sets. Replies 0 and changes nothing if the source lacks it.",
+        since: "1.0.0",
         group: "set", conflict: "two regions that move one member to two sets leave it in both", handler: move),
     Command(
         name: "SISMEMBER", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key member",
-        summary: "Determines whether a member belongs to a set.", since: "1.0.0", group: "set", handler: isMember),
+        summary: "Replies 1 if a set contains the member, otherwise 0.", since: "1.0.0", group: "set", handler: isMember
+    ),
     Command(
         name: "SMISMEMBER", arity: -3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
-        arguments: "key member [member ...]", summary: "Determines whether multiple members belong to a set.",
+        arguments: "key member [member ...]",
+        summary: "Replies with 1 or 0 for each given member, according to whether the set contains it.",
         since: "6.2.0", group: "set",
-        complexity: "O(N) where N is the number of elements being checked for membership", handler: areMembers),
+        complexity: "O(1) per member.", handler: areMembers),
     Command(
         name: "SCARD", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
-        summary: "Returns the number of members in a set.", since: "1.0.0", group: "set", handler: count),
+        summary: "Reports the size of a set, or 0 for a missing key.", since: "1.0.0", group: "set", handler: count),
     Command(
         name: "SMEMBERS", arity: 2, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key",
-        summary: "Returns all members of a set.", since: "1.0.0", group: "set",
-        complexity: "O(N) where N is the set cardinality.", tips: "nondeterministic_output_order", handler: members),
+        summary: "Reads a whole set, in no particular order.", since: "1.0.0", group: "set",
+        complexity: "O(N) for a set of N members.", tips: "nondeterministic_output_order", handler: members),
 ]
 
 @Sendable

@@ -8,15 +8,17 @@ let setRandomCommands: [Command] = [
     Command(
         name: "SPOP", arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key [count]",
         summary:
-            "Returns one or more random members from a set after removing them. Deletes the set if the last member was popped.",
+            "Takes randomly chosen members out of a set and replies with them: one, or up to count.",
         since: "1.0.0", group: "set",
-        complexity: "Without the count argument O(1), otherwise O(N) where N is the value of the passed count.",
+        complexity: "O(1) on average per member taken.",
         conflict: "both regions may get the same member", tips: "nondeterministic_output", handler: pop),
     Command(
         name: "SRANDMEMBER", arity: -2, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key [count]",
-        summary: "Get one or multiple random members from a set", since: "1.0.0", group: "set",
+        summary:
+            "Samples a set without changing it. A positive count yields distinct members; a negative count allows repeats.",
+        since: "1.0.0", group: "set",
         complexity:
-            "Without the count argument O(1), otherwise O(N) where N is the absolute value of the passed count.",
+            "O(1) on average per member in the reply.",
         tips: "nondeterministic_output", handler: randomMember),
 ]
 

@@ -7,32 +7,40 @@ import RESP
 let sortedSetAlgebraCommands: [Command] =
     [
         reading(
-            "ZUNION", "Returns the union of multiple sorted sets.", sumComplexity,
+            "ZUNION",
+            "Lists the members that occur in any of the inputs, ordered by their combined score. Members of a plain set score 1.",
+            sumComplexity,
             "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]", .union),
         reading(
-            "ZINTER", "Returns the intersect of multiple sorted sets.", intersectionComplexity,
+            "ZINTER",
+            "Lists the members that occur in all of the inputs, ordered by their combined score. Members of a plain set score 1.",
+            intersectionComplexity,
             "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]",
             .intersection),
         reading(
-            "ZDIFF", "Returns the difference between multiple sorted sets.", differenceComplexity,
+            "ZDIFF", "Lists the members of the first input that occur in none of the others, ordered by score.",
+            differenceComplexity,
             "numkeys key [key ...] [WITHSCORES]", .difference),
         storing(
-            "ZUNIONSTORE", "Stores the union of multiple sorted sets in a key.", "2.0.0", sumComplexity,
+            "ZUNIONSTORE", "Replaces the destination with the result of ZUNION and replies with its size.", "2.0.0",
+            sumComplexity,
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]", .union),
         storing(
-            "ZINTERSTORE", "Stores the intersect of multiple sorted sets in a key.", "2.0.0", intersectionComplexity,
+            "ZINTERSTORE", "Replaces the destination with the result of ZINTER and replies with its size.", "2.0.0",
+            intersectionComplexity,
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]",
             .intersection),
         storing(
-            "ZDIFFSTORE", "Stores the difference of multiple sorted sets in a key.", "6.2.0", differenceComplexity,
+            "ZDIFFSTORE", "Replaces the destination with the result of ZDIFF and replies with its size.", "6.2.0",
+            differenceComplexity,
             "destination numkeys key [key ...]", .difference),
         Command(
             name: "ZINTERCARD", arity: -3, flags: [.readOnly, .movableKeys],
             keys: [KeySpec(countedAt: 1, "RO ACCESS")], arguments: "numkeys key [key ...] [LIMIT limit]",
-            summary: "Returns the number of members of the intersect of multiple sorted sets.", since: "7.0.0",
+            summary: "Counts the members that occur in all of the inputs, stopping at LIMIT.", since: "7.0.0",
             group: "sorted-set",
             complexity:
-                "O(N*K) worst case with N being the smallest input sorted set, K being the number of input sorted sets."
+                "O(K*N) for K inputs, the smallest of N members."
         ) { (call) throws(CommandError) in
             let request = try SetRequest(call, .intersection, countedAt: 1, .counts)
             var count = 0
@@ -45,11 +53,11 @@ let sortedSetAlgebraCommands: [Command] =
     ]
 
 private let sumComplexity: StaticString =
-    "O(N)+O(M*log(M)) with N being the sum of the sizes of the input sorted sets, and M being the number of elements in the resulting sorted set."
+    "O(K*N + M log M) for K inputs with N members in total, and M members in the result."
 private let intersectionComplexity: StaticString =
-    "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being the number of input sorted sets and M being the number of elements in the resulting sorted set."
+    "O(K*N + M log M) for K inputs, the smallest of N members, and M members in the result."
 private let differenceComplexity: StaticString =
-    "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the sets, N is the size of the first set, and K is the size of the result set."
+    "O(K*N + M log M) for K inputs, the first of N members, and M members in the result."
 
 private func reading(
     _ name: StaticString, _ summary: StaticString, _ complexity: StaticString, _ arguments: StaticString,

@@ -12,51 +12,56 @@ let sortedSetCommands: [Command] = [
         name: "ZADD", arity: -4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW UPDATE")],
         arguments: "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
         summary:
-            "Adds one or more members to a sorted set, or updates their scores. Creates the key if it doesn't exist.",
+            "Assigns scores to members of a sorted set and replies with how many members were new. Options make the write conditional or turn it into an increment.",
         since: "1.2.0", group: "sorted-set",
         complexity:
-            "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
+            "O(log N) per member, for a sorted set of N members.",
         conflict: "of two scores the later wins, also with GT and LT; an addition wins over a removal", handler: add),
     Command(
         name: "ZINCRBY", arity: 4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
-        arguments: "key increment member", summary: "Increments the score of a member in a sorted set.",
+        arguments: "key increment member",
+        summary: "Adds an amount to a member's score and replies with the new score. A missing member counts as 0.",
         since: "1.2.0", group: "sorted-set",
-        complexity: "O(log(N)) where N is the number of elements in the sorted set.",
+        complexity: "O(log N) for a sorted set of N members.",
         conflict:
             "both increments count, also beside a ZADD, to 17 decimals; a sum below 1e-6 or above 9e18 may count as a ZADD",
         handler: increment),
     Command(
         name: "ZREM", arity: -3, flags: [.write, .fast], keys: [.one("RW DELETE")],
         arguments: "key member [member ...]",
-        summary: "Removes one or more members from a sorted set. Deletes the sorted set if all members were removed.",
+        summary:
+            "Takes members out of a sorted set and replies with how many were present. An empty sorted set ceases to exist.",
         since: "1.2.0", group: "sorted-set",
         complexity:
-            "O(M*log(N)) with N being the number of elements in the sorted set and M the number of elements to be removed.",
+            "O(log N) per member, for a sorted set of N members.",
         conflict: "removes what it had seen; what was added to a score elsewhere at the same time stays",
         handler: remove),
     Command(
         name: "ZCARD", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
-        summary: "Returns the number of members in a sorted set.", since: "1.2.0", group: "sorted-set", handler: count),
+        summary: "Reports the size of a sorted set, or 0 for a missing key.", since: "1.2.0", group: "sorted-set",
+        handler: count),
     Command(
         name: "ZSCORE", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key member",
-        summary: "Returns the score of a member in a sorted set.", since: "1.2.0", group: "sorted-set",
+        summary: "Looks up one member's score. Replies null if the sorted set lacks the member.", since: "1.2.0",
+        group: "sorted-set",
         handler: score),
     Command(
         name: "ZMSCORE", arity: -3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
-        arguments: "key member [member ...]", summary: "Returns the score of one or more members in a sorted set.",
-        since: "6.2.0", group: "sorted-set", complexity: "O(N) where N is the number of members being requested.",
+        arguments: "key member [member ...]",
+        summary: "Looks up the scores of several members, in the order given. A missing member yields null.",
+        since: "6.2.0", group: "sorted-set", complexity: "O(1) per member.",
         handler: scores),
     rank(
-        "ZRANK", "Returns the index of a member in a sorted set ordered by ascending scores.", reversed: false),
+        "ZRANK", "Reports a member's rank, counting from 0 at the lowest score.", reversed: false),
     rank(
-        "ZREVRANK", "Returns the index of a member in a sorted set ordered by descending scores.", reversed: true),
+        "ZREVRANK", "Reports a member's rank, counting from 0 at the highest score.", reversed: true),
 ]
 
 private func rank(_ name: StaticString, _ summary: StaticString, reversed: Bool) -> Command {
     Command(
         name: name, arity: -3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
         arguments: "key member [WITHSCORE]",
-        summary: summary, since: "2.0.0", group: "sorted-set", complexity: "O(log(N))"
+        summary: summary, since: "2.0.0", group: "sorted-set", complexity: "O(log N) for a sorted set of N members."
     ) { (call) throws(CommandError) in try replyRank(&call, reversed: reversed) }
 }
 

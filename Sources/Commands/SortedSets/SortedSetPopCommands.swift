@@ -7,25 +7,27 @@ import RESP
 let sortedSetPopCommands: [Command] = [
     pop(
         "ZPOPMIN",
-        "Returns the lowest-scoring members from a sorted set after removing them. Deletes the sorted set if the last member was popped.",
+        "Takes one member, or up to count, from the low end of a sorted set, and replies with names and scores.",
         .left),
     pop(
         "ZPOPMAX",
-        "Returns the highest-scoring members from a sorted set after removing them. Deletes the sorted set if the last member was popped.",
+        "Takes one member, or up to count, from the high end of a sorted set, and replies with names and scores.",
         .right),
     Command(
         name: "ZMPOP", arity: -4, flags: [.write, .movableKeys], keys: [KeySpec(countedAt: 1, "RW ACCESS DELETE")],
         arguments: "numkeys key [key ...] <MIN | MAX> [COUNT count]",
         summary:
-            "Returns the highest- or lowest-scoring members from one or more sorted sets after removing them. Deletes the sorted set if the last member was popped.",
+            "Takes up to count members from one end of the first non-empty sorted set among the keys, and replies with that key and the members.",
         since: "7.0.0", group: "sorted-set",
         complexity:
-            "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in the sorted set, and M being the number of elements popped.",
+            "O(K + M log N) to try K keys and take M members from a sorted set of N.",
         conflict: popConflict, handler: popFirst),
     Command(
         name: "ZRANDMEMBER", arity: -2, flags: [.readOnly], keys: [.one("RO ACCESS")],
-        arguments: "key [count [WITHSCORES]]", summary: "Returns one or more random members from a sorted set.",
-        since: "6.2.0", group: "sorted-set", complexity: "O(N) where N is the number of members returned",
+        arguments: "key [count [WITHSCORES]]",
+        summary:
+            "Samples a sorted set without changing it. A positive count yields distinct members; a negative count allows repeats.",
+        since: "6.2.0", group: "sorted-set", complexity: "O(1) on average per member in the reply.",
         tips: "nondeterministic_output", handler: randomMember),
 ]
 
@@ -36,7 +38,7 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
         name: name, arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key [count]",
         summary: summary, since: "5.0.0", group: "sorted-set",
         complexity:
-            "O(log(N)*M) with N being the number of elements in the sorted set, and M being the number of elements popped.",
+            "O(log N) per member taken, for a sorted set of N members.",
         conflict: popConflict
     ) { (call) throws(CommandError) in
         guard call.arguments.count < 4 else { throw .syntax }

@@ -5,52 +5,60 @@ import Engine
 import RESP
 
 private let rangeComplexity: StaticString =
-    "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements returned."
+    "O(log N + M) to read M members of N. The offset of LIMIT adds no cost."
 
 let sortedSetRangeCommands: [Command] = [
     Command(
         name: "ZRANGE", arity: -4, flags: [.readOnly], keys: [.one("RO ACCESS")],
         arguments: "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
-        summary: "Returns members in a sorted set within a range of indexes.", since: "1.2.0", group: "sorted-set",
+        summary:
+            "Reads part of a sorted set, selected by rank, by score (BYSCORE) or by name (BYLEX). REV reverses the order.",
+        since: "1.2.0", group: "sorted-set",
         complexity: rangeComplexity
     ) { (call) throws(CommandError) in try reply(&call, RangeRequest(call.arguments, source: 1)) },
     Command(
         name: "ZRANGESTORE", arity: -5, flags: [.write, .copiesElements, .denyOutOfMemory],
         keys: [KeySpec(1, 1, "OW UPDATE"), KeySpec(2, 2, "RO ACCESS")],
         arguments: "dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]",
-        summary: "Stores a range of members from sorted set in a key.", since: "6.2.0", group: "sorted-set",
+        summary: "Replaces the destination with the members that ZRANGE would select, and replies with its size.",
+        since: "6.2.0", group: "sorted-set",
         complexity:
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements stored into the destination key.",
+            "O(log N + M log M) to store M members of N.",
         conflict: storeConflict, handler: store),
     old(
-        "ZREVRANGE", "Returns members in a sorted set within a range of indexes in reverse order.", "1.2.0",
+        "ZREVRANGE", "Reads the members between two ranks, highest score first, like ZRANGE with REV.", "1.2.0",
         "key start stop [WITHSCORES]", .places, reversed: true),
     old(
-        "ZRANGEBYSCORE", "Returns members in a sorted set within a range of scores.", "1.0.5",
+        "ZRANGEBYSCORE", "Reads the members between two scores, lowest first, like ZRANGE with BYSCORE.", "1.0.5",
         "key min max [WITHSCORES] [LIMIT offset count]", .scores, reversed: false),
     old(
-        "ZREVRANGEBYSCORE", "Returns members in a sorted set within a range of scores in reverse order.", "2.2.0",
+        "ZREVRANGEBYSCORE", "Reads the members between two scores, highest first, like ZRANGE with BYSCORE and REV.",
+        "2.2.0",
         "key max min [WITHSCORES] [LIMIT offset count]", .scores, reversed: true),
     old(
-        "ZRANGEBYLEX", "Returns members in a sorted set within a lexicographical range.", "2.8.9",
+        "ZRANGEBYLEX",
+        "Reads the members between two names in byte order, like ZRANGE with BYLEX. All scores must be equal.", "2.8.9",
         "key min max [LIMIT offset count]", .names, reversed: false),
     old(
-        "ZREVRANGEBYLEX", "Returns members in a sorted set within a lexicographical range in reverse order.", "2.8.9",
+        "ZREVRANGEBYLEX",
+        "Reads the members between two names in descending byte order, like ZRANGE with BYLEX and REV. All scores must be equal.",
+        "2.8.9",
         "key max min [LIMIT offset count]", .names, reversed: true),
-    count("ZCOUNT", "Returns the count of members in a sorted set that have scores within a range.", "2.0.0", .scores),
+    count("ZCOUNT", "Reports how many members lie between two scores.", "2.0.0", .scores),
     count(
-        "ZLEXCOUNT", "Returns the number of members in a sorted set within a lexicographical range.", "2.8.9", .names),
+        "ZLEXCOUNT", "Reports how many members lie between two names in byte order. All scores must be equal.", "2.8.9",
+        .names),
     removal(
         "ZREMRANGEBYRANK",
-        "Removes members in a sorted set within a range of indexes. Deletes the sorted set if all members were removed.",
+        "Deletes the members between two ranks and replies with their number.",
         "2.0.0", "key start stop", .places),
     removal(
         "ZREMRANGEBYSCORE",
-        "Removes members in a sorted set within a range of scores. Deletes the sorted set if all members were removed.",
+        "Deletes the members between two scores and replies with their number.",
         "1.2.0", "key min max", .scores),
     removal(
         "ZREMRANGEBYLEX",
-        "Removes members in a sorted set within a lexicographical range. Deletes the sorted set if all members were removed.",
+        "Deletes the members between two names in byte order and replies with their number. All scores must be equal.",
         "2.8.9", "key min max", .names),
 ]
 
@@ -73,7 +81,7 @@ private func count(
     Command(
         name: name, arity: 4, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key min max",
         summary: summary, since: since, group: "sorted-set",
-        complexity: "O(log(N)) with N being the number of elements in the sorted set."
+        complexity: "O(log N) for a sorted set of N members, however many match."
     ) { (call) throws(CommandError) in
         let range = try MemberRange(kind, call.arguments[2], call.arguments[3])
         call.reply.integer(try call.collection(1, .sortedSet)?.places(of: range).count ?? 0)
@@ -88,7 +96,7 @@ private func removal(
         name: name, arity: 4, flags: [.write], keys: [.one("RW DELETE")], arguments: arguments, summary: summary,
         since: since, group: "sorted-set",
         complexity:
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements removed by the operation.",
+            "O(log N) per member deleted, for a sorted set of N members.",
         conflict: "removes what it had seen; members added elsewhere at the same time stay"
     ) { (call) throws(CommandError) in
         let range = try MemberRange(kind, call.arguments[2], call.arguments[3])

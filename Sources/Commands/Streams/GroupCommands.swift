@@ -6,19 +6,23 @@ import RESP
 
 let groupCommands: [Command] = [
     Command(
-        name: "XGROUP", arity: -2, summary: "A container for consumer groups commands.", since: "5.0.0",
+        name: "XGROUP", arity: -2, summary: "Groups the subcommands that manage the consumer groups of a stream.",
+        since: "5.0.0",
         group: "stream",
-        complexity: "Depends on subcommand.",
+        complexity: "See each subcommand.",
         subcommands: [
             streamRow(
                 "CREATE", -5, [.write, .denyOutOfMemory], .one("RW INSERT", at: 2),
                 "key group id [MKSTREAM] [ENTRIESREAD entries-read]",
-                "Creates a consumer group.",
+                "Adds a group that reads the entries after an ID; $ means the current end of the stream.",
+                complexity: "O(W log N) for a stream of N entries written by W nodes.",
                 conflict: "two of one name are one group; it gets the entries that neither region had seen"
             ) { (call) throws(CommandError) in try start(&call, creates: true) },
             streamRow(
                 "CREATECONSUMER", 5, [.write, .denyOutOfMemory], .one("RW INSERT", at: 2), "key group consumer",
-                "Creates a consumer in a consumer group.", since: "6.2.0", conflict: "two of one name are one consumer"
+                "Registers a consumer name in a group. Replies 0 if the group already has it.",
+                complexity: "O(log N) for a stream of N entries.", since: "6.2.0",
+                conflict: "two of one name are one consumer"
             ) { (call) throws(CommandError) in
                 let (group, name) = (try call.namedGroup(), call.arguments[4].array)
                 try call.checkNames(4..<5)
@@ -28,7 +32,8 @@ let groupCommands: [Command] = [
             },
             streamRow(
                 "DELCONSUMER", 5, [.write], .one("RW DELETE", at: 2), "key group consumer",
-                "Deletes a consumer from a consumer group.",
+                "Removes a consumer, drops its pending entries, and replies with their number.",
+                complexity: "O(C log C + P log N) for C consumers and P pending entries, in a stream of N entries.",
                 conflict: "a consumer that reads elsewhere at the same time stays, with what it got there"
             ) { (call) throws(CommandError) in
                 let pending = try call.namedGroup().remove(consumer: call.arguments[4].array)
@@ -36,7 +41,9 @@ let groupCommands: [Command] = [
                 call.reply.integer(pending ?? 0)
             },
             streamRow(
-                "DESTROY", 4, [.write], .one("RW DELETE", at: 2), "key group", "Destroys a consumer group.",
+                "DESTROY", 4, [.write], .one("RW DELETE", at: 2), "key group",
+                "Removes a group with its consumers and pending entries. The stream keeps its entries.",
+                complexity: "O(log N) per consumer and pending entry, for a stream of N entries.",
                 conflict:
                     "beats reading and CREATE; a group that is set, or destroyed and created, elsewhere at the same time stays"
             ) { (call) throws(CommandError) in
@@ -49,7 +56,8 @@ let groupCommands: [Command] = [
             streamHelpRow,
             streamRow(
                 "SETID", -5, [.write], .one("RW UPDATE", at: 2), "key group id [ENTRIESREAD entries-read]",
-                "Sets the last-delivered ID of a consumer group.",
+                "Repositions a group, so that it next reads the entries after an ID.",
+                complexity: "O(W log N) for a stream of N entries written by W nodes.",
                 conflict: "the later stays; what other regions read at the same time is offered again"
             ) { (call) throws(CommandError) in try start(&call, creates: false) },
         ])

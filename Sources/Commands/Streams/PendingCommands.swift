@@ -7,7 +7,8 @@ import RESP
 let pendingCommands: [Command] = [
     streamRow(
         "XACK", -4, [.write, .fast], .one("RW UPDATE"), "key group id [id ...]",
-        "Returns the number of messages that were successfully acknowledged by the consumer group member of a stream.",
+        "Marks delivered entries as processed, so that they are no longer pending in the group. Replies with how many were pending.",
+        complexity: "O(log N) per ID, for a stream of N entries.",
         conflict: "beats a claim; a delivery that this node has not heard of yet stays pending"
     ) { (call) throws(CommandError) in
         guard let group = try call.streamToChange(1)?.group(call.arguments[2]) else { return call.reply.integer(0) }
@@ -15,16 +16,23 @@ let pendingCommands: [Command] = [
     },
     streamRow(
         "XPENDING", -3, [.readOnly], .one("RO ACCESS"), "key group [[IDLE min-idle-time] start end count [consumer]]",
-        "Returns the information and entries from a stream consumer group's pending entries list.", pending),
+        "Shows a group's delivered but unacknowledged entries: totals by consumer, or details for a range of IDs.",
+        complexity:
+            "O(log N + P) to examine P pending entries in a stream of N entries. The totals examine all of them.",
+        pending),
     streamRow(
         "XCLAIM", -6, [.write, .fast], .one("RW UPDATE"),
         "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
-        "Changes, or acquires, ownership of a message in a consumer group.",
+        "Reassigns the named pending entries to a consumer if they have been idle for at least min-idle-time milliseconds.",
+        complexity: "O(W log N) per ID, for a stream of N entries written by W nodes.",
         conflict: "both consumers get the entry, and the later owns it", claim),
     streamRow(
         "XAUTOCLAIM", -6, [.write, .fast], .one("RW DELETE"),
         "key group consumer min-idle-time start [COUNT count] [JUSTID]",
-        "Changes, or acquires, ownership of idle messages in a consumer group.", since: "6.2.0",
+        "Scans a group's pending entries from an ID, reassigns the idle ones to a consumer, and replies with a cursor to continue from.",
+        complexity:
+            "O(W log N) per pending entry examined, for a stream of N entries written by W nodes. Examines at most 10 times COUNT.",
+        since: "6.2.0",
         conflict: "regions that call it at least every ten seconds take turns", claimIdle),
 ]
 

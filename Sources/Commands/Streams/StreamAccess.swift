@@ -6,16 +6,17 @@ import RESP
 
 func streamRow(
     _ name: StaticString, _ arity: Int, _ flags: CommandFlags, _ key: KeySpec, _ arguments: StaticString,
-    _ summary: StaticString, since: StaticString = "5.0.0", conflict: StaticString = "", _ handler: @escaping Handler
+    _ summary: StaticString, complexity: StaticString, since: StaticString = "5.0.0", conflict: StaticString = "",
+    _ handler: @escaping Handler
 ) -> Command {
     Command(
         name: name, arity: arity, flags: flags, keys: [key], arguments: arguments, summary: summary, since: since,
-        group: "stream", complexity: "O(log(N)) for each entry or pending entry that it looks at.", conflict: conflict,
+        group: "stream", complexity: complexity, conflict: conflict,
         handler: handler)
 }
 
 let streamHelpRow = Command(
-    name: "HELP", arity: 2, flags: [.loading, .stale], summary: "Returns helpful text about the different subcommands.",
+    name: "HELP", arity: 2, flags: [.loading, .stale], summary: "Lists the subcommands with their arguments.",
     since: "5.0.0", group: "stream"
 ) { call in call.replyHelpFromRows() }
 

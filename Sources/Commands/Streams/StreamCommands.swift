@@ -10,47 +10,64 @@ let streamCommands: [Command] = [
     streamRow(
         "XADD", -5, [.write, .denyOutOfMemory, .fast], .one("RW UPDATE"),
         "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] id field value [field value ...]",
-        "Appends a new message to a stream. Creates the key if it doesn't exist.",
+        "Writes an entry at the end of a stream and replies with its ID. MAXLEN or MINID trims the stream in the same step.",
+        complexity: "O(W log N) for a stream of N entries written by W nodes, plus O(log N) per entry trimmed.",
         conflict: "both entries stay, in the order of their ids; * makes ids that no other node makes", add),
-    streamRow("XLEN", 2, [.readOnly, .fast], .one("RO"), "key", "Return the number of messages in a stream.") {
+    streamRow(
+        "XLEN", 2, [.readOnly, .fast], .one("RO"), "key",
+        "Reports how many entries a stream holds, or 0 for a missing key.",
+        complexity: "O(log N) for a stream of N entries."
+    ) {
         (call) throws(CommandError) in call.reply.integer(try call.stream(1)?.length ?? 0)
     },
     streamRow(
         "XRANGE", -4, [.readOnly], .one("RO ACCESS"), "key start end [COUNT count]",
-        "Returns the messages from a stream within a range of IDs."
+        "Reads the stream entries between two IDs, oldest first. The IDs - and + mean the two ends.",
+        complexity: "O(log N + M) to read M of N entries. If W nodes wrote the stream, W times that, plus a sort."
     ) {
         (call) throws(CommandError) in try range(&call, reversed: false)
     },
     streamRow(
         "XREVRANGE", -4, [.readOnly], .one("RO ACCESS"), "key end start [COUNT count]",
-        "Returns the messages from a stream within a range of IDs in reverse order."
+        "Reads the stream entries between two IDs, newest first. The higher ID is given first.",
+        complexity: "O(log N + M) to read M of N entries. If W nodes wrote the stream, W times that, plus a sort."
     ) {
         (call) throws(CommandError) in try range(&call, reversed: true)
     },
     streamRow(
         "XDEL", -3, [.write, .fast], .one("RW DELETE"), "key id [id ...]",
-        "Returns the number of messages after removing them from a stream.", conflict: removal, delete),
+        "Deletes stream entries by ID and replies with how many existed. They stay pending in consumer groups.",
+        complexity: "O(W log N) per ID, for a stream of N entries written by W nodes.", conflict: removal, delete),
     streamRow(
         "XDELEX", -5, [.write, .fast], .one("RW DELETE"), "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
-        "Deletes one or multiple entries from the stream.", since: "8.2.0", conflict: removal
+        "Works like XDEL, with a status code for each ID. DELREF also clears pending entries; ACKED spares entries that a group still needs.",
+        complexity:
+            "O(W log N) per ID, for a stream of N entries written by W nodes. DELREF and ACKED also check each group.",
+        since: "8.2.0", conflict: removal
     ) { (call) throws(CommandError) in try deleteByPolicy(&call, acknowledges: false) },
     streamRow(
         "XACKDEL", -6, [.write, .fast], .one("RW UPDATE DELETE"),
         "key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
-        "Acknowledges and deletes one or multiple messages for a stream consumer group.", since: "8.2.0",
+        "Combines XACK and XDELEX: each entry that was pending in the group is acknowledged, then deleted as the option allows.",
+        complexity:
+            "O(W log N) per ID, for a stream of N entries written by W nodes. DELREF and ACKED also check each group.",
+        since: "8.2.0",
         conflict: "with ACKED an entry stays whose last two groups acknowledge it in two regions at once"
     ) { (call) throws(CommandError) in try deleteByPolicy(&call, acknowledges: true) },
     streamRow(
         "XTRIM", -4, [.write], .one("RW DELETE"),
         "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]",
-        "Deletes messages from the beginning of a stream.", conflict: removal
+        "Drops the oldest entries of a stream, down to a length or up to an ID, and replies with their number. With ~, drops only whole batches.",
+        complexity: "O(log N) per entry dropped, for a stream of N entries.", conflict: removal
     ) { (call) throws(CommandError) in
         let trim = try StreamTrim(call.arguments, isOfAdd: false)
         call.reply.integer(try call.streamToChange(1).map { trim.apply(to: $0, call.node) } ?? 0)
     },
     streamRow(
         "XSETID", -3, [.write, .denyOutOfMemory, .fast], .one("RW UPDATE"),
-        "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "Sets the last ID of a stream.",
+        "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
+        "Changes the ID that new entries of a stream must exceed, and optionally the counters that XINFO STREAM shows.",
+        complexity: "O(W log N) for a stream of N entries written by W nodes.",
         conflict: "the higher id stays", setID),
 ]
 

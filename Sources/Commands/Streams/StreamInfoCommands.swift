@@ -7,19 +7,25 @@ import Synchronization
 
 let streamInfoCommands: [Command] = [
     Command(
-        name: "XINFO", arity: -2, summary: "A container for stream introspection commands.", since: "5.0.0",
-        group: "stream", complexity: "Depends on subcommand.",
+        name: "XINFO", arity: -2,
+        summary: "Groups the subcommands that describe a stream, its groups and their consumers.", since: "5.0.0",
+        group: "stream", complexity: "See each subcommand.",
         subcommands: [
             streamRow(
                 "CONSUMERS", 4, [.readOnly], .one("RO ACCESS", at: 2), "key group",
-                "Returns a list of the consumers in a consumer group.", consumers),
+                "Shows each consumer of a group with its pending count and idle times.",
+                complexity: "O(C log C + P) for C consumers and P pending entries.", consumers),
             streamRow(
                 "GROUPS", 3, [.readOnly], .one("RO ACCESS", at: 2), "key",
-                "Returns a list of the consumer groups of a stream.", groups),
+                "Shows each group of a stream with its position, pending count and lag.",
+                complexity: "O(W log N) per group, for a stream of N entries written by W nodes.", groups),
             streamHelpRow,
             streamRow(
                 "STREAM", -3, [.readOnly], .one("RO ACCESS", at: 2), "key [FULL [COUNT count]]",
-                "Returns information about a stream.", describe),
+                "Shows a stream's length, IDs, and first and last entry. FULL adds entries and groups.",
+                complexity:
+                    "O(G + W log N) for G groups and N entries written by W nodes. FULL also reads all pending entries.",
+                describe),
         ])
 ]
 

@@ -8,14 +8,17 @@ let streamReadCommands: [Command] = [
     streamRow(
         "XREAD", -4, [.readOnly, .blocking, .movableKeys], KeySpec(streamsFrom: 1, "RO ACCESS"),
         "[COUNT count] [BLOCK milliseconds] [ORDERED] STREAMS key [key ...] id [id ...]",
-        "Returns messages from multiple streams with IDs greater than the ones requested. Blocks until one is available.",
+        "Reads the entries that follow a given ID in each stream. With BLOCK, waits if there are none yet.",
+        complexity: "Per stream, the same as XRANGE.",
         conflict:
             "a stream that several nodes write is read in id order, about one round trip late; ORDERED does so for any stream",
         read),
     streamRow(
         "XREADGROUP", -7, [.write, .blocking, .movableKeys], KeySpec(streamsFrom: 4, "RO ACCESS"),
         "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]",
-        "Returns new or historical messages from a stream for a consumer in a group. Blocks until one is available.",
+        "Delivers entries to a consumer of a group: undelivered ones for the ID >, otherwise the consumer's pending ones. With BLOCK, waits for new entries.",
+        complexity:
+            "O(log N) per entry delivered, for a stream of N entries. CLAIM, or an ID other than >, also scans the group's pending entries.",
         conflict: "regions take turns (pop-turn-ms), so one gets each entry; while their link is cut both may",
         readAsGroup),
 ]

@@ -13,15 +13,18 @@ let bitfieldCommands: [Command] = [
         name: "BITFIELD", arity: -2, flags: [.write, .denyOutOfMemory], keys: [.one("RW ACCESS UPDATE VARIABLE_FLAGS")],
         arguments:
             "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset increment> [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset increment> ...]]",
-        summary: "Performs arbitrary bitfield integer operations on strings.", since: "3.2.0", group: "bitmap",
-        complexity: "O(1) for each subcommand specified",
+        summary: "Reads, writes and increments integers of up to 64 bits at any bit offset of a string.",
+        since: "3.2.0", group: "bitmap",
+        complexity: "O(1) per operation, plus the bytes by which the string grows.",
         conflict: "byte by byte the later change wins, INCRBY too; a concurrent SET of the value replaces them",
         handler: bitfield),
     Command(
         name: "BITFIELD_RO", arity: -2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],
         arguments: "key [GET encoding offset [GET encoding offset ...]]",
-        summary: "Performs arbitrary read-only bitfield integer operations on strings.", since: "6.0.0",
-        group: "bitmap", complexity: "O(1) for each subcommand specified", handler: bitfieldReadOnly),
+        summary:
+            "Reads integers of up to 64 bits at any bit offset of a string. Accepts only the GET operation of BITFIELD.",
+        since: "6.0.0",
+        group: "bitmap", complexity: "O(1) per operation.", handler: bitfieldReadOnly),
 ]
 
 /// What the operations of a call reach.

@@ -9,30 +9,35 @@ let bitmapCommands: [Command] = [
     Command(
         name: "SETBIT", arity: 4, flags: [.write, .denyOutOfMemory], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key offset value",
-        summary: "Sets or clears the bit at offset of the string value. Creates the key if it doesn't exist.",
-        since: "2.2.0", group: "bitmap",
+        summary:
+            "Writes one bit of a string, extending the string with zero bytes if needed, and replies with the old bit.",
+        since: "2.2.0", group: "bitmap", complexity: "O(1), plus the bytes by which the string grows.",
         conflict:
             "of each bit the later change wins; different bits all stay; a concurrent SET of the value replaces them",
         handler: setBit),
     Command(
         name: "GETBIT", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key offset",
-        summary: "Returns a bit value by offset.", since: "2.2.0", group: "bitmap", handler: getBit),
+        summary: "Reads one bit of a string. Bits beyond the end read as 0.", since: "2.2.0", group: "bitmap",
+        handler: getBit),
     Command(
         name: "BITCOUNT", arity: -2, flags: [.readOnly], keys: [.one("RO ACCESS")],
         arguments: "key [start end [BYTE | BIT]]",
-        summary: "Counts the number of set bits (population counting) in a string.", since: "2.6.0",
-        group: "bitmap", complexity: "O(N)", handler: bitCount),
+        summary: "Reports how many bits are 1 in a string, or in a range of its bytes or bits.", since: "2.6.0",
+        group: "bitmap", complexity: "O(N) for a range of N bytes.", handler: bitCount),
     Command(
         name: "BITPOS", arity: -3, flags: [.readOnly], keys: [.one("RO ACCESS")],
         arguments: "key bit [start [end [BYTE | BIT]]]",
-        summary: "Finds the first set (1) or clear (0) bit in a string.", since: "2.8.7", group: "bitmap",
-        complexity: "O(N)", handler: bitPosition),
+        summary: "Searches a string, or a range of it, for a bit value and replies with the lowest matching offset.",
+        since: "2.8.7", group: "bitmap",
+        complexity: "O(N) for N bytes searched.", handler: bitPosition),
     Command(
         name: "BITOP", arity: -4, flags: [.write, .denyOutOfMemory],
         keys: [.one("OW UPDATE", at: 2), KeySpec(3, -1, "RO ACCESS")],
         arguments: "<AND | OR | XOR | NOT> destkey key [key ...]",
-        summary: "Performs bitwise operations on multiple strings, and stores the result.", since: "2.6.0",
-        group: "bitmap", complexity: "O(N)", conflict: "the result is written as by SET", handler: bitOperation),
+        summary: "Combines strings bit by bit into a destination key. Shorter inputs are padded with zero bytes.",
+        since: "2.6.0",
+        group: "bitmap", complexity: "O(K*N) for K inputs, the longest of N bytes.",
+        conflict: "the result is written as by SET", handler: bitOperation),
 ]
 
 extension Arguments {

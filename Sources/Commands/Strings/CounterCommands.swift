@@ -10,30 +10,32 @@ let counterCommands: [Command] = [
     Command(
         name: "INCR", arity: 2, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key",
-        summary: "Increments the integer value of a key by one. Uses 0 as initial value if the key doesn't exist.",
+        summary:
+            "Adds 1 to a 64-bit counter and replies with the result. A missing key counts as 0. On a rate quota, takes one token.",
         since: "1.0.0", group: "string", conflict: incrementConflict, handler: increment),
     Command(
         name: "DECR", arity: 2, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key",
-        summary: "Decrements the integer value of a key by one. Uses 0 as initial value if the key doesn't exist.",
+        summary:
+            "Subtracts 1 from a 64-bit counter and replies with the result. A missing key counts as 0. On a budget quota, takes one token.",
         since: "1.0.0", group: "string", conflict: incrementConflict, handler: decrement),
     Command(
         name: "INCRBY", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key increment",
         summary:
-            "Increments the integer value of a key by a number. Uses 0 as initial value if the key doesn't exist.",
+            "Adds a signed amount to a 64-bit counter and replies with the result. Fails on overflow.",
         since: "1.0.0", group: "string", conflict: incrementConflict, handler: incrementBy),
     Command(
         name: "DECRBY", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key decrement",
         summary:
-            "Decrements a number from the integer value of a key. Uses 0 as initial value if the key doesn't exist.",
+            "Subtracts a signed amount from a 64-bit counter and replies with the result. Fails on overflow.",
         since: "1.0.0", group: "string", conflict: incrementConflict, handler: decrementBy),
     Command(
         name: "INCRBYFLOAT", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key increment",
         summary:
-            "Increment the floating point value of a key by a number. Uses 0 as initial value if the key doesn't exist.",
+            "Adds a decimal amount to the number in a string and replies with the result. Fails if that would not be finite.",
         since: "2.6.0", group: "string", conflict: incrementConflict, handler: incrementByFloat),
 ]
 

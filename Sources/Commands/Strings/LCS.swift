@@ -8,8 +8,10 @@ let lcsCommands: [Command] = [
     Command(
         name: "LCS", arity: -3, flags: [.readOnly], keys: [KeySpec(1, 2, "RO ACCESS")],
         arguments: "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
-        summary: "Finds the longest common substring.", since: "7.0.0", group: "string",
-        complexity: "O(N*M) where N and M are the lengths of s1 and s2, respectively",
+        summary:
+            "Computes the longest subsequence that two strings share. LEN replies with its length, IDX with the positions of its parts.",
+        since: "7.0.0", group: "string",
+        complexity: "O(N*M) time and memory for strings of N and M bytes. LEN needs only O(M) memory.",
         handler: longestCommonSubsequence)
 ]
 

@@ -9,49 +9,53 @@ import RESP
 let stringCommands: [Command] = [
     Command(
         name: "GET", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key",
-        summary: "Returns the string value of a key.", since: "1.0.0", group: "string", handler: get),
+        summary:
+            "Reads a string. Replies null if the key is missing, and with the remaining tokens if the key is a quota.",
+        since: "1.0.0", group: "string", handler: get),
     Command(
         name: "SET", arity: -3, flags: [.write, .denyOutOfMemory],
         keys: [.one("RW ACCESS UPDATE VARIABLE_FLAGS")],
         arguments:
             "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
-        summary: "Sets the string value of a key, ignoring its type. The key is created if it doesn't exist.",
+        summary:
+            "Stores a string under a key, replacing a value of any type. Clears the TTL unless an option sets or keeps one.",
         since: "1.0.0", group: "string",
         conflict:
             "the later SET wins; increments that no SET has seen survive it; with NX, as for a lock, two regions may both succeed within the lag or a cut",
         handler: set),
     Command(
         name: "SETNX", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("OW INSERT")],
-        arguments: "key value", summary: "Set the string value of a key only when the key doesn't exist.",
+        arguments: "key value",
+        summary: "Stores a string if the key is missing on this node. Replies 1 if it was stored, otherwise 0.",
         since: "1.0.0", group: "string", conflict: "both regions may see 1; the later value stays",
         handler: setIfAbsent),
     Command(
         name: "SETEX", arity: 4, flags: [.write, .denyOutOfMemory], keys: [.one("OW UPDATE")],
         arguments: "key seconds value",
-        summary: "Sets the string value and expiration time of a key. Creates the key if it doesn't exist.",
+        summary: "Stores a string with a TTL in seconds, like SET with EX.",
         since: "2.0.0", group: "string", conflict: "as SET; the time to live belongs to its value",
         handler: setExpiringSeconds),
     Command(
         name: "PSETEX", arity: 4, flags: [.write, .denyOutOfMemory], keys: [.one("OW UPDATE")],
         arguments: "key milliseconds value",
         summary:
-            "Sets both string value and expiration time in milliseconds of a key. The key is created if it doesn't exist.",
+            "Stores a string with a TTL in milliseconds, like SET with PX.",
         since: "2.6.0", group: "string", conflict: "as SET; the time to live belongs to its value",
         handler: setExpiringMilliseconds),
     Command(
         name: "GETSET", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key value",
-        summary: "Returns the previous string value of a key after setting it to a new value.", since: "1.0.0",
+        summary: "Replaces a string, clears its TTL, and replies with the old value or null.", since: "1.0.0",
         group: "string", conflict: "as SET; both regions may be told the same previous value", handler: getSet),
     Command(
         name: "GETDEL", arity: 2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key",
-        summary: "Returns the string value of a key after deleting the key.", since: "6.2.0", group: "string",
+        summary: "Reads a string and deletes its key in one step.", since: "6.2.0", group: "string",
         conflict: "deletes what it has seen; both regions may get the value", handler: getDelete),
     Command(
         name: "GETEX", arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments:
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
-        summary: "Returns the string value of a key after setting its expiration time.", since: "6.2.0",
+        summary: "Reads a string, and sets or clears its TTL in the same step.", since: "6.2.0",
         group: "string", conflict: "the longest time to live wins, PERSIST over all", handler: getExpiring),
 ]
 

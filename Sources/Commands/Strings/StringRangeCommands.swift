@@ -6,31 +6,34 @@ import RESP
 let stringRangeCommands: [Command] = [
     Command(
         name: "STRLEN", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
-        summary: "Returns the length of a string value.", since: "2.2.0", group: "string", handler: length),
+        summary: "Reports the size of a string in bytes, or 0 for a missing key.", since: "2.2.0", group: "string",
+        handler: length),
     Command(
         name: "APPEND", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW INSERT")],
         arguments: "key value",
-        summary: "Appends a string to the value of a key. Creates the key if it doesn't exist.", since: "2.0.0",
+        summary: "Adds bytes at the end of a string and replies with the new size. A missing key counts as empty.",
+        since: "2.0.0",
         group: "string",
         complexity:
-            "O(1). The amortized time complexity is O(1) assuming the appended value is small and the already present value is of any size, since room is kept for more.",
+            "Amortized O(M) for M appended bytes: a large string grows with spare capacity.",
         conflict:
             "all appended pieces stay, in the order of their time; one that would make the value longer than 512 MB is left out; a concurrent SET of the value replaces them",
         handler: append),
     Command(
         name: "GETRANGE", arity: 4, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key start end",
-        summary: "Returns a substring of the string stored at a key.", since: "2.4.0", group: "string",
-        complexity: "O(N) where N is the length of the returned string.", handler: range),
+        summary: "Reads the bytes of a string between two inclusive offsets. Negative offsets count from the end.",
+        since: "2.4.0", group: "string",
+        complexity: "O(M) for M bytes in the reply.", handler: range),
     Command(
         name: "SUBSTR", arity: 4, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key start end",
-        summary: "Returns a substring from a string value.", since: "1.0.0", group: "string",
-        complexity: "O(N) where N is the length of the returned string.", handler: range),
+        summary: "Works exactly like GETRANGE, which replaced it.", since: "1.0.0", group: "string",
+        complexity: "O(M) for M bytes in the reply.", handler: range),
     Command(
         name: "SETRANGE", arity: 4, flags: [.write, .denyOutOfMemory], keys: [.one("RW UPDATE")],
         arguments: "key offset value",
         summary:
-            "Overwrites a part of a string value with another by an offset. Creates the key if it doesn't exist.",
-        since: "2.2.0", group: "string", complexity: "O(M) with M being the length of the value argument.",
+            "Writes bytes into a string at an offset, padding any gap with zero bytes, and replies with the new size.",
+        since: "2.2.0", group: "string", complexity: "O(M) for M bytes written, padding included.",
         conflict:
             "byte by byte the later change wins; different bytes all stay; a concurrent SET of the value replaces them",
         handler: setRange),

@@ -38,8 +38,8 @@ struct IntendedDifference: Sendable {
             difference: "Replies are compared by type, not by content.",
             reason: "They report on the process, its moment and its history."),
         IntendedDifference(
-            commands: "… HELP, COMMAND DOCS", difference: "Texts are compared by type.",
-            reason: "They are prose, which changes with every release."),
+            commands: "… HELP, COMMAND DOCS", difference: "The texts differ, and are compared by type.",
+            reason: "They describe how a2 behaves and what its data structures cost."),
         IntendedDifference(
             commands: "COMMAND COUNT, COMMAND LIST",
             difference: "Only the commands that both servers are to have are compared.",
