@@ -53,7 +53,7 @@ import Testing
         _ = harness("SET", "k", "v")
         let statistics = harness("MEMORY", "STATS")
         #expect(statistics.contains("$10 keys.count :1"))
-        #expect(harness.text("MEMORY", "DOCTOR").contains("very little memory"))
+        #expect(harness.text("MEMORY", "DOCTOR").contains("uses less than 5 MB"))
         #expect(harness.text("MEMORY", "MALLOC-STATS").hasPrefix("spans:"))
         #expect(harness("MEMORY", "PURGE") == "+OK")
     }

@@ -209,7 +209,7 @@ private func latencyDoctor(_ call: inout Invocation) throws(CommandError) {
     var text = ""
     if call.node.settings.integer(.latencyMonitorThreshold) == 0 {
         text =
-            "I'm sorry, Dave, I can't do that. Latency monitoring is disabled in this Redis instance. You may use \"CONFIG SET latency-monitor-threshold <milliseconds>.\" in order to enable it. If we weren't in a deep space mission I'd suggest to take a look at https://redis.io/topics/latency-monitor.\n"
+            "This node records no latency spikes, because latency-monitor-threshold is 0. To record events of 100 ms or more, run CONFIG SET latency-monitor-threshold 100.\n"
     } else {
         for event in LatencyMonitor.Event.allCases {
             let series = call.node.latency[event]
@@ -222,10 +222,10 @@ private func latencyDoctor(_ call: inout Invocation) throws(CommandError) {
         }
         if text.isEmpty {
             text =
-                "Dave, no latency spike was observed during the lifetime of this Redis instance, not in the slightest bit. I honestly think you ought to sit down calmly, take a stress pill, and think things over.\n"
+                "No event has reached latency-monitor-threshold since this node started, or since LATENCY RESET.\n"
         } else {
             text =
-                "Dave, I have observed latency spikes in this Redis instance:\n\n" + text
+                "These events have reached latency-monitor-threshold:\n\n" + text
                 + "\nSLOWLOG GET shows the commands that were slow.\n"
         }
     }

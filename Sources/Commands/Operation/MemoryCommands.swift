@@ -104,7 +104,7 @@ private func memoryDoctor(_ call: inout Invocation) throws(CommandError) {
     var text = ""
     if memory.used < 5 << 20 {
         text =
-            "Hi Sam, this instance is empty or is using very little memory, my issues detector can't be used in these conditions. Please, leave for your mission on Earth and fill it with some data. The new Sam and I will be back to our programming as soon as I finished rebooting.\n"
+            "This node uses less than 5 MB, which is too little for a meaningful analysis.\n"
     } else {
         if Double(memory.peak) > Double(memory.used) * 1.5 {
             text += " * Peak memory: \(String(humanBytes: memory.peak)), more than 150% of what is in use now.\n"
@@ -116,12 +116,12 @@ private func memoryDoctor(_ call: inout Invocation) throws(CommandError) {
                 + " \(String(humanBytes: memory.used)) of data. MEMORY PURGE may give some back.\n"
         }
         if limit > 0, memory.used > limit / 10 * 9 {
-            text += " * Data takes more than 90% of maxmemory.\n"
+            text += " * Data takes more than 90% of maxmemory. Raise the limit or delete keys.\n"
         }
         text =
             text.isEmpty
-            ? "Hi Sam, I can't find any memory issue in your instance. I can only account for what occurs on this base.\n"
-            : "Sam, I detected a few issues in this Redis instance memory implants:\n\n" + text
+            ? "Peak and resident memory are in proportion to the data, and maxmemory is not close.\n"
+            : "This node's memory use needs attention:\n\n" + text
     }
     text.withBytes { call.reply.verbatim("txt", $0) }
 }
