@@ -12,11 +12,11 @@ import Testing
             text,
             #"""
 
-            NODE            ID  ADDRESS         REGION  STATE   KEYS  OPS/S  CLIENTS    MEMORY   UPTIME    CLOCK  VERSION
-            node-1           1  127.0.0.1:7001  eu      up      1200    340       12    2.1 MB  3 h 5 m  +0.1 ms  a2 0.1.0
-            node-2           2  127.0.0.1:7002  us      up      1200  12.4k       12    2.1 MB  3 h 5 m  +0.1 ms  a2 0.1.0
-            node-3           3  127.0.0.1:7003  —       down       —      —        —         —        —        —  —
-            127.0.0.1:6379   —  127.0.0.1:6379  —       not a2     5      0        1  878.9 KB   30.0 s        —  Redis 7.0.15
+            NODE            ID  ADDRESS         REGION  STATE   KEYS  CMDS/S  CLIENTS    MEMORY   UPTIME    CLOCK  VERSION
+            node-1           1  127.0.0.1:7001  eu      up      1200     340       12    2.1 MB  3 h 5 m  +0.1 ms  a2 0.1.0
+            node-2           2  127.0.0.1:7002  us      up      1200   12.4k       12    2.1 MB  3 h 5 m  +0.1 ms  a2 0.1.0
+            node-3           3  127.0.0.1:7003  —       down       —       —        —         —        —        —  —
+            127.0.0.1:6379   —  127.0.0.1:6379  —       not a2     5       0        1  878.9 KB   30.0 s        —  Redis 7.0.15
             node-3 (127.0.0.1:7003): cannot connect: Connection refused
             127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers to tell of
             node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client address with --node
@@ -30,11 +30,11 @@ import Testing
             text,
             #"""
 
-            NODE            ID  ADDRESS         REGION  STATE   KEYS  OPS/S    MEMORY
-            node-1           1  127.0.0.1:7001  eu      up      1200    340    2.1 MB
-            node-2           2  127.0.0.1:7002  us      up      1200  12.4k    2.1 MB
-            node-3           3  127.0.0.1:7003  —       down       —      —         —
-            127.0.0.1:6379   —  127.0.0.1:6379  —       not a2     5      0  878.9 KB
+            NODE            ID  ADDRESS         REGION  STATE   KEYS  CMDS/S    MEMORY
+            node-1           1  127.0.0.1:7001  eu      up      1200     340    2.1 MB
+            node-2           2  127.0.0.1:7002  us      up      1200   12.4k    2.1 MB
+            node-3           3  127.0.0.1:7003  —       down       —       —         —
+            127.0.0.1:6379   —  127.0.0.1:6379  —       not a2     5       0  878.9 KB
             node-3 (127.0.0.1:7003): cannot connect: Connection refused
             127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers to tell of
             node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client
@@ -71,7 +71,7 @@ import Testing
             text,
             #"""
 
-            reads ↓ of →  node-1            node-2       node-3
+            ↓ lag from →  node-1            node-2       node-3
             node-1             ·           1 ms +3       210 ms
             node-2          2 ms                 ·  down 12.3 s
             node-3        212 ms  down 12.3 s +840            ·
@@ -86,10 +86,10 @@ import Testing
             text,
             #"""
 
-            reads \ of           node-1            node-2        node-3
-            node-1                    .           1 ms +3  down 1 m 5 s
-            node-2                 2 ms                 .   down 12.3 s
-            node-3      down 1 m 5 s +4  down 12.3 s +840             .
+            to \ from           node-1            node-2        node-3
+            node-1                   .           1 ms +3  down 1 m 5 s
+            node-2                2 ms                 .   down 12.3 s
+            node-3     down 1 m 5 s +4  down 12.3 s +840             .
             node-3 (127.0.0.1:7003): cannot connect: Connection refused
             127.0.0.1:6379 is Redis 7.0.15, not an a2 node: it has no peers to tell of
             node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its client
@@ -333,16 +333,16 @@ import Testing
             #"""
 
             a2 top · 3 nodes · 16:00:00Z                                                                                  1 diverged
-            ! node-2 has no link with node-3 for 12.3 s; 7 shows the events
+            ! node-2 has no link with node-3 for 12.3 s; press 7 for events
             ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or r now
 
-              NODE       STATE  CMDS/S  1 min         PEERS/S                BEHIND   UNSENT  MEMORY  KEYS  DIGEST  CLIENTS     UNDO
+              NODE       STATE  CMDS/S  1 min         APPLY/S                BEHIND   UNSENT  MEMORY  KEYS  DIGEST  CLIENTS     UNDO
             > node-1.eu  up        340    ▁▁▁▁▅▅▁▁▇▇      170    ▁▁▁▁▅▅▁▁▇▇  210 ms      0 B  2.1 MB  1200  =            12  2 h 0 m
               node-2.us  up      12.4k          ▁▁▇▇     6200          ▁▁▇▇    2 ms  36.1 KB  2.1 MB  1200  =            12
               node-3.ap  up          0        ▁▁▁▁▁▁        0        ▁▁▁▁▁▁  212 ms      0 B  2.1 MB  1200  1≠ 3~        12
 
             node-1: a2 0.1.0, up 3 h 5 m, undo reaches back 2 h 0 m
-            reads of     NOW  1 min → now                       PEAK  LINK
+            lag from     NOW  1 min → now                       PEAK  LINK
             node-2      1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  up
             node-3    210 ms       ▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇  340 ms  up
 
@@ -368,20 +368,20 @@ import Testing
 
             a2 top · Redis 7.0.15 · 4 nodes · 16:00:00Z                   1 down, 1 diverged
             ! node-3 (127.0.0.1:7003) is down for 12.3 s: cannot connect: Connection
-              refused; 7 shows the events
+              refused; press 7 for events
             ! cart:17 differs on node-3 after the same writes; the next comparison repairs
               it, or r now
             ! node 9 (node-9) is known at 127.0.0.1:17009 only, its peer port: name its
               client address with --node
 
-              NODE            STATE   CMDS/S  1 min   PEERS/S          BEHIND    MEMORY
+              NODE            STATE   CMDS/S  1 min   APPLY/S          BEHIND    MEMORY
             > node-1.eu       up         340   ▁▁▅▁▇      170   ▁▁▅▁▇    1 ms    2.1 MB
               node-2.us       up       12.4k      ▁▇     6200      ▁▇    2 ms    2.1 MB
               node-3          DOWN         —     ▁▁▁              ▁▁▁  12.3 s
               127.0.0.1:6379  not a2       0                                   878.9 KB
 
             node-1: a2 0.1.0, up 3 h 5 m, undo reaches back 2 h 0 m
-            reads of      NOW  1 min → now                        PEAK  LINK
+            lag from      NOW  1 min → now                        PEAK  LINK
             node-2       1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁     1 ms  up
             node-3    1 m 5 s       ▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇  1 m 5 s  cut 15:58:55
 
@@ -406,13 +406,13 @@ import Testing
               @node-3 A2.LINK 1 UP, @node-3 A2.LINK 2 UP
             ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or r now
 
-              NODE       STATE    CMDS/S  1 min         PEERS/S                BEHIND   UNSENT  MEMORY  KEYS
+              NODE       STATE    CMDS/S  1 min         APPLY/S                BEHIND   UNSENT  MEMORY  KEYS
             > node-1.eu  up          340    ▁▁▁▁▅▅▁▁▇▇      170    ▁▁▁▁▅▅▁▁▇▇    1 ms    176 B  2.1 MB  1200
               node-2.us  up        12.4k          ▁▁▇▇     6200          ▁▁▇▇    2 ms  36.1 KB  2.1 MB  1200
               node-3.ap  CUT OFF       0        ▁▁▁▁▁▁        0        ▁▁▁▁▁▁  12.3 s      0 B  2.1 MB  1200
 
             node-1: a2 0.1.0, up 3 h 5 m, undo reaches back 2 h 0 m
-            reads of     NOW  1 min → now                       PEAK  LINK
+            lag from     NOW  1 min → now                       PEAK  LINK
             node-2      1 ms       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  up
             node-3    13.0 s       ▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▁▁▁▁▁▇▇▇▇▇  13.0 s  cut 15:59:47
 
@@ -471,7 +471,7 @@ import Testing
 
             node-1: a2 0.1.0, up 3 h 5 m, undo
               reaches back 2 h 0 m
-            reads of     NOW  1 min → now    PEAK  …
+            lag from     NOW  1 min → now    PEAK  …
             1 nodes 2 3 4 5 6 7  r repair  ? help
 
             """#)

@@ -61,13 +61,14 @@ extension ViewTop {
         var table = ViewTable([
             ViewColumn(title: "NODE"), ViewColumn(title: "STATE", isWhole: true),
             ViewColumn(title: "CMDS/S", isRight: true, rank: 1),
-            ViewColumn(title: span.title, rank: 3), ViewColumn(title: "PEERS/S", isRight: true, rank: 2),
+            ViewColumn(title: span.title, rank: 3), ViewColumn(title: "APPLY/S", isRight: true, rank: 2),
             ViewColumn(title: "", rank: 5),
             ViewColumn(title: "BEHIND", isRight: true), ViewColumn(title: "UNSENT", isRight: true, rank: 6),
             ViewColumn(title: "MEMORY", isRight: true, rank: 4), ViewColumn(title: "KEYS", isRight: true, rank: 7),
             ViewColumn(title: "DIGEST", rank: 8), ViewColumn(title: "CLIENTS", isRight: true, rank: 9),
             ViewColumn(title: "UNDO", isRight: true, rank: 10), ViewColumn(title: "CLOCK", isRight: true, rank: 11),
-            ViewColumn(title: "REPAIRED", isRight: true, rank: 12), ViewColumn(title: "CUT", isRight: true, rank: 13),
+            ViewColumn(title: "RESYNCED", isRight: true, rank: 12),
+            ViewColumn(title: "STABLE", isRight: true, rank: 13),
         ])
         (table.rows, table.hidesEmptyColumns) = (nodeOrder.map { row($0, style) }, true)
         return table
@@ -105,7 +106,7 @@ extension ViewTop {
     func detail(of index: Int, isOpened: Bool, _ style: ViewStyle) -> [ViewLine] {
         let node = reading.nodes[index]
         var peers = ViewTable(span.columns(style).dropLast() + [ViewColumn(title: "LINK")])
-        (peers.columns[0].title, peers.columns[1].title) = ("reads of", "NOW")
+        (peers.columns[0].title, peers.columns[1].title) = ("lag from", "NOW")
         for (reader, writer) in reading.directions where reader == index && node.isAnswering {
             let link = reading.link(reader: reader, writer: writer)
             let peaks = span.peaks(periods(index), columns: min(max(style.width - 48, 8), 30)) {

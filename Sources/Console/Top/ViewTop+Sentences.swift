@@ -2,7 +2,7 @@
 extension ViewTop {
     /// The worst first; none where all is well. `hasKeys`: the user sits before the live screen.
     func sentences(hasKeys: Bool) -> [ViewCell] {
-        let events = hasKeys ? "7 shows the events" : ":events shows more"
+        let events = hasKeys ? "press 7 for events" : ":events shows more"
         var found = reading.nodes.indices.compactMap { absence(of: $0, advice: events) }
         for cut in reading.cuts {
             found += cut.line(reading).cells.map { ViewCell("\($0.text); \(remedy(for: cut) ?? events)", $0.tone) }
@@ -106,7 +106,8 @@ extension ViewTop {
         guard let digest else { return ViewCell("comparing", .dim) }
         // Much data is compared seldom.
         let age =
-            digest.ageMilliseconds < 10_000 ? "" : " \(ViewNumber.duration(seconds: digest.ageMilliseconds / 1000)) ago"
+            digest.ageMilliseconds < 10_000
+            ? "" : " (compared \(ViewNumber.duration(seconds: digest.ageMilliseconds / 1000)) ago)"
         let equal = reading.nodes.contains(where: \.condition.isForeign) ? "a2 nodes equal" : "all equal"
         return ViewCell("all well, " + (digest.inFlight > 0 ? "writes in flight" : equal) + age, .dim)
     }

@@ -210,12 +210,13 @@ struct ViewTop: ClusterView {
         "p, space  pause             + -          refresh rate",
         "t         draw the last minute, ten minutes, or hour", "r         repair now: A2.SYNC on all nodes",
         "k, b      of clients: close one, show the blocked", "w         save the screen as text and as JSON", "",
-        "CMDS/S    commands of clients; PEERS/S: writes of peers",
-        "BEHIND    age of what it has of others, or time away",
-        "UNSENT    what the slowest peer has not acknowledged",
+        "CMDS/S    client commands; APPLY/S: replicated writes",
+        "BEHIND    replication lag, or time unreachable",
+        "UNSENT    bytes the slowest peer has not acknowledged",
         "DIGEST    = as most; partitions in flight (~), diverged",
         "UNDO      how far back a2 snapshot restore --until goes", "CLOCK     lead over this machine's clock",
-        "CUT       age of what every member is known to have", "lag       age of what a row has of a column, +n frames",
+        "STABLE    every member has all writes older than this",
+        "lag       lag of the row behind the column, +n frames",
     ]
 }
 

@@ -26,7 +26,7 @@ struct ViewLag: ClusterView {
     }
 
     private func matrixLines(_ style: ViewStyle) -> [ViewLine] {
-        let corner = style.sign("reads ↓ of →", "reads \\ of")
+        let corner = style.sign("↓ lag from →", "to \\ from")
         var table = ViewTable(
             [ViewColumn(title: corner)] + ours.map { ViewColumn(title: reading.nodes[$0].label, isRight: true) })
         for reader in ours {

@@ -12,7 +12,7 @@ struct ViewNodes: ClusterView {
             ViewColumn(title: "NODE"), ViewColumn(title: "ID", isRight: true, rank: 4),
             ViewColumn(title: "ADDRESS", rank: 1),
             ViewColumn(title: "REGION", rank: 6), ViewColumn(title: "STATE"),
-            ViewColumn(title: "KEYS", isRight: true, rank: 2), ViewColumn(title: "OPS/S", isRight: true, rank: 3),
+            ViewColumn(title: "KEYS", isRight: true, rank: 2), ViewColumn(title: "CMDS/S", isRight: true, rank: 3),
             ViewColumn(title: "CLIENTS", isRight: true, rank: 8), ViewColumn(title: "MEMORY", isRight: true, rank: 5),
             ViewColumn(title: "UPTIME", isRight: true, rank: 7), ViewColumn(title: "CLOCK", isRight: true, rank: 9),
             ViewColumn(title: "VERSION", rank: 10),

@@ -18,8 +18,8 @@ enum StatusPage {
         <h1 id="title">a2</h1><p id="verdict" role="status"></p>
         <form id="login" hidden><label>Password, or user:password <input id="token" type="password"></label></form>
         <dl id="facts"></dl>
-        <table><thead><tr><th>Peer<th>Region<th>Link to it<th>Link from it<th>Its writes lag<th>Round trip
-        <th>Ours that it lacks<th>Keys repaired<th></thead><tbody id="peers"></tbody></table>
+        <table><thead><tr><th>Peer<th>Region<th>Outgoing link<th>Incoming link<th>Replication lag<th>Round trip
+        <th>Unacknowledged writes<th>Keys resynced<th></thead><tbody id="peers"></tbody></table>
         <script>\(script)</script></html>
         """
 
@@ -46,13 +46,13 @@ enum StatusPage {
 
         function show(info, peers) {
             document.title = find("title").textContent = [info.a2_name, info.a2_region, info.a2_cluster].filter(Boolean).join(" · ");
-            const troubles = [info.a2_write_gate, ...peers.filter(peer => !isWell(peer)).map(peer => `Not in step with ${peer.name}.`)];
+            const troubles = [info.a2_write_gate, ...peers.filter(peer => !isWell(peer)).map(peer => `Replication with ${peer.name} is interrupted.`)];
             const trouble = troubles.join(" ").trim();
-            say(trouble || (peers.length ? "In step with all peers." : "Serving alone."), trouble);
+            say(trouble || (peers.length ? "Replicating with all peers." : "Running without peers."), trouble);
             const keys = Object.keys(info).filter(name => /^db\d/.test(name)).reduce((sum, name) => sum + parseInt(info[name].slice(5)), 0);
             const facts = {
-                "Keys": keys.toLocaleString(), "Commands a second": info.instantaneous_ops_per_sec, "Clients": info.connected_clients,
-                "Memory": size(+info.used_memory), "On all nodes after": time(+info.a2_stable_ms),
+                "Keys": keys.toLocaleString(), "Commands per second": info.instantaneous_ops_per_sec, "Clients": info.connected_clients,
+                "Memory": size(+info.used_memory), "Cluster-wide lag": time(+info.a2_stable_ms),
                 "Digests": `${info.a2_digest_rounds} compared, ${info.a2_keys_diverged} keys differed`,
             };
             find("facts").replaceChildren(...Object.entries(facts).map(([name, value]) => make("div", make("dt", name), make("dd", value))));
@@ -69,11 +69,11 @@ enum StatusPage {
                 const response = await fetch("v1/status", { headers, signal: AbortSignal.timeout(5000) });
                 const answers = [await response.json()].flat(), refused = answers.find(answer => answer.error);
                 find("login").hidden = !refused;
-                if (refused) { token = ""; return say(response.status == 401 ? "This node wants its password." : refused.error, true) }
+                if (refused) { token = ""; return say(response.status == 401 ? "Enter the password for this node." : refused.error, true) }
                 const peers = answers[1].result.map(flat => Object.fromEntries(flat.flatMap((name, at) => at % 2 ? [] : [[name, flat[at + 1]]])));
                 show(Object.fromEntries(answers[0].result.split("\r\n").map(line => line.split(/:(.*)/))),
                     peers.filter(peer => !["left", "expelled"].includes(peer.membership)));
-            } catch { say("The node does not answer.", true) } finally { setTimeout(ask, 1000) }
+            } catch { say("The node is unreachable.", true) } finally { setTimeout(ask, 1000) }
         }
         ask();
         """#
