@@ -44,7 +44,7 @@ struct BenchOptionReader {
         case "password-file": password = try Self.password(inFile: value)
         case "askpass":
             guard let answer = Terminal.askSecret("Password: ") else {
-                throw BenchOptions.usage("--askpass needs a terminal to ask on")
+                throw BenchOptions.usage("--askpass needs a terminal to read the password from")
             }
             password = answer
         case "targets": list += value.split(separator: ",").map(String.init)
@@ -229,7 +229,7 @@ extension BenchOptionReader {
         if list.isEmpty {
             targets = [uri == nil ? own : try target(uri ?? "")]
         } else {
-            if uri != nil || unixPath != nil { throw BenchOptions.usage("--targets and -u or -s exclude each other") }
+            if uri != nil || unixPath != nil { throw BenchOptions.usage("--targets and -u or -s cannot be combined") }
             for entry in list { targets.append(try target(entry)) }
         }
         return targets

@@ -93,7 +93,7 @@ public struct BenchOptions: Sendable {
             if durationSeconds == nil, requests == nil { durationSeconds = 0.5 }
         case .load, .converge:
             if let word = operands.first {
-                throw Self.usage("\(verb.rawValue) takes no operand, but there is '\(word)'")
+                throw Self.usage("\(verb.rawValue) takes no operand, but got '\(word)'")
             }
         case .compare:
             if operands.count != 2 {
@@ -120,9 +120,9 @@ public struct BenchOptions: Sendable {
 
     private func checkRun() throws(BenchFailure) {
         if !operands.isEmpty, !tests.isEmpty || !mix.isEmpty {
-            throw Self.usage("a command to send and -t or --mix exclude each other")
+            throw Self.usage("a command to send and -t or --mix cannot be combined")
         }
-        if !tests.isEmpty, !mix.isEmpty { throw Self.usage("-t and --mix exclude each other") }
+        if !tests.isEmpty, !mix.isEmpty { throw Self.usage("-t and --mix cannot be combined") }
         if rates != nil, !keepsAlive { throw Self.usage("-k 0 is for the closed loop, without --rate or --ramp") }
     }
 

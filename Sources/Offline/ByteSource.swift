@@ -72,7 +72,9 @@ final class ByteSource {
         offset += count
     }
 
-    private var truncated: ToolFailure { .corrupt("\(name) ends at byte \(offset + buffer.count), inside something") }
+    private var truncated: ToolFailure {
+        .corrupt("\(name) is truncated: it ends unexpectedly at byte \(offset + buffer.count)")
+    }
 
     /// Whether nothing is left.
     func isAtEnd() throws(ToolFailure) -> Bool { try !fill(1) }

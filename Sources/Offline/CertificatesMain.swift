@@ -26,7 +26,7 @@ public enum CertificatesMain {
         let directory = tool.value("dir") ?? "./certificates"
         let (certificatePath, keyPath) = ("\(directory)/\(stem).crt", "\(directory)/\(stem).key")
         if let taken = [certificatePath, keyPath].first(where: { Files.permissions($0) != nil }) {
-            throw ToolFailure.refused("\(taken) is there already: move it away first")
+            throw ToolFailure.refused("\(taken) already exists: move it away first")
         }
         var issuer: (Certificate, PrivateKey)?
         if tool.verb != "authority" {

@@ -81,7 +81,7 @@ extension Connection {
 enum PasswordPrompt {
     static func ask() throws(ToolFailure) -> String {
         guard let password = Terminal.askSecret("Password: ") else {
-            throw .usage("--askpass needs a terminal to ask on")
+            throw .usage("--askpass needs a terminal: use --password-file instead")
         }
         return password
     }

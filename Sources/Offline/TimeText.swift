@@ -44,7 +44,7 @@ enum TimeText {
             // A guess at the zone would be hours off, and look right.
             if clock(text + "Z", now: now) != nil {
                 throw UsageError(
-                    "--\(flag) \(text) needs its zone, as \(text)Z for UTC or \(text)+01:00; now is \(utc(now))")
+                    "--\(flag) \(text) needs a time zone, as \(text)Z for UTC or \(text)+01:00; now is \(utc(now))")
             }
             throw UsageError(
                 "--\(flag) takes a time as 10m (ago), 02:14Z, \(utc(now)) or Unix milliseconds, not '\(text)'")
@@ -53,7 +53,7 @@ enum TimeText {
             throw UsageError(
                 "--\(flag) \(text): a number is Unix milliseconds, as \(now); an age needs its unit, as 10m")
         }
-        guard time <= now else { throw UsageError("--\(flag) \(text) lies in the future; now is \(utc(now))") }
+        guard time <= now else { throw UsageError("--\(flag) \(text) is in the future; now is \(utc(now))") }
         return time
     }
 

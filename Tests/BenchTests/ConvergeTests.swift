@@ -84,7 +84,7 @@ import Testing
         defer { for server in servers { server.stop() } }
         let targets = servers.map { "127.0.0.1:\($0.port)" }.joined(separator: ",")
         let run = try converge(["--targets", targets, "-n", "500", "-c", "2", "--drain-timeout", "300ms"])
-        #expect(run.exit == .exited(1) && run.output.contains("the nodes are not the same"), "\(run.output)")
+        #expect(run.exit == .exited(1) && run.output.contains("the nodes have not converged"), "\(run.output)")
         #expect(run.report["drain_seconds"] is NSNull)
     }
 }

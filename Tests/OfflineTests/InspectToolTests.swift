@@ -137,9 +137,9 @@ private struct LogFixture {
         let told = try run("log", "--data-dir", log.path, "--limit", "1")
         #expect(told.status == 0 && told.output.contains("incomplete"), "\(told.output)")
         let fixed = try run("log", "--data-dir", log.path, "--fix")
-        #expect(fixed.status == 0 && fixed.output.contains("cut off"), "\(fixed.output)")
+        #expect(fixed.status == 0 && fixed.output.contains("truncated"), "\(fixed.output)")
         #expect(try Data(contentsOf: URL(fileURLWithPath: log.segment + ".bak")) == bytes)
-        #expect(try run("log", "--data-dir", log.path, "--fix").output.contains("nothing to cut off"))
+        #expect(try run("log", "--data-dir", log.path, "--fix").output.contains("nothing to truncate"))
         #expect(!(try run("log", "--data-dir", log.path)).output.contains("incomplete"))
         #expect(try run("log", "--data-dir", log.path, "--stats", "--json").output.contains(#""frames":20"#))
 
@@ -198,7 +198,7 @@ private struct LogFixture {
         // Both say that they are node 1, and neither knows the other.
         let doctor = try run("doctor", "--node", one, "--node", two)
         #expect(doctor.status == 1 && doctor.output.contains("are both node 1"), "\(doctor.output)")
-        #expect(doctor.output.contains("has no link both ways"))
+        #expect(doctor.output.contains("is not connected in both directions"))
         let log = try LogFixture(frames: 1)
         let local = try run("doctor", "--data-dir", log.path, "--json")
         #expect(local.output.contains(#""check":"disk speed""#) && local.output.contains("node 1 of cluster"))

@@ -107,13 +107,13 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
                 return error.description
             }
         }
-        #expect(refusal(bytes("hello, world")) == "dump is no dump of Redis or Valkey")
-        #expect(refusal(dump([], magic: "REDIS0099")).contains("version 99, where this build reads up to 12"))
+        #expect(refusal(bytes("hello, world")) == "dump is not an RDB file of Redis or Valkey")
+        #expect(refusal(dump([], magic: "REDIS0099")).contains("version 99, but this build reads up to 12"))
         #expect(refusal(dump([8] + string("k"))).contains("a value of type 8, which this build does not know"))
         #expect(refusal(dump([0] + string("k") + [0xC4])).contains("unknown encoding 4"))
         // Gigabytes that are not there are never made room for.
-        #expect(refusal(dump([0] + string("k") + [0x81, 0, 0, 0, 0, 0x1F, 0, 0, 0])).contains("ends at byte"))
-        #expect(refusal(dump([0] + string("k") + [0x80, 0xFF, 0xFF, 0xFF, 0xFF])).contains("longest there can be"))
+        #expect(refusal(dump([0] + string("k") + [0x81, 0, 0, 0, 0, 0x1F, 0, 0, 0])).contains("is truncated"))
+        #expect(refusal(dump([0] + string("k") + [0x80, 0xFF, 0xFF, 0xFF, 0xFF])).contains("but the limit is"))
         #expect(refusal(dump([0] + string("k") + [0xC3, 1, 0x80, 0x1F, 0, 0, 0, 0])).contains("does not expand"))
     }
 

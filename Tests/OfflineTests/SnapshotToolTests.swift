@@ -355,7 +355,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
         #expect(try tool.run("save", "--node", uri, "-a", "secret", "-o", tool.file("x"), "-q").status == 0)
         let redis = try ServerProcess.start(.redis)
         let refused = try tool.run("save", "--node", "127.0.0.1:\(redis.port)", "-o", tool.file("y"))
-        #expect(refused.status == 1 && refused.output.contains("is no a2 node"), "\(refused.output)")
+        #expect(refused.status == 1 && refused.output.contains("is not an a2 node"), "\(refused.output)")
     }
 }
 

@@ -32,7 +32,7 @@ struct ConvergeReport {
             failures.append(
                 "\(nodes[check.node].target.name): \(check.lost) increments lost, \(check.duplicate) counted twice")
         }
-        if drainSeconds == nil { failures.append("the nodes are not the same after \(options.drainSeconds) s") }
+        if drainSeconds == nil { failures.append("the nodes have not converged after \(options.drainSeconds) s") }
         for outcome in outcomes where outcome.healSeconds == nil {
             failures.append("a partition has not healed after \(options.drainSeconds) s")
         }
@@ -41,7 +41,7 @@ struct ConvergeReport {
         }
         for condition in options.failConditions {
             guard let value = condition.metric.value(of: result, serverCPU: serverCPU) else {
-                failures.append("\(condition.text): it cannot be told")
+                failures.append("\(condition.text): this run did not measure that metric")
                 continue
             }
             if condition.holds(value) { failures.append(condition.message(found: value)) }

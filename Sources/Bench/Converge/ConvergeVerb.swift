@@ -54,7 +54,9 @@ struct ConvergeVerb {
             let values = try ConvergeConnections.values(connection, prefix: prefix, count: plan.shape.keyCount)
             guard values.allSatisfy({ $0 == nil }) else {
                 throw BenchFailure(
-                    description: "\(connection.target.name) has keys of '\(prefix)' already", exitStatus: 1)
+                    description:
+                        "\(connection.target.name) already has keys with the prefix '\(prefix)', which would distort the check: delete them first",
+                    exitStatus: 1)
             }
         }
         var servers: [ServerFacts] = []

@@ -41,7 +41,9 @@ struct LoadVerb {
             missing = try count(plan)
         }
         guard missing == 0 else {
-            Terminal.printError("a2 bench: \(missing) of \(plan.shape.keyCount) keys are not there\n")
+            Terminal.printError(
+                "a2 bench: \(missing) of \(plan.shape.keyCount) keys are missing after loading: check the server for eviction and refused writes\n"
+            )
             return 1
         }
         if options.output == .text { options.show("All \(plan.shape.keyCount) keys are there.\n") }

@@ -25,7 +25,10 @@ extension LoadWorker {
         while openCount < connectionCount, !board.isStopped {
             _ = turnWithoutSending(milliseconds: 10)
             if SystemClock.monotonicMilliseconds > deadline {
-                board.fail(BenchFailure(description: "the server does not answer", exitStatus: 3))
+                board.fail(
+                    BenchFailure(
+                        description: "the server does not answer: check its address, its TLS settings and its load",
+                        exitStatus: 3))
             }
         }
         return !board.isStopped

@@ -189,7 +189,9 @@ final class LoadWorker {
         if endAt != Int64.max, now > endAt + LoadPlan.graceNanoseconds { return true }
         if openCount > 0 { lastAliveAt = now }
         if now - lastAliveAt > LoadPlan.outageNanosecondsMax, !plan.outlastsOutages {
-            board.fail(BenchFailure(description: "the server closed all connections", exitStatus: 3))
+            board.fail(
+                BenchFailure(
+                    description: "the server closed all connections: see its log for the reason", exitStatus: 3))
             return true
         }
         return false
@@ -264,7 +266,8 @@ final class LoadWorker {
             case .malformed:
                 board.fail(
                     BenchFailure(
-                        description: "\(plan.targets[connections[index].node].name) sent what is no reply",
+                        description:
+                            "\(plan.targets[connections[index].node].name) sent invalid RESP: check that the port serves the Redis protocol",
                         exitStatus: 1))
                 return false
             }

@@ -116,7 +116,8 @@ struct ReplayVerb {
         let path = options.operands[0]
         let log = MonitorLog(try BenchFiles.read(path))
         if log.skippedLines > 0 {
-            Terminal.printError("a2 bench: \(log.skippedLines) lines of \(path) are none of MONITOR's\n")
+            Terminal.printError(
+                "a2 bench: \(log.skippedLines) lines of \(path) are not MONITOR output and were skipped\n")
         }
         guard !log.load.requests.isEmpty else {
             throw BenchFailure(description: "\(path) has no requests to send", exitStatus: 5)

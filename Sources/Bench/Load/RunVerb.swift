@@ -70,7 +70,7 @@ struct RunVerb {
             let isWanted = options.tests.contains(test.name)
             if isWanted || options.output == .text {
                 Terminal.printError(
-                    "a2 bench: \(test.title) is left out: the server has no \(test.template.commandName)\n")
+                    "a2 bench: \(test.title) is skipped: the server does not support \(test.template.commandName)\n")
             }
             return false
         }.map { plan($0.title, [($0.template, 1)], keyPrefix: $0.keyPrefix) }
@@ -164,7 +164,7 @@ struct RunVerb {
         if result.mismatches > 0 { failures.append("\(name): \(result.mismatches) wrong replies") }
         for condition in options.failConditions {
             guard let value = condition.metric.value(of: result, serverCPU: serverCPU) else {
-                failures.append("\(name): \(condition.text): it cannot be told")
+                failures.append("\(name): \(condition.text): this run did not measure that metric")
                 continue
             }
             if condition.holds(value) { failures.append("\(name): \(condition.message(found: value))") }

@@ -42,7 +42,7 @@ struct VersusVerb {
         for plan in plans where signal == 0 { matches.append(try play(plan, &signal)) }
         if matches.contains(where: { $0.rounds.joined().count(where: \.isClientBound) > $0.rounds.count }) {
             Terminal.printError(
-                "a2 bench: this client was busy all the time, which hides differences: try -P 16 or --threads\n")
+                "a2 bench: this client was CPU-bound, which hides differences: try -P 16 or --threads\n")
         }
         for match in matches {
             options.show(

@@ -43,7 +43,7 @@ struct CompareVerb {
         let rows = try compare(files[0], files[1])
         var failures: [String] = []
         for condition in options.failConditions where !rows.contains(where: { $0.metric == condition.metric }) {
-            failures.append("\(condition.text): the files do not tell")
+            failures.append("\(condition.text): the files do not contain that metric")
         }
         for row in rows {
             for condition in options.failConditions where condition.metric == row.metric {
@@ -55,7 +55,7 @@ struct CompareVerb {
         }
         let worse = rows.filter { $0.verdict == .worse }
         for difference in files[0].differences(from: files[1]) {
-            Terminal.printError("a2 bench: the runs were not the same: \(difference)\n")
+            Terminal.printError("a2 bench: the runs differ, so the comparison may mislead: \(difference)\n")
         }
         if let path = options.jsonPath { try BenchFiles.write(document(rows, failures).document, to: path) }
         options.show(text(rows))
@@ -158,7 +158,7 @@ struct BenchFile {
             throw BenchFailure(description: "\(path): \(error)", exitStatus: 5)
         }
         guard value["tool"]?.text == "a2 bench", case .integer(let version)? = value["schema_version"] else {
-            throw BenchFailure(description: "\(path) is no file of a2 bench --json", exitStatus: 5)
+            throw BenchFailure(description: "\(path) is not the output of a2 bench --json", exitStatus: 5)
         }
         guard version == RunJSON.schemaVersion else {
             throw BenchFailure(

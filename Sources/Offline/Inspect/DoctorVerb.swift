@@ -62,7 +62,8 @@ private enum DiskCheck {
 
     static func run(_ path: String, _ findings: inout Findings) {
         guard let space = MachineFacts.diskSpace(path) else {
-            return findings.add(.failure, "disk", "\(path) cannot be looked at")
+            return findings.add(
+                .failure, "disk", "cannot read the disk usage of \(path): check the path and its permissions")
         }
         let free = String(humanBytes: space.freeBytes)
         let percent = space.totalBytes > 0 ? space.freeBytes * 100 / space.totalBytes : 0
@@ -131,7 +132,7 @@ private enum ClusterCheck {
                 warnIf: skew.magnitude > 1000 + node.uncertaintyMilliseconds.magnitude, failIf: skew.magnitude > 60_000)
             let alarms = NodePage(node.info, node.peers).alarms
             for alarm in alarms { findings.add(.failure, "health", "\(node.name): \(alarm)") }
-            if alarms.isEmpty { findings.add(.fine, "health", "\(node.name) is well") }
+            if alarms.isEmpty { findings.add(.fine, "health", "\(node.name) is healthy") }
         }
         guard nodes.count > 1 else { return }
         compare(nodes, "a2_version", "versions", isFailure: false, &findings)
@@ -140,7 +141,9 @@ private enum ClusterCheck {
         compare(nodes, "maxmemory_policy", "eviction", isFailure: false, &findings)
         let ids = Dictionary(grouping: nodes) { $0.info["a2_node_id"] ?? "?" }
         for (id, same) in ids.sorted(by: { $0.key < $1.key }) where same.count > 1 {
-            findings.add(.failure, "node ids", "\(same.map(\.name).joined(separator: " and ")) are both node \(id)")
+            findings.add(
+                .failure, "node ids",
+                "\(same.map(\.name).joined(separator: " and ")) are both node \(id): give each node its own --node-id")
         }
         if ids.count == nodes.count { findings.add(.fine, "node ids", "all different") }
         checkLinks(nodes, &findings)
@@ -153,7 +156,7 @@ private enum ClusterCheck {
         let before = SystemClock.wallMilliseconds
         let time = try connection.ask("TIME").elements?.compactMap(\.integer) ?? []
         let after = SystemClock.wallMilliseconds
-        guard time.count == 2 else { throw ToolFailure.refused("\(name) does not tell the time") }
+        guard time.count == 2 else { throw ToolFailure.refused("\(name) sent an unexpected reply to TIME") }
         let there = time[0] * 1000 + time[1] / 1000
         return Node(
             name: name, info: info, peers: peers, skewMilliseconds: there - (before + after) / 2,
@@ -180,7 +183,10 @@ private enum ClusterCheck {
                 let id = other.info["a2_node_id"] ?? "?"
                 if linked.contains(id) { continue }
                 missing += 1
-                findings.add(.failure, "links", "\(node.name) has no link both ways with \(other.name), node \(id)")
+                findings.add(
+                    .failure, "links",
+                    "\(node.name) is not connected in both directions with \(other.name), node \(id): A2.PEERS shows the reason"
+                )
             }
         }
         if missing == 0 { findings.add(.fine, "links", "all \(nodes.count) nodes reach each other") }

@@ -12,7 +12,7 @@ enum KeyVerb {
         let name = Array(try tool.operand(0, "KEY").utf8)
         let database = try tool.arguments.integer("db", in: 0...Limits.storedDatabases - 1) ?? 0
         if tool.value("data-dir") != nil, tool.value("node") != nil {
-            throw UsageError("--node and --data-dir exclude each other")
+            throw UsageError("--node and --data-dir cannot be combined")
         }
         if tool.value("node") != nil { return try onNodes(name, database, tool) }
         let snapshot = try DirectorySnapshot(tool.dataDirectory, tool)

@@ -13,7 +13,7 @@ enum LogVerb {
         var printer = try LogPrinter(tool)
         let wanted = try segments(tool)
         if tool.has("follow") {
-            if tool.has("stats") { throw UsageError("--follow and --stats exclude each other") }
+            if tool.has("stats") { throw UsageError("--follow and --stats cannot be combined") }
             try watch(tool, wanted, &printer)
             return ExitStatus.success
         }
@@ -21,7 +21,7 @@ enum LogVerb {
             return try read(tool, wanted, &printer)
         } catch let error as StorageError {
             guard case .busy = error.kind else { throw error }
-            tool.note("\(error.path) is \(error.reason): this is what its log has by now")
+            tool.note("\(error.path) is \(error.reason): showing the log as written so far")
             try watch(tool, wanted, &printer)
             printer.finish()
             return ExitStatus.success
@@ -47,7 +47,7 @@ enum LogVerb {
                 let name = operand.split(separator: "/").last.map(String.init) ?? operand
                 let digits = name.hasSuffix(".a2l") ? String(name.dropLast(4)) : name
                 guard let number = UInt64(digits), number > 0 else {
-                    throw UsageError("'\(operand)' is no segment: write its number, or the name of its file")
+                    throw UsageError("'\(operand)' is not a segment: give its number or its file name")
                 }
                 return number
             })
@@ -101,7 +101,8 @@ struct LogReading {
         }
         if tornBytes > 0 {
             tool.note(
-                "the last \(tornBytes) bytes are incomplete, as a crash leaves them; a start, or --fix, cuts them off")
+                "the last \(tornBytes) bytes are an incomplete write from a crash; the next start, or --fix, removes them"
+            )
         }
         return ExitStatus.success
     }
@@ -268,11 +269,13 @@ private enum LogFix {
         let reading = try LogReading(directory)
         if let problem = reading.problem {
             tool.warn("\(problem)")
-            tool.warn("this is damage below what was known to be on disk, not an incomplete end: nothing was changed")
+            tool.warn(
+                "synced data is damaged, so --fix changed nothing: restore a backup, or start with `a2 serve --repair-from-peers`"
+            )
             return ExitStatus.corruptData
         }
         guard reading.tornBytes > 0, let segment = reading.files.segments.last, let scan = reading.scans.last else {
-            tool.print("nothing to cut off")
+            tool.print("nothing to truncate")
             return ExitStatus.success
         }
         let backup = segment.path + ".bak"
@@ -283,7 +286,8 @@ private enum LogFix {
         try disk.truncate(file, to: scan.endOffset, path: segment.path)
         try disk.sync(file, path: segment.path)
         tool.print(
-            "\(segment.path): \(reading.tornBytes) bytes cut off at byte \(scan.endOffset); all of it is in \(backup)")
+            "\(segment.path): \(reading.tornBytes) bytes truncated at byte \(scan.endOffset); the original is saved as \(backup)"
+        )
         return ExitStatus.success
     }
 }

@@ -121,7 +121,7 @@ extension JSONOutput {
 enum NodeVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         if !tool.arguments.operands.isEmpty, tool.value("node") != nil {
-            throw UsageError("name the node once: as URI or by --node")
+            throw UsageError("give the node either as a URI or with --node, not both")
         }
         let names = tool.arguments.operands.isEmpty ? try NodeAccess.nodes(tool.arguments) : tool.arguments.operands
         var status = ExitStatus.success
@@ -183,8 +183,11 @@ struct NodePage {
             ("keys", keyspace.isEmpty ? "none" : keyspace.joined(separator: "; ")),
             ("peers", "\(text("a2_peers_up")) of \(text("a2_peers")) linked\(lag)"),
             ("stable", "\(text("a2_stable_ms")) ms ago"),
-            ("frames", "\(text("a2_frames_total")) written, \(text("a2_frames_applied")) applied of others'"),
-            ("window", "\(text("a2_window_bytes")) of \(text("a2_window_capacity_bytes")) bytes"),
+            ("frames", "\(text("a2_frames_total")) written, \(text("a2_frames_applied")) applied from peers"),
+            (
+                "backlog",
+                "\(text("a2_window_bytes")) of \(text("a2_window_capacity_bytes")) bytes; a ring buffer, normally full"
+            ),
             ("repairs", "\(text("a2_keys_repaired")) keys, \(text("a2_states_joined")) states joined"),
             ("disk", text("a2_ephemeral") == "1" ? "none: memory only" : "last save \(text("rdb_last_bgsave_status"))"),
         ]
@@ -211,20 +214,28 @@ struct NodePage {
         if let gate = info["a2_write_gate"], !gate.isEmpty { alarms.append("writes are refused: \(gate)") }
         if let warning = info["a2_eviction_warning"], !warning.isEmpty { alarms.append(warning) }
         if let forks = info.integer("a2_forks"), forks > 0 {
-            alarms.append("\(forks) frames fork from what was seen of their origin: two nodes have had one name")
+            alarms.append(
+                "\(forks) frames conflict with earlier ones from the same node id: check that no two nodes share a --node-id or a copied data directory"
+            )
         }
         if let ahead = info.integer("a2_frames_ahead"), ahead > 0 {
-            alarms.append("\(ahead) frames come from a clock far ahead")
+            alarms.append("\(ahead) frames have timestamps far in the future: synchronize the clocks of all nodes")
         }
         if let diverged = info.integer("a2_keys_diverged"), diverged > 0 {
-            alarms.append("\(diverged) keys had diverged and were repaired")
+            alarms.append(
+                "\(diverged) keys had diverged and were repaired: this indicates a bug or faulty memory, please report it"
+            )
         }
-        if info["rdb_last_bgsave_status"] == "err" { alarms.append("the last snapshot failed") }
-        if info["aof_last_write_status"] == "err" { alarms.append("the log cannot be written") }
+        if info["rdb_last_bgsave_status"] == "err" {
+            alarms.append("the last snapshot failed: see the node's log for the cause, then run BGSAVE")
+        }
+        if info["aof_last_write_status"] == "err" {
+            alarms.append("the write-ahead log cannot be written: free disk space")
+        }
         if info["loading"] == "1" { alarms.append("still loading") }
         if let used = info.integer("used_memory"), let most = info.integer("maxmemory"), most > 0, used > most / 10 * 9
         {
-            alarms.append("memory is nearly full")
+            alarms.append("memory is nearly full: raise maxmemory or delete keys")
         }
         for peer in presentPeers {
             let name = "peer \(peer["id"].map { ReplyText.short($0) } ?? "?") at \(peer["address"]?.text ?? "?")"

@@ -25,7 +25,7 @@ struct JSONInput {
         if isInArray, byte == UInt8(ascii: "]") {
             source.consume(1)
             isInArray = false
-            guard try skipSpace() == nil else { throw malformed("something follows the end of the array") }
+            guard try skipSpace() == nil else { throw malformed("unexpected data after the array") }
             return nil
         }
         if isInArray, !isFirst {
@@ -56,7 +56,7 @@ struct JSONInput {
     }
 
     private func end() throws(ToolFailure) -> JSONObject? {
-        if isInArray { throw malformed("the array does not end") }
+        if isInArray { throw malformed("unterminated array") }
         return nil
     }
 
@@ -106,7 +106,7 @@ struct JSONInput {
             source.consume(part.count)
             text.append(part.view)
             if isDone { return }
-            guard !part.isEmpty else { throw malformed("the object does not end") }
+            guard !part.isEmpty else { throw malformed("unterminated object") }
             guard text.count <= Self.valueBytesMax else { throw malformed("an object that is too large") }
         }
     }
@@ -200,7 +200,7 @@ struct JSONObject {
         guard case .array(let elements) = value else { throw wrong(name, "an array") }
         var texts: [String] = []
         for element in elements {
-            guard case .string(let text) = element else { throw wrong(name, "an array of texts") }
+            guard case .string(let text) = element else { throw wrong(name, "an array of strings") }
             texts.append(text)
         }
         return texts

@@ -79,7 +79,7 @@ final class StateFromJSON {
         }
         guard sum == bytes.count else {
             throw .corrupt(
-                "partition \(partition): its pieces add up to \(sum) bytes, its state to \(bytes.count): where keys were "
+                "partition \(partition): its pieces add up to \(sum) bytes, its state to \(bytes.count): if keys were "
                     + "changed, \"pieces\" must be left out")
         }
         do {
@@ -93,7 +93,7 @@ final class StateFromJSON {
         let place = try object.cellPlace()
         let home = place.key.withView { Slots.partition(of: $0) }
         guard home == partition else {
-            throw .corrupt("\(object.place): this key belongs into partition \(home), not \(partition)")
+            throw .corrupt("\(object.place): this key belongs in partition \(home), not \(partition)")
         }
         guard place.part != .whole else { throw object.wrong("part", "deadline, or an element's name") }
         return place
@@ -125,7 +125,7 @@ final class StateFromJSON {
         state.encode(to: &check)
         var reader = ByteReader(check.view)
         guard KeyState.decode(&reader) == state, reader.isAtEnd else {
-            throw .corrupt("\(object.place): these parts do not make a key")
+            throw .corrupt("\(object.place): these fields do not form a valid key")
         }
         place.withPlace { StateEntry.general($0, state).encode(to: &bytes) }
     }

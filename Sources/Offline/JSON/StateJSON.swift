@@ -50,7 +50,7 @@ extension ToolFailure {
         case .malformed: .corrupt("the state of partition \(partition) cannot be read")
         case .version(let version):
             .corrupt(
-                "the state of partition \(partition) has format version \(version), where this build reads "
+                "the state of partition \(partition) has format version \(version), but this build reads "
                     + "\(StateExport.version)")
         }
     }

@@ -136,7 +136,7 @@ enum ImportVerb {
             throw UsageError("import-rdb needs --output FILE, --into URI or both")
         }
         if output != nil, tool.value("into") != nil, !source.isRepeatable {
-            throw UsageError("\(from) can be read once only: give --output or --into, not both")
+            throw UsageError("\(from) can be read only once: give --output or --into, not both")
         }
         var status = ExitStatus.success
         var report = ImportReport()
@@ -177,7 +177,11 @@ enum ImportVerb {
 
     private static func print(_ report: ImportReport, _ writer: NodeWriter?, _ output: String?, _ tool: Tool) {
         for (type, count) in report.skipped.sorted(by: { $0.key < $1.key }) { tool.warn("skipped \(count): \(type)") }
-        if !report.isComplete { tool.warn("the import is incomplete: a2 cannot read or store what was skipped") }
+        if !report.isComplete {
+            tool.warn(
+                "the import is incomplete: a2 cannot read or store the skipped items; copy them another way before retiring the source"
+            )
+        }
         if report.expired > 0 { tool.note("\(report.expired) keys skipped: they have expired") }
         if output == "-" { return tool.note("\(report.keys) keys") }
         if tool.isJSON {

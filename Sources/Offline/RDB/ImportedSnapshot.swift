@@ -104,7 +104,7 @@ struct ImportedSnapshot {
             let partition = Slots.partition(of: key.name)
             guard range.contains(partition) else { return }
             guard sections.note(key, partition) else {
-                throw .corrupt("\(DiffVerb.quoted(key.name.array)) is in the dump twice")
+                throw .corrupt("\(DiffVerb.quoted(key.name.array)) appears twice in the dump")
             }
             sections.append(key, partition, stamp, counter: rules.counter(key))
         }

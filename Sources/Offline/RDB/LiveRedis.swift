@@ -109,7 +109,7 @@ struct LiveRedis: ImportSource {
             let reply = try connection.ask("SCAN", cursor, "COUNT", "256")
             guard let parts = reply.elements, parts.count == 2, let next = parts[0].text,
                 let names = parts[1].elements?.compactMap(\.bytes)
-            else { throw ToolFailure.refused("\(connection.endpoint): SCAN answers with something else than keys") }
+            else { throw ToolFailure.refused("\(connection.endpoint): unexpected reply to SCAN") }
             cursor = next
             let wanted = names.filter { name in
                 name.withView { rules.wants($0) && seen.insert(Fingerprint.of($0)).inserted }
@@ -142,7 +142,7 @@ struct LiveRedis: ImportSource {
         if dump.isNull { return }
         guard case .bulk(let payload) = dump, let left = lifetime.integer else {
             throw ToolFailure.corrupt(
-                "\(DiffVerb.quoted(name)): unexpected reply to DUMP or to the question for its TTL")
+                "\(DiffVerb.quoted(name)): unexpected reply to DUMP or to the TTL query")
         }
         let given: Int64? = left >= 0 ? base + left : nil
         try payload.withView { (view) throws(ToolFailure) in
@@ -152,7 +152,7 @@ struct LiveRedis: ImportSource {
             _ = footer.littleEndian(UInt16.self)
             let stored = footer.littleEndian(UInt64.self)
             guard stored == 0 || stored == crc64(view.slice(0, bodyBytes + 2)) else {
-                throw .corrupt("\(DiffVerb.quoted(name)): the checksum of what DUMP gave does not hold")
+                throw .corrupt("\(DiffVerb.quoted(name)): checksum mismatch in the reply to DUMP")
             }
             let reader = RDBReader(payload: view.slice(0, bodyBytes), isValkey: isValkey)
             let item = try reader.nextOfPayload()

@@ -48,13 +48,13 @@ final class RDBReader {
         isValkey = text.hasPrefix("VALKEY")
         guard magic.count == 9, isValkey || text.hasPrefix("REDIS"),
             let number = Int(text.dropFirst(isValkey ? 6 : 5)), number > 0
-        else { throw .corrupt("\(source.name) is no dump of Redis or Valkey") }
+        else { throw .corrupt("\(source.name) is not an RDB file of Redis or Valkey") }
         version = number
         let isKnown = isValkey ? number <= Self.valkeyVersionMax : number <= Self.versionMax
         guard isKnown else {
             throw .corrupt(
-                "\(source.name) has dump version \(number), where this build reads up to \(Self.versionMax) "
-                    + "of Redis and \(Self.valkeyVersionMax) of Valkey")
+                "\(source.name) has dump version \(number), but this build reads up to \(Self.versionMax) "
+                    + "of Redis and \(Self.valkeyVersionMax) of Valkey: import from the running server instead")
         }
         try source.skip(9)
     }
@@ -90,7 +90,7 @@ final class RDBReader {
             case 0xF9: frequency = try source.byte()
             case 0xF8: idleSeconds = try bounded(try length(), "an idle time")
             case 0xF7: try passModuleAuxiliary()
-            case 0xF6: throw damaged("a function of a release candidate of Redis 7, which nothing else reads either")
+            case 0xF6: throw damaged("a function in the unsupported format of a Redis 7 release candidate")
             case 0xF5:
                 var text = ByteBuffer()
                 try readString(into: &text)
@@ -124,15 +124,15 @@ final class RDBReader {
         // Zero: the server that wrote it was told not to compute one.
         guard stored == 0 || stored == computed else {
             throw .corrupt(
-                "\(source.name): the checksum says \(String(stored, radix: 16)) and the bytes say "
-                    + "\(String(computed, radix: 16)): something in between is damaged")
+                "\(source.name): checksum mismatch: stored \(String(stored, radix: 16)), computed "
+                    + "\(String(computed, radix: 16)): the file is damaged; copy or save it again")
         }
         isChecksummed = stored != 0
         try checkNothingFollows()
     }
 
     private func checkNothingFollows() throws(ToolFailure) {
-        guard try source.isAtEnd() else { throw damaged("something follows the end of the dump") }
+        guard try source.isAtEnd() else { throw damaged("unexpected data after the end of the dump") }
     }
 
     private func readFact() throws(ToolFailure) {
@@ -170,7 +170,7 @@ final class RDBReader {
     private func stringLength(_ number: UInt64?) throws(ToolFailure) -> Int {
         guard let count = Int(exactly: number ?? .max), Limits.admitsValue(bytes: count) else {
             throw damaged(
-                "a string of \(number ?? 0) bytes, where the longest there can be has \(Limits.valueBytesMax)")
+                "a string of \(number ?? 0) bytes, but the limit is \(Limits.valueBytesMax)")
         }
         return count
     }

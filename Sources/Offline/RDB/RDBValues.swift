@@ -37,7 +37,7 @@ extension RDBReader {
         } bytes: { (count, part) throws(ToolFailure) in
             try source.read(count, into: &part)
         }
-        guard isWhole else { throw damaged("a \(form.type.name) whose packed form does not hold together") }
+        guard isWhole else { throw damaged("a \(form.type.name) with an invalid packed encoding") }
         // Redis does not load one either.
         return parts.count > 0
             ? .collection(form.type, partsPerElement: form.partsPerElement) : .skipped("empty \(form.type.name)")

@@ -52,7 +52,7 @@ final class DirectorySnapshot: SnapshotSource {
                 for entry in batch.entries {
                     do throws(ReplayFailure) { try replayer.replay(kind: entry.kind, entry.content) } catch {
                         throw ToolFailure.corrupt(
-                            "\(segment.segment.path), byte \(batch.fileOffset): the batch there holds \(error)")
+                            "\(segment.segment.path), byte \(batch.fileOffset): the log batch contains \(error)")
                     }
                 }
                 progress.show("\(replayer.framesReplayed) frames of the log")

@@ -22,10 +22,11 @@ final class NodeSnapshot: SnapshotSource {
         progress = Progress(tool, "exporting \(connection.endpoint)")
         let info = try connection.info()
         guard info["a2_version"] != nil else {
-            throw ToolFailure.refused("\(connection.endpoint) is no a2 node; `a2 snapshot import-rdb` reads from Redis")
+            throw ToolFailure.refused(
+                "\(connection.endpoint) is not an a2 node; use `a2 snapshot import-rdb` to read from Redis")
         }
         guard let id = info.integer("a2_node_id"), 1...255 ~= id else {
-            throw ToolFailure.refused("\(connection.endpoint) does not say which node it is")
+            throw ToolFailure.refused("\(connection.endpoint) does not report a node id")
         }
         let replica = info["a2_replica"].flatMap { StampText.replica($0) } ?? Replica(node: UInt8(id), generation: 0)
         let incarnation = info["a2_incarnation"].flatMap { UInt128($0, radix: 16) } ?? 0
@@ -44,7 +45,7 @@ final class NodeSnapshot: SnapshotSource {
         do {
             let reply = try connection.ask("A2.EXPORT", "\(partition)", timeoutMilliseconds: 600_000)
             guard case .bulk(let bytes) = reply else {
-                throw ToolFailure.refused("\(name) answers A2.EXPORT with something else than a state")
+                throw ToolFailure.refused("\(name) sent an unexpected reply to A2.EXPORT")
             }
             return bytes
         } catch let failure as ToolFailure {

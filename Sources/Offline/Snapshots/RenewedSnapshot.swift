@@ -22,7 +22,7 @@ struct RenewedSnapshot: SnapshotSource {
     init(_ source: any SnapshotSource, nowMilliseconds now: Int64) throws(ToolFailure) {
         let description = try source.description
         guard let former = description.replica else {
-            throw .corrupt("\(source.name) does not say which node it was taken of")
+            throw .corrupt("\(source.name) does not identify its source node")
         }
         self.source = source
         self.now = now

@@ -19,7 +19,7 @@ enum RestoreVerb {
         }
         let file = try tool.operand(0, "FILE, or --until TIME")
         if SnapshotOpening.isDirectory(file) {
-            throw UsageError("\(file) is a directory: name the moment to restore with --until")
+            throw UsageError("\(file) is a directory: give the time to restore with --until")
         }
         let source = try SnapshotOpening.file(file)
         if let node = tool.value("into") { return try restore(source, into: node, tool) }
@@ -31,10 +31,10 @@ enum RestoreVerb {
         guard survey.digest.sum == survey.footer.digest else {
             throw ToolFailure.corrupt(
                 "\(source.name): the digest is \(survey.digest.text), and was \(Fingerprint.hexadecimal(survey.footer.digest)) "
-                    + "when it was written")
+                    + "when it was written: the snapshot is damaged, use another one")
         }
         guard tool.has("as-new-writes") else { return try restore(source, survey, path, tool) }
-        if tool.has("keep-identity") { throw UsageError("--as-new-writes and --keep-identity exclude each other") }
+        if tool.has("keep-identity") { throw UsageError("--as-new-writes and --keep-identity cannot be combined") }
         let renewed = try RenewedSnapshot(source, nowMilliseconds: SystemClock.wallMilliseconds)
         return try restore(renewed, try SnapshotSurvey(renewed, tool), path, tool)
     }
@@ -67,17 +67,17 @@ enum RestoreVerb {
         let left = names.filter { $0 != "." && $0 != ".." && $0 != "lost+found" }
         if left.isEmpty { return }
         guard left.contains("identity") || left.contains("LOCK") else {
-            throw ToolFailure.refused("\(path) is not empty and no data directory of a2")
+            throw ToolFailure.refused("\(path) is neither empty nor an a2 data directory: choose another --data-dir")
         }
         // A restore that failed leaves a lock and empty folders.
         let isUnused =
             !left.contains("identity") && left.allSatisfy { (try? SystemDisk().list(path + "/" + $0))?.isEmpty ?? true }
         if tool.has("until"), !isUnused {
             throw ToolFailure.refused(
-                "\(path) holds a node's data already, and its past: --until makes only new directories")
+                "\(path) already contains a node's data and history: --until needs a new --data-dir")
         }
         guard tool.has("force") || isUnused else {
-            throw ToolFailure.refused("\(path) holds a node's data already; --force replaces it")
+            throw ToolFailure.refused("\(path) already contains a node's data; --force replaces it")
         }
         if tool.has("dry-run") { return }
         // No node may be serving from it.
@@ -118,9 +118,9 @@ enum RestoreVerb {
     private static func restore(_ source: any SnapshotSource, into node: String, _ tool: Tool) throws -> Int32 {
         guard tool.has("as-new-writes") else {
             throw UsageError(
-                "--into writes every key of the snapshot anew, over what the cluster has: say so with --as-new-writes")
+                "--into overwrites the cluster's keys with those of the snapshot: confirm with --as-new-writes")
         }
-        guard tool.value("data-dir") == nil else { throw UsageError("--into and --data-dir exclude each other") }
+        guard tool.value("data-dir") == nil else { throw UsageError("--into and --data-dir cannot be combined") }
         let glob = Array((tool.value("key") ?? "*").utf8)
         let isDry = tool.has("dry-run")
         let writer =
@@ -181,16 +181,16 @@ struct RestorePlan {
         keepsIdentity = tool.has("keep-identity")
         let old = survey.header.owner
         guard let written = SnapshotDescription.origin(survey.footer) else {
-            throw ToolFailure.corrupt("\(survey.name) does not say which replica it was taken of")
+            throw ToolFailure.corrupt("\(survey.name) does not identify its source replica")
         }
         let given = try tool.arguments.integer("node-id", in: 1...255)
         if keepsIdentity {
             guard tool.has("force") else {
                 throw UsageError(
-                    "--keep-identity gives stamps away twice if the node wrote anything after the snapshot, and its peers "
-                        + "would drop what they stand for; only with --force")
+                    "--keep-identity can reuse timestamps if the node wrote anything after the snapshot, and its peers "
+                        + "would ignore those new writes; omit it, or confirm with --force")
             }
-            guard given == nil else { throw UsageError("--keep-identity and --node-id exclude each other") }
+            guard given == nil else { throw UsageError("--keep-identity and --node-id cannot be combined") }
             owner = old
             origin = written
             return

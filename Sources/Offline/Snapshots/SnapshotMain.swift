@@ -31,7 +31,7 @@ extension Tool {
             throw UsageError("\(verb) needs --output FILE, or - for standard output")
         }
         if path == "-", !isText, Terminal.isTerminal(1) {
-            throw UsageError("standard output is a terminal; name a file, or send it to a pipe")
+            throw UsageError("standard output is a terminal; give --output a file, or use a pipe")
         }
         return path
     }
@@ -53,7 +53,7 @@ enum SaveVerb {
         let path = try tool.output(isText: format != .binary)
         let source: any SnapshotSource
         if let directory = tool.value("data-dir") {
-            guard tool.value("node") == nil else { throw UsageError("--node and --data-dir exclude each other") }
+            guard tool.value("node") == nil else { throw UsageError("--node and --data-dir cannot be combined") }
             let taken = try DirectorySnapshot(directory, tool)
             if taken.tornBytes > 0 {
                 tool.note("\(directory): the last \(taken.tornBytes) bytes of the log are incomplete and were left out")
@@ -121,8 +121,8 @@ extension ConvertVerb {
         if footer.digest != digest.sum || footer.keyCount != UInt64(digest.keys) {
             guard tool.has("edited") else {
                 throw .corrupt(
-                    "\(source.name): the digest is \(digest.text) over \(digest.keys) keys, and it says "
-                        + "\(Fingerprint.hexadecimal(footer.digest)) over \(footer.keyCount); if it was edited, say --edited"
+                    "\(source.name): the digest is \(digest.text) over \(digest.keys) keys, but the footer has "
+                        + "\(Fingerprint.hexadecimal(footer.digest)) over \(footer.keyCount); if the file was edited on purpose, add --edited"
                 )
             }
             footer.digest = digest.sum
@@ -165,7 +165,7 @@ enum ExportVerb {
         for line in losses.lines { tool.note(line) }
         let isComplete = writer.librariesLeftOut == 0 && losses.fieldDeadlines == 0
         if !isComplete { tool.warn("the dump is incomplete: --rdb-version 12 holds functions and the TTLs of fields") }
-        tool.note("stamps and what the node had seen of others are not in a dump")
+        tool.note("an RDB file contains no replication metadata (timestamps and version vectors)")
         if path != "-" {
             if tool.isJSON {
                 tool.printJSON {

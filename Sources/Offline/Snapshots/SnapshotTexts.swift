@@ -90,10 +90,12 @@ final class TextSnapshot: SnapshotSource {
         while let object = try input.next() {
             switch try object.text("kind") {
             case "end":
-                guard try input.next() == nil else { throw input.malformed("something follows the end") }
+                guard try input.next() == nil else {
+                    throw input.malformed("unexpected data after the end of the snapshot")
+                }
                 let footer = try object.snapshotFooter()
                 guard Int(footer.partitionCount) == sections else {
-                    throw input.malformed("\(sections) partitions, where the end says \(footer.partitionCount)")
+                    throw input.malformed("\(sections) partitions, but the footer declares \(footer.partitionCount)")
                 }
                 return footer
             case "partition":
@@ -103,7 +105,7 @@ final class TextSnapshot: SnapshotSource {
                 sections += 1
                 var isDone = false
                 while !isDone {
-                    guard let next = try input.next() else { throw input.malformed("the partition does not end") }
+                    guard let next = try input.next() else { throw input.malformed("unterminated partition") }
                     isDone = try section.add(next)
                 }
                 try section.check()
@@ -111,7 +113,7 @@ final class TextSnapshot: SnapshotSource {
             case let kind: throw input.malformed("an object of kind '\(kind)' does not belong here")
             }
         }
-        throw input.malformed("the snapshot does not end")
+        throw input.malformed("unterminated snapshot")
     }
 }
 
@@ -153,11 +155,11 @@ extension JSONObject {
 
     func snapshotHeader() throws(ToolFailure) -> SnapshotHeader {
         guard has("kind"), try text("kind") == "snapshot" else {
-            throw .corrupt("\(place): not the beginning of a snapshot of a2")
+            throw .corrupt("\(place): not the beginning of an a2 snapshot")
         }
         let version = try integer("schema_version")
         guard version == Tool.schemaVersion else {
-            throw .corrupt("\(place): format version \(version), where this build reads \(Tool.schemaVersion)")
+            throw .corrupt("\(place): format version \(version), but this build reads \(Tool.schemaVersion)")
         }
         let cluster = try text("cluster")
         guard cluster.utf8.count < 1 << 16 else { throw wrong("cluster", "a name") }

@@ -42,7 +42,7 @@ enum StatusVerb {
 
 enum VerifyVerb {
     static func run(_ tool: Tool) throws -> Int32 {
-        if tool.has("quick"), tool.has("full") { throw UsageError("--quick and --full exclude each other") }
+        if tool.has("quick"), tool.has("full") { throw UsageError("--quick and --full cannot be combined") }
         let path = try tool.operand(0, "FILE")
         let source = try SnapshotOpening.file(path)
         if tool.has("quick"), let binary = source as? BinarySnapshot {
@@ -54,7 +54,7 @@ enum VerifyVerb {
                     $0.field("intact", true)
                 }
             } else {
-                tool.print("\(path): every block is as it was written")
+                tool.print("\(path): all block checksums are valid")
             }
             return ExitStatus.success
         }
@@ -62,7 +62,7 @@ enum VerifyVerb {
         let stored = survey.footer
         guard survey.digest.sum == stored.digest, survey.digest.keys == Int(clamping: stored.keyCount) else {
             throw ToolFailure.corrupt(
-                "\(path): the digest of its \(survey.digest.keys) keys is \(survey.digest.text); written was "
+                "\(path): the digest of its \(survey.digest.keys) keys is \(survey.digest.text), but the stored digest is "
                     + "\(Fingerprint.hexadecimal(stored.digest)) over \(stored.keyCount)")
         }
         if tool.isJSON {

@@ -35,10 +35,10 @@ struct Losses {
         var lines: [String] = []
         func add(_ count: Int, _ text: String) { if count > 0 { lines.append("\(count) \(text)") } }
         add(expired, "keys left out: they have expired")
-        add(unsettled, "keys lost their history: parts per replica, and what removes in flight would need")
-        add(concurrentValues, "concurrent values that do not show were dropped")
-        add(fieldDeadlines, "hashes have fields that no longer expire: version 12 of the format keeps their deadlines")
-        add(pendingRemoves, "removes that wait for what they remove were dropped")
+        add(unsettled, "keys lost their replication metadata, which only matters for merging concurrent writes")
+        add(concurrentValues, "hidden concurrent values were dropped")
+        add(fieldDeadlines, "hashes have fields that no longer expire: --rdb-version 12 keeps their TTLs")
+        add(pendingRemoves, "deletions of writes that had not arrived yet were dropped")
         return lines
     }
 }

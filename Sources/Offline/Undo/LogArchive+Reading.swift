@@ -41,7 +41,7 @@ extension LogBatch {
         do {
             for entry in entries { try body(LogRecord(checking: entry.kind, entry.content)) }
         } catch let failure as ReplayFailure {
-            throw ToolFailure.corrupt("segment \(segment), byte \(fileOffset): the batch there holds \(failure)")
+            throw ToolFailure.corrupt("segment \(segment), byte \(fileOffset): the log batch contains \(failure)")
         }
     }
 }

@@ -89,14 +89,14 @@ struct UndoMoment {
         guard flushes.count >= number else {
             throw ToolFailure.refused(
                 "the log holds \(flushes.isEmpty ? "no" : "only \(flushes.count)") FLUSHALL or FLUSHDB; \(archive.reachText). "
-                    + "Try the node that took the command, or name a time")
+                    + "Try the node that received the command, or give a time")
         }
         let flush = flushes[number - 1]
         if let earlier = flushes.dropFirst(number).first?.unixMilliseconds,
             earlier >= flush.unixMilliseconds - nearMilliseconds
         {
             tool.warn(
-                "another flush came shortly before, at \(TimeText.utc(earlier)): --until flush:\(number + 1) takes that back"
+                "another flush came shortly before, at \(TimeText.utc(earlier)): --until flush:\(number + 1) undoes that one"
             )
         }
         return UndoMoment(

@@ -19,12 +19,13 @@ struct UndoTarget {
         connection = try NodeAccess.connect(address, tool.arguments)
         guard connection.endpoint.database == 0 else {
             throw UsageError(
-                "keys go back into their own databases: leave the number out of --into, and choose with --db")
+                "keys are restored into their original databases: omit the number from --into, and select databases with --db"
+            )
         }
         info = try connection.info("default")
         guard info["a2_undo_reach_seconds"] != nil else {
             throw ToolFailure.refused(
-                "\(connection.endpoint) is no a2 node that knows undo; for Redis restore with --data-dir, then export-rdb"
+                "\(connection.endpoint) is not an a2 node that supports undo; for Redis, restore with --data-dir, then export-rdb"
             )
         }
         present = try NodeSnapshot(connection, tool)
@@ -40,7 +41,7 @@ struct UndoTarget {
     func directory() throws -> String {
         guard keepsLog, let setting = try connection.setting("data-dir"), let process = info["process_id"] else {
             throw ToolFailure.refused(
-                "\(connection.endpoint) keeps no past (--ephemeral): name the data directory of a node that does")
+                "\(connection.endpoint) keeps no history (--ephemeral): give the data directory of a node that does")
         }
         let path = setting.hasPrefix("/") ? setting : "/proc/\(process)/cwd/\(setting)"
         // Another node may have a directory of the same name on this machine.
@@ -63,9 +64,9 @@ struct UndoTarget {
         let info = try connection.info()
         let name = "\(connection.endpoint)"
         if info["a2_disk_full"] == "1" {
-            return "the disk of \(name) is full: make room, or name another node with --into"
+            return "the disk of \(name) is full: free space, or choose another node with --into"
         }
-        if info["loading"] == "1" { return "\(name) is still loading: wait, or name another node with --into" }
+        if info["loading"] == "1" { return "\(name) is still loading: wait, or choose another node with --into" }
         if let gate = info["a2_write_gate"], !gate.isEmpty { return "\(name) takes no writes: \(gate)" }
         if try connection.call("SELECT", "\(plan.highestDatabase)", timeoutMilliseconds: 30_000).isError {
             return "\(name) has no database \(plan.highestDatabase): choose another with --db"
@@ -75,7 +76,7 @@ struct UndoTarget {
         if plan.addedBytes <= room { return nil }
         return
             "the keys need about \(String(humanBytes: plan.addedBytes)), and \(name) has \(String(humanBytes: room)) left "
-            + "below maxmemory: it would refuse writes or evict newer keys. Raise maxmemory, narrow --key, or say --force"
+            + "below maxmemory: it would refuse writes or evict newer keys. Raise maxmemory, narrow --key, or add --force"
     }
 
     /// Waits until the node's disk and the peers in reach have what was written.

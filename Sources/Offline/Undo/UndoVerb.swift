@@ -17,7 +17,7 @@ enum UndoVerb {
         let target = try tool.value("into").map { try UndoTarget($0, tool) }
         guard let path = try tool.arguments.operands.first ?? target?.directory() else { throw UsageError(usage) }
         if !SnapshotOpening.isDirectory(path), NodeAccess.isNode(path) || (try? SnapshotOpening.file(path)) != nil {
-            throw UsageError("--until reads the log, and \(path) is no data directory; " + usage)
+            throw UsageError("--until reads the log, and \(path) is not a data directory; " + usage)
         }
         try target?.waitForLog()
         let archive = try LogArchive(path, on: SystemDisk())
@@ -34,18 +34,18 @@ enum UndoVerb {
     }
 
     private static let usage =
-        "write restore [DIR] --until TIME --into URI, or restore DIR --until TIME --data-dir NEW-DIR"
+        "use restore [DIR] --until TIME --into URI, or restore DIR --until TIME --data-dir NEW-DIR"
 
     private static func checkFlags(_ tool: Tool) throws(UsageError) {
         guard tool.has("into") != tool.has("data-dir") else { throw UsageError(usage) }
         if tool.arguments.values("key").count > 1 { throw UsageError("--key takes one pattern: run once for each") }
-        if tool.has("keep-identity") { throw UsageError("--until and --keep-identity exclude each other") }
+        if tool.has("keep-identity") { throw UsageError("--until and --keep-identity cannot be combined") }
         let (place, foreign) =
             tool.has("into")
             ? ("into", ["node-id"]) : ("data-dir", ["key", "db", "overwrite", "keep-existing", "limit"])
-        if let flag = foreign.first(where: tool.has) { throw UsageError("--\(flag) and --\(place) exclude each other") }
+        if let flag = foreign.first(where: tool.has) { throw UsageError("--\(flag) and --\(place) cannot be combined") }
         guard tool.has("overwrite") else { return }
-        if tool.has("keep-existing") { throw UsageError("--overwrite and --keep-existing exclude each other") }
+        if tool.has("keep-existing") { throw UsageError("--overwrite and --keep-existing cannot be combined") }
         guard tool.has("key") else {
             throw UsageError("--overwrite discards newer writes: name the keys with --key, all of them with --key '*'")
         }
@@ -60,15 +60,15 @@ enum UndoVerb {
         let doubt: String
         if !nodes.isEmpty {
             doubt =
-                "writes of \(nodes) around that time came here by repair, mixed with later ones: keys may be missing or older. "
+                "writes of \(nodes) around that time arrived by state transfer, merged with later ones: keys may be missing or older. "
                 + "Use the directory of \(nodes)"
         } else if identity.leaseUnixMilliseconds < past.moment.end.unixMilliseconds,
             KeptReplication(identity.members)?.members.contains(where: { $0.replica.node != identity.owner.node })
                 == true
         {
             doubt =
-                "this node has not run since about \(TimeText.utc(Int64(identity.leaseUnixMilliseconds))), and lacks what its "
-                + "peers wrote then. Use the directory of a peer"
+                "this node has not run since about \(TimeText.utc(Int64(identity.leaseUnixMilliseconds))), and lacks its "
+                + "peers' later writes. Use the directory of a peer"
         } else {
             return nil
         }
@@ -83,7 +83,7 @@ enum UndoVerb {
         let survey = try SnapshotSurvey(renewed, tool)
         if let doubt = doubt(about: past, tool) { throw refusal(doubt) }
         let status = try RestoreVerb.restore(renewed, survey, path, tool)
-        tool.note("\(path) begins a cluster of its own: start it without the old peers, and not on an old peer port")
+        tool.note("\(path) starts a new cluster: start it without the old peers, and not on an old peer port")
         return status
     }
 
@@ -124,7 +124,7 @@ enum UndoVerb {
         } catch {
             throw ToolFailure(
                 error.status,
-                "stopped after \(writer.written) of \(plan.writeCount) keys: \(error). Run it again for the same moment to write the rest"
+                "stopped after \(writer.written) of \(plan.writeCount) keys: \(error). Run it again with the same --until time to write the rest"
             )
         }
         let (confirmed, peers) = try target.confirmations()
