@@ -65,7 +65,7 @@ extension EndToEnd {
                     return reply.hasPrefix("READONLY the data directory of this node is a copy, or was restored")
                 }
                 #expect(isTold && reply.hasSuffix("node 1 (node-1)"), "\(reply)\n\(copy.output)")
-                #expect(copy.output.contains("this data directory is a copy, or was restored"), "\(copy.output)")
+                #expect(copy.output.contains("this data directory is a copy or was restored"), "\(copy.output)")
                 copy.signal(SIGTERM)
                 _ = copy.waitForExit(seconds: 20)
                 copy = try mesh.startCopy(name, of: 1, port: port)

@@ -40,7 +40,7 @@ import Testing
         try FileManager.default.removeItem(atPath: full)
         let isTaken = poll(forSeconds: 40) { (try? other.call("SET", "after", "1")) == .ok }
         #expect(isTaken, "\(server.process.output)")
-        #expect(server.process.output.contains("there is room on the disk again"))
+        #expect(server.process.output.contains("disk space is available again"))
 
         // Nothing of it is lost, and nothing that was refused is there.
         _ = try other.call("WAITAOF", "1", "0", "5000")
@@ -76,7 +76,7 @@ import Testing
         server.end(SIGTERM)
         #expect(server.process.exitStatus == .exited(0))
         #expect(ContinuousClock.now - start < .seconds(15))
-        #expect(server.process.output.contains("ends without the latest writes of its peers"))
+        #expect(server.process.output.contains("without saving the latest replicated writes"))
 
         let restarted = try DurableServer(in: directory, arguments)
         let again = try restarted.connect()
@@ -115,7 +115,7 @@ import Testing
         #expect(server.process.isRunning)
 
         try FileManager.default.removeItem(atPath: full)
-        #expect(poll(forSeconds: 40) { server.process.output.contains("there is room on the disk again") })
+        #expect(poll(forSeconds: 40) { server.process.output.contains("disk space is available again") })
         #expect(try poll(forSeconds: 40) { try client.call("SET", "after", "1") == .ok })
         _ = try client.call("WAITAOF", "1", "0", "10000")
         server.end(SIGKILL)

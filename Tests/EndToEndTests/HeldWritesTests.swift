@@ -104,7 +104,7 @@ import Testing
         // Long enough for a loop that stands still to be missed.
         #expect(manager.hears("WATCHDOG=1", count: manager.messages.count + 12))
         for client in clients { #expect(client.takeAvailable().isEmpty) }
-        #expect(!server.process.output.contains("loops stand still"))
+        #expect(!server.process.output.contains("event loops are stalled"))
 
         try FileManager.default.removeItem(atPath: still)
         var seen: [Int64] = []

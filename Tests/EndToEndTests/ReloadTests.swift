@@ -22,7 +22,7 @@ extension EndToEnd {
             let told = try #require(server.lines("configuration reloaded").first)
             for change in ["maxclients=3", "hz=20", "log-level=debug"] { #expect(told.contains(change), "\(told)") }
             #expect(!told.contains("databases"))
-            #expect(server.lines("next start").first?.hasSuffix("options=databases") == true, "\(server.log)")
+            #expect(server.lines("restart it to apply").first?.hasSuffix("options=databases") == true, "\(server.log)")
             // Loops hear of it after the settings have changed.
             var others: [RESPClient] = []
             let isFull = try poll(forSeconds: 40) {

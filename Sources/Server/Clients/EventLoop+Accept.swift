@@ -73,17 +73,21 @@ extension EventLoop {
             let hasRoom = shared.clientCount.load(ordering: .relaxed) < limits.clientsMax + Self.probesMax
             if hasRoom, !shared.isDraining.load(ordering: .relaxed) { return nil }
             return (
-                "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n", "the server is full or shutting down"
+                "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",
+                "maxclients is reached, or the server is shutting down"
             )
         }
         if shared.isDraining.load(ordering: .relaxed) {
             return ("-ERR Server is shutting down\r\n", "the server is shutting down")
         }
         if shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax {
-            return ("-ERR max number of clients reached\r\n", "maxclients are connected")
+            return (
+                "-ERR max number of clients reached\r\n",
+                "maxclients is reached: raise it, or set timeout to close idle clients"
+            )
         }
         if limits.isProtected, node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor) {
-            return (protectedText, "protected mode, and no password is set")
+            return (protectedText, "protected mode is on and no password is set: set password-file")
         }
         return nil
     }

@@ -48,7 +48,7 @@ extension EventLoop {
     private func checkLongUnfinished(_ connection: UnsafeMutablePointer<Connection>) {
         let count = connection.pointee.query.count
         if count > limits.queryBufferBytesMax {
-            reportClosed(connection, "its request does not end", bytes: count, limit: .clientQueryBufferLimit)
+            reportClosed(connection, "its request is too large", bytes: count, limit: .clientQueryBufferLimit)
         } else if !node.hasRoomForArguments {
             node.countRefusedWrite()
             CommandError.outOfMemory.text.withView { connection.reply.pointee.error($0) }
@@ -159,7 +159,7 @@ extension EventLoop {
     ) {
         guard let withheld = reports.closed.note(nowMilliseconds: steadyMilliseconds) else { return }
         shared.logger.warning(
-            "client closed: \(reason)",
+            "client closed: \(reason); check that client, or raise the limit",
             [
                 "address": .text(connection.pointee.address), "bytes": .number(bytes),
                 "limit": .text(limit?.name ?? "before authentication"), "closed-before": .number(withheld),

@@ -33,7 +33,7 @@ extension EventLoop {
     func reportAcceptFailure(_ result: Int32) {
         guard let withheld = reports.failures.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         shared.logger.error(
-            "connection not accepted",
+            "connection not accepted: new clients cannot connect; check free memory and the limit of open files",
             [
                 "reason": .text(SystemError(operation: "accept", errno: -result).reason),
                 "failed-before": .number(withheld),
@@ -56,7 +56,7 @@ extension EventLoop {
             return
         }
         shared.logger.warning(
-            "memory is full, writes are refused: raise maxmemory, choose a maxmemory-policy, or delete",
+            "memory is full, writes are refused: raise maxmemory, choose a maxmemory-policy, or delete keys",
             [
                 "data": .number(node.usedBytes()),
                 "clients": .number(node.clientBytes.load(ordering: .relaxed)),

@@ -13,9 +13,9 @@ struct Exposure {
         }
         let text =
             settings.flag(.protectedMode)
-            ? "no password is set, so protected mode refuses clients of other machines: set password-file, "
-                + "or bind to 127.0.0.1, or say --protected-mode no where the network is trusted"
-            : "no password is set and protected mode is off: whoever reaches these addresses can read and change "
+            ? "no password is set, so protected mode refuses clients on other machines: set password-file, "
+                + "or bind to 127.0.0.1, or use --protected-mode no on a trusted network"
+            : "no password is set and protected mode is off: any client that reaches these addresses can read and change "
                 + "all data; set password-file, or bind to 127.0.0.1"
         warning = (text, reachable)
     }

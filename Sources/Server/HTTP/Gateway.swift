@@ -61,7 +61,8 @@ enum Gateway {
         _ request: HTTPRequest, reads: Bool, isHealthy: @autoclosure () -> Bool
     ) throws(HTTPResponse) -> Route {
         if request.query.contains(Array("_token".utf8)) {
-            throw HTTPResponse(.badRequest, error: "a token in a URL ends in logs: send it as Authorization")
+            throw HTTPResponse(
+                .badRequest, error: "a token in a URL can leak into logs: send it in the Authorization header")
         }
         let json = ReplyJSON(usesBase64: request.fields["upstash-encoding"] == "base64")
         let name = String(decoding: request.path.first ?? [], as: UTF8.self)
@@ -133,10 +134,10 @@ enum Gateway {
 
     private static func document(_ request: HTTPRequest) throws(HTTPResponse) -> ConfigurationValue {
         guard let text = String(validating: request.body, as: UTF8.self) else {
-            throw HTTPResponse(.badRequest, error: "the body is no UTF-8")
+            throw HTTPResponse(.badRequest, error: "the body is not valid UTF-8")
         }
         do { return try JSONReader.read(text, keepsNumbersAsText: request.path.count < 2) } catch {
-            throw HTTPResponse(.badRequest, error: "the body is no JSON: \(error)")
+            throw HTTPResponse(.badRequest, error: "the body is not valid JSON: \(error)")
         }
     }
 
@@ -145,7 +146,8 @@ enum Gateway {
         return elements
     }
 
-    private static let notCommand = HTTPResponse(.badRequest, error: "a command is an array of strings and numbers")
+    private static let notCommand = HTTPResponse(
+        .badRequest, error: "a command must be an array of strings and numbers")
 
     private static func command(_ value: ConfigurationValue) throws(HTTPResponse) -> [[UInt8]] {
         var command: [[UInt8]] = []

@@ -12,7 +12,7 @@ extension HTTPRequest {
         // An image has no Origin, and neither has a form in an old browser.
         let isOwnPage = fields["referer"].map { page in origins.contains { page.hasPrefix($0 + "/") } } ?? true
         guard isOwnOrigin, isOwnPage, fields["sec-fetch-site"].map(["same-origin", "none"].contains) ?? true else {
-            throw HTTPResponse(.forbidden, error: "requests of other sites are refused")
+            throw HTTPResponse(.forbidden, error: "cross-origin requests are refused")
         }
         var (user, password) = (users.standard, token)
         if let token = password, let colon = token.firstIndex(of: UInt8(ascii: ":")) {
@@ -27,7 +27,8 @@ extension HTTPRequest {
         if user.admitsAll,
             !isLocal || !(host.hasPrefix("[::1]") || PeerOptions.isLoopback(String(host.prefix { $0 != ":" })))
         {
-            throw HTTPResponse(.forbidden, error: "without a password, commands are served only at localhost")
+            throw HTTPResponse(
+                .forbidden, error: "without a password, commands are served only at localhost: set password-file")
         }
         if let password { return (user.name, password) }
         guard user.admitsAll else {

@@ -25,7 +25,7 @@ struct HTTPRequest {
         while true {
             let end = rest.firstIndex(of: 10)
             guard input.count - rest.count + (end ?? rest.count) <= headBytesMax, lines.count <= fieldsMax + 1 else {
-                throw HTTPResponse(.headTooLarge, error: "the head may take 16 KB and 64 fields")
+                throw HTTPResponse(.headTooLarge, error: "the request header is limited to 16 KB and 64 fields")
             }
             guard let end else { return nil }
             guard end > 0, rest[end - 1] == 13, !rest.slice(0, end - 1).raw.contains(where: { $0 < 32 && $0 != 9 })
@@ -64,7 +64,9 @@ struct HTTPRequest {
         }
         guard let length = fields["content-length"] else { return }
         guard length.utf8.allSatisfy({ $0 &- 48 < 10 }), let bytes = Int(length) else { throw .malformed }
-        guard bytes <= Self.bodyBytesMax else { throw HTTPResponse(.tooLarge, error: "the body may take 1 MB") }
+        guard bytes <= Self.bodyBytesMax else {
+            throw HTTPResponse(.tooLarge, error: "the request body is limited to 1 MB")
+        }
         bodyBytes = bytes
     }
 
@@ -109,7 +111,7 @@ struct HTTPResponse: Error {
     let type: String
     let body: [UInt8]
 
-    static let malformed = HTTPResponse(.badRequest, error: "this is no request of HTTP/1.1")
+    static let malformed = HTTPResponse(.badRequest, error: "not a valid HTTP/1.1 request")
 
     init(_ status: Status = .ok, type: String = "application/json", _ body: some Sequence<UInt8>) {
         (self.status, self.type, self.body) = (status, type, Array(body))

@@ -106,7 +106,9 @@ final class LogPost: Sendable {
     func die(_ error: StorageError) -> Never { Self.die(error, logger) }
 
     static func die(_ error: StorageError, _ logger: Logger) -> Never {
-        logger.error("the disk has failed: this process ends at once", ["reason": .text("\(error)")])
+        logger.error(
+            "the disk has failed: exiting, because writes can no longer be made durable; check the disk and the kernel log before restarting",
+            ["reason": .text("\(error)")])
         ProcessEnd.now(ExitStatus.corruptData)
     }
 

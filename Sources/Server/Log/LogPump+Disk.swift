@@ -68,7 +68,7 @@ extension LogPump {
         guard counts.diskIsFull else { return }
         counts.diskIsFull = false
         shared.node.diskGate = nil
-        shared.logger.notice("there is room on the disk again: writes are taken")
+        shared.logger.notice("disk space is available again: writes are accepted")
     }
 
     func noteFull(_ error: StorageError, _ now: Int64) {
@@ -78,7 +78,7 @@ extension LogPump {
         let reason = error.errno.map { SystemError(operation: "", errno: $0).reason } ?? "No space left on device"
         shared.node.diskGate = WriteGate("MISCONF Errors writing to the AOF file: \(reason)")
         shared.logger.error(
-            "the disk is full: clients' writes are refused until there is room for another segment",
+            "the disk is full: writes are refused and replication to this node is paused; free space in the data directory's file system, and both resume",
             ["reason": .text("\(error)")])
         publish(now)
     }

@@ -74,7 +74,8 @@ final class LogThread {
     private func endWithoutRoom() {
         _ = pump.finish()
         shared.logger.warning(
-            "the disk is full: this node ends without the latest writes of its peers, which send them again")
+            "the disk is full: stopping without saving the latest replicated writes; free space before restarting, and the peers will resend them"
+        )
     }
 
     private func turn() throws(StorageError) -> LogPump.Rest {

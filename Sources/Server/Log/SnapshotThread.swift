@@ -57,10 +57,14 @@ final class SnapshotThread {
         do throws(StorageError) {
             try store.shorten(to: shorter)
             if isCrowded, hours > 0 {
-                shared.logger.notice("the disk is beyond snapshot-keep-disk-percent: an undo reaches less far back")
+                shared.logger.notice(
+                    "disk usage exceeds snapshot-keep-disk-percent: the oldest snapshot was deleted early, which shortens the undo history; free disk space to keep more"
+                )
             }
         } catch {
-            shared.logger.error("the oldest snapshot cannot be given up", ["reason": .text(error.description)])
+            shared.logger.error(
+                "cannot delete the oldest snapshot, so its disk space stays in use; check the data directory's permissions and free space",
+                ["reason": .text(error.description)])
             // The log makes room for the next try.
             guard error.isFull else { return }
         }
@@ -104,7 +108,9 @@ final class SnapshotThread {
         }
         guard let outcome else {
             if log.snapshots.isEnding { return "ERR the server is shutting down" }
-            shared.logger.error("no snapshot was written", ["reason": .text(reason)])
+            shared.logger.error(
+                "no snapshot was written: the write-ahead log keeps growing and restarts take longer; fix the cause, then run BGSAVE",
+                ["reason": .text(reason)])
             return "ERR \(reason)"
         }
         shared.logger.notice(

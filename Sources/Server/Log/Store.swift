@@ -87,12 +87,13 @@ final class Store: Sendable {
     private static func objection(to identity: Identity, _ path: String, _ settings: Settings) -> String? {
         let (node, cluster) = (settings.integer(.nodeID), settings.text(.cluster))
         if Int(identity.owner.node) != node {
-            return "\(path) is the data directory of node \(identity.owner.node), and this is node \(node): give it "
+            return
+                "\(path) is the data directory of node \(identity.owner.node), but this is node \(node): start it with "
                 + "--node-id \(identity.owner.node), or another --data-dir"
         }
         if identity.clusterName != cluster {
-            return "\(path) is the data directory of a node of cluster '\(identity.clusterName)', and this is one of "
-                + "'\(cluster)': give it --cluster \(identity.clusterName), or another --data-dir"
+            return "\(path) is the data directory of a node of cluster '\(identity.clusterName)', but this node is in "
+                + "'\(cluster)': start it with --cluster \(identity.clusterName), or another --data-dir"
         }
         return nil
     }
@@ -139,7 +140,9 @@ final class Store: Sendable {
         try directory.value.sweepSnapshots(manifest)
         let start = try StartingPoint.find(in: directory.value, manifest, repairing: isRepairing)
         for error in start.passedOver {
-            logger.error("a snapshot cannot be used, an older start is", ["reason": .text("\(error)")])
+            logger.error(
+                "a snapshot is unusable: recovering from an older one or from the write-ahead log; check the disk, then run BGSAVE",
+                ["reason": .text("\(error)")])
         }
         // As far back as the newest snapshots need it, where it is there. What is kept for an undo must not slow a start.
         var files = try LogFiles(directory.value, from: min(manifest.logStart(ofNewest: snapshotsChecked), start.from))
@@ -205,7 +208,9 @@ final class Store: Sendable {
 
     private func past(_ load: StoreLoad, _ log: RecoveredLog) throws(StoreFailure) -> RecoveredPast {
         guard let kept = KeptReplication(identity.members) else {
-            throw .otherNode("the member table in the identity of \(directory.value.path) cannot be read")
+            throw .otherNode(
+                "the member table in the identity of \(directory.value.path) cannot be read: restore the directory from a backup, or start with an empty one to resync from the peers"
+            )
         }
         // What was given up of the log may be what peers are told to be here.
         if log.repair != nil { keeper.note([], onceSynced: false) }
@@ -223,15 +228,17 @@ final class Store: Sendable {
         let keys = Int(start.facts?.keys ?? 0)
         if let repair = log.repair {
             logger.error(
-                "the log was damaged and is cut off: peers must have what it held",
+                "the write-ahead log was damaged and has been truncated: later writes are fetched from the peers, and are lost if no peer has them; check the disk",
                 ["reason": .text("\(repair.problem)"), "kept": .text(repair.saved.joined(separator: ", "))])
         }
         if log.tornBytes > 0 {
-            logger.warning("the end of the log was torn by a crash, and dropped", ["bytes": .number(log.tornBytes)])
+            logger.warning(
+                "discarded an incomplete write that a crash left at the end of the write-ahead log; no action is needed",
+                ["bytes": .number(log.tornBytes)])
         }
         if keeper.isCopy {
             logger.warning(
-                "this data directory is a copy, or was restored: what was written since where it comes from is not in it"
+                "this data directory is a copy or was restored, so it may lack later writes: this node accepts writes once every member has answered; start or expel unreachable members"
             )
         }
         if !directory.value.isNew {
@@ -241,7 +248,7 @@ final class Store: Sendable {
                     "snapshot": .text(start.facts?.fileName ?? "none"), "keys": .number(keys),
                     "frames": .number(load.framesReplayed), "log-bytes": .number(Int(log.end &- start.from)),
                     "duration-ms": .number(Int(load.milliseconds)),
-                    "ended": .text(identity.ending == .clean ? "in order" : "by a crash"),
+                    "ended": .text(identity.ending == .clean ? "clean shutdown" : "crash or restore"),
                 ])
         }
         reportKept(to: shared.node)

@@ -125,12 +125,12 @@ enum StoreFailure: Error, CustomStringConvertible {
         case .storage(let error): error.description
         case .system(let error): error.description
         case .log(let path, let offset, let failure):
-            "\(path), byte \(offset): the batch there holds \(failure). `a2 inspect log` shows it; with "
-                + "--repair-from-peers the log is dropped from there on and peers are asked for the rest"
+            "\(path), byte \(offset): the log batch contains \(failure). Examine it with `a2 inspect log`, or start with "
+                + "--repair-from-peers to truncate the log there and fetch the rest from the peers"
         case .snapshot(let path, let partition, let failure):
-            "\(path): partition \(partition) holds \(failure). `a2 snapshot verify` looks at all of it"
+            "\(path): partition \(partition) contains \(failure). Check the whole file with `a2 snapshot verify`"
         case .otherNode(let text): text
-        case .stopped: "this process ends"
+        case .stopped: "the server is shutting down"
         }
     }
 

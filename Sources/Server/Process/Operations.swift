@@ -59,7 +59,9 @@ final class Operations {
     private func warnIfExposed() {
         guard shared.node.users.standard.admitsAll else { return }
         if shared.node.settings.text(.tlsAuthClientsUser) != "off" {
-            logger.warning("certificates name users, but every client can become the default user: set password-file")
+            logger.warning(
+                "tls-auth-clients-user is set, but any client can log in as the default user without a password: set password-file"
+            )
         }
         if let warning = Exposure(addresses: addresses, settings: shared.node.settings).warning {
             logger.warning(warning.text, ["addresses": .text(warning.addresses.joined(separator: " "))])
@@ -102,7 +104,9 @@ final class Operations {
             logReload(changed)
         } catch {
             let reason = (error as? ChangeError)?.reply ?? "\(error)"
-            logger.error("the configuration was not reloaded, the old one stays", ["reason": .text(reason)])
+            logger.error(
+                "the configuration was not reloaded: the previous settings remain in effect; fix the error and send SIGHUP again",
+                ["reason": .text(reason)])
         }
     }
 
@@ -113,7 +117,7 @@ final class Operations {
         }
         if !waiting.isEmpty {
             logger.warning(
-                "these options take effect with the next start",
+                "these options cannot change while the node runs: restart it to apply them",
                 ["options": .text(waiting.map(\.name).joined(separator: ", "))])
         }
         if changed.contains(where: { [.requirepass, .passwordFile, .protectedMode].contains($0) }) { warnIfExposed() }
@@ -146,7 +150,9 @@ final class Operations {
         do {
             try launch.rewriteConfiguration(with: settings)
         } catch {
-            logger.error("the configuration file was not rewritten", ["reason": "\(error)"])
+            logger.error(
+                "the configuration file was not rewritten: a restart would lose the changes of CONFIG SET; fix the cause and run CONFIG REWRITE again",
+                ["reason": "\(error)"])
             return "ERR Rewriting config file: \(error)"
         }
         // What the file says now is what the next SIGHUP compares with; a password file that has gone is its affair.
@@ -177,7 +183,9 @@ final class Operations {
             try logger.reopen()
             logger.notice("log file reopened")
         } catch {
-            logger.error("the log file was not reopened", ["reason": .text(error.description)])
+            logger.error(
+                "the log file was not reopened: logging continues in the old file; fix the cause and send SIGUSR1 again",
+                ["reason": .text(error.description)])
         }
     }
 
@@ -197,7 +205,9 @@ final class Operations {
             notify.send(.watchdog)
         } else if !wasStalled {
             let names = stalled.map { "a2-loop-\($0)" }.joined(separator: ", ")
-            logger.error("loops stand still, the watchdog is not answered", ["loops": .text(names)])
+            logger.error(
+                "event loops are stalled: watchdog notifications have stopped, so systemd may restart this node; check for CPU starvation, swapping and slow commands",
+                ["loops": .text(names)])
         }
         return nextBeatMilliseconds
     }

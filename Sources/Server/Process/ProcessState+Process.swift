@@ -98,7 +98,7 @@ extension SharedBox {
         else { return nil }
         return .refused(
             Option.requirepass.name,
-            reason: "the nodes of this cluster link without a secret: start them with --peer-secret-file first")
+            reason: "the nodes of this cluster connect without a secret: start them with --peer-secret-file first")
     }
 }
 

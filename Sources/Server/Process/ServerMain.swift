@@ -78,7 +78,7 @@ public enum ServerMain {
                     + "with ulimit -n or systemd's LimitNOFILE")
         }
         logger.warning(
-            "maxclients reduced to what the limit of open files allows; raise it with ulimit -n or LimitNOFILE",
+            "maxclients reduced to fit the limit of open files; raise that limit with ulimit -n or LimitNOFILE",
             ["wanted": .number(wanted), "maxclients": .number(clients), "open-files": .number(limit)])
         var result = settings
         result.set(.maxclients, .integer(clients), from: settings.source(of: .maxclients))

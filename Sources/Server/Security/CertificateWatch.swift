@@ -40,7 +40,8 @@ final class CertificateWatch: Sendable {
                     memory = Memory(source: source)
                 } catch {
                     logger.error(
-                        "the TLS files were not loaded, the old ones stay", ["reason": .text(error.description)])
+                        "the TLS files were not loaded: the previous certificate remains in use; fix the files, and they are reloaded automatically",
+                        ["reason": .text(error.description)])
                 }
             }
             guard let left = context?.certificate?.secondsLeft,
@@ -49,7 +50,9 @@ final class CertificateWatch: Sendable {
             else { return }
             memory.warnedDays = days
             logger.warning(
-                days == 0 ? "the TLS certificate has expired" : "the TLS certificate expires soon",
+                days == 0
+                    ? "the TLS certificate has expired: clients that verify it cannot connect; replace the file, no restart is needed"
+                    : "the TLS certificate expires soon: replace the file before then, no restart is needed",
                 ["file": .text(profile.certificateFile), "hours-left": .number(left / 3600)])
         }
     }
@@ -60,7 +63,9 @@ final class CertificateWatch: Sendable {
         logger.notice(
             "TLS certificate loaded",
             ["sha256": .text(certificate.fingerprint), "days-left": .number(certificate.secondsLeft / 86_400)])
-        if certificate.hasRSAKey { logger.notice("the TLS key is RSA: a handshake costs less than half with P-256") }
+        if certificate.hasRSAKey {
+            logger.notice("the TLS key is RSA: a P-256 key would cut the CPU time of a handshake by more than half")
+        }
     }
 }
 
@@ -69,10 +74,14 @@ extension TLSContext {
         let profile = try TLSProfile(settings)
         try self.init(profile)
         guard let certificate else {
-            throw TLSFailure("tls-cert-file and tls-key-file are missing: 'a2 certificates' makes them")
+            throw TLSFailure("tls-cert-file and tls-key-file are missing: create them with 'a2 certificates'")
         }
-        if certificate.secondsLeft < 0 { throw TLSFailure("\(profile.certificateFile) has expired") }
-        if !certificate.hasBegun { throw TLSFailure("\(profile.certificateFile) is not valid yet") }
+        if certificate.secondsLeft < 0 {
+            throw TLSFailure("\(profile.certificateFile) has expired: renew it, or check this machine's clock")
+        }
+        if !certificate.hasBegun {
+            throw TLSFailure("\(profile.certificateFile) is not valid yet: check this machine's clock")
+        }
     }
 }
 
@@ -101,7 +110,7 @@ extension TLSProfile {
         case [], ["tlsv1.2", "tlsv1.3"]: break
         case ["tlsv1.2"]: minorVersions = 2...2
         case ["tlsv1.3"]: minorVersions = 3...3
-        default: throw TLSFailure("tls-protocols may name TLSv1.2 and TLSv1.3")
+        default: throw TLSFailure("tls-protocols accepts only TLSv1.2 and TLSv1.3")
         }
     }
 }

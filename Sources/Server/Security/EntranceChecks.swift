@@ -14,10 +14,11 @@ extension Launch {
         let others = [settings.integer(.port), settings.integer(.tlsPort)]
         if !settings.text(.http).isEmpty, settings.httpAddress.map({ others.contains(Int($0.port)) }) ?? true {
             throw SettingsError(
-                place: Option.http.name, message: "write HOST:PORT with a port of its own, such as 127.0.0.1:9121")
+                place: Option.http.name,
+                message: "expected HOST:PORT with a port that no other option uses, such as 127.0.0.1:9121")
         }
         if settings.flag(.httpTLS), settings.integer(.tlsPort) == 0 {
-            throw SettingsError(place: Option.httpTLS.name, message: "it needs a tls-port and its certificate")
+            throw SettingsError(place: Option.httpTLS.name, message: "requires tls-port and a certificate")
         }
         let trial = UserDirectory()
         trial.adopt(settings)

@@ -45,8 +45,9 @@ extension EventLoop {
                 // A close with unread input resets the connection, and the client may miss the error.
                 var unread = [UInt8](repeating: 0, count: Self.receiveBytesMin)
                 _ = Socket.receive(socket, into: &unread, count: unread.count)
-                _ = Socket.send(socket, ByteView("-ERR this port speaks TLS\r\n"))
-                throw TLSFailure("the client speaks plain text to tls-port")
+                _ = Socket.send(
+                    socket, ByteView("-ERR this port requires TLS: connect with --tls or a rediss:// URI\r\n"))
+                throw TLSFailure("the client sent plain text to tls-port: enable TLS in the client")
             }
             guard let context = shared.certificates.context else { throw TLSFailure("no certificate is loaded") }
             connection.pointee.tls = try TLSStream(socket, context, .acceptor)
@@ -69,7 +70,7 @@ extension EventLoop {
             if steadyMilliseconds - connection.pointee.createdMilliseconds < Self.handshakeMillisecondsMax {
                 handshakes.begun.append(client)
             } else {
-                reportHandshake("it took more than 10 seconds", connection)
+                reportHandshake("timed out after 10 seconds: check the client and the network", connection)
                 close(client.slot)
             }
         }
@@ -79,7 +80,7 @@ extension EventLoop {
     @inline(never)
     func refuseHandshake(_ connection: UnsafeMutablePointer<Connection>) {
         guard TLSStream.beginsHandshake(connection.pointee.query.view) else { return }
-        reportHandshake("the client speaks TLS to the plain port", connection)
+        reportHandshake("the client sent TLS to the plain port: point it at tls-port", connection)
         connection.pointee.closesAfterReply = true
     }
 

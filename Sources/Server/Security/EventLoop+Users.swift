@@ -83,7 +83,8 @@ extension EventLoop {
         else { return false }
         if connection.pointee.tls == nil, reports.plainPasswords.note(nowMilliseconds: steadyMilliseconds) != nil {
             shared.logger.warning(
-                "a password has come from another machine without TLS", ["address": .text(connection.pointee.address)])
+                "a remote client sent a password without TLS, so it can be read on the network: use tls-port",
+                ["address": .text(connection.pointee.address)])
         }
         let now = executor.context.pointee.nowMilliseconds
         guard node.users.log.withLock({ $0.hasGuessedEnough(connection.session.pointee, nowMilliseconds: now) }) else {

@@ -82,8 +82,8 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         if let first = foreign.sorted().first {
             let others = foreign.count > 1 ? " and \(foreign.count - 1) more" : ""
             throw StorageError(
-                .foreign, path, "not a data directory of a2: it holds \(first)\(others)",
-                advice: mayBeNew ? ["name an empty directory, or one that does not exist"] : [])
+                .foreign, path, "not an a2 data directory: it contains \(first)\(others)",
+                advice: mayBeNew ? ["set --data-dir to an empty or new directory"] : [])
         }
         for (name, suffix) in [
             (FileNames.log, FileNames.segmentSuffix), (FileNames.snapshot, FileNames.snapshotSuffix),
@@ -92,11 +92,11 @@ public struct DataDirectory<D: Disk>: ~Copyable {
             if inside.contains(where: { FileNames.number(of: $0, suffix: suffix) != nil }) {
                 throw StorageError(
                     .missing, FileNames.join(path, FileNames.identity),
-                    "missing, though \(name)/ holds files of a node", advice: Advice.wholeDirectory)
+                    "missing, although \(name)/ contains a node's files", advice: Advice.wholeDirectory)
             }
         }
         if !mayBeNew {
-            throw StorageError(.missing, path, "not a data directory of a2: it has no identity file")
+            throw StorageError(.missing, path, "not an a2 data directory: it has no identity file")
         }
         return false
     }
@@ -144,7 +144,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         let who = holder.map { "process \($0)" } ?? "another process"
         return StorageError(
             .busy(processIdentifier: holder), path, "in use by \(who)",
-            advice: ["end that process, or name another data directory"])
+            advice: ["stop that process, or use another --data-dir"])
     }
 
     private static func completeLayout(_ path: String, on disk: D, isNew: Bool) throws(StorageError) {

@@ -228,12 +228,13 @@ enum IdentityFormat {
             checksum(bytes.slice(0, usedHeaderBytes - 4)) == bytes.word32(at: usedHeaderBytes - 4).littleEndian
         else {
             throw StorageError(
-                .damaged, path, at: 0, "the checksum of the header does not hold", advice: Advice.wholeDirectory)
+                .damaged, path, at: 0, "header checksum mismatch", advice: Advice.wholeDirectory)
         }
         let capacity = Int(clamping: bytes.word64(at: Preamble.byteCount).littleEndian)
         guard capacity >= 4096, capacity <= capacityMax, bytes.count == headerBytes + 2 * capacity else {
             throw StorageError(
-                .damaged, path, at: bytes.count, "\(bytes.count) bytes long, of two copies of \(capacity)",
+                .damaged, path, at: bytes.count,
+                "\(bytes.count) bytes long, which does not fit two copies of \(capacity) bytes",
                 advice: Advice.wholeDirectory)
         }
         let first = copy(bytes.slice(headerBytes, capacity))

@@ -112,7 +112,7 @@ public struct Manifest: Equatable, Sendable {
             checksum(bytes.slice(0, bodyBytes)) == bytes.word32(at: bodyBytes).littleEndian
         else {
             throw StorageError(
-                .damaged, path, at: 0, "the manifest's checksum does not hold", advice: Advice.wholeDirectory)
+                .damaged, path, at: 0, "manifest checksum mismatch", advice: Advice.wholeDirectory)
         }
         var reader = ByteReader(bytes.slice(Preamble.byteCount, bodyBytes - Preamble.byteCount))
         var manifest = Manifest()
@@ -136,7 +136,7 @@ public struct Manifest: Equatable, Sendable {
         }
         guard reader.isValid, reader.isAtEnd else {
             throw StorageError(
-                .damaged, path, at: 0, "not the length of a manifest of \(count) snapshots",
+                .damaged, path, at: 0, "wrong length for a manifest of \(count) snapshots",
                 advice: Advice.wholeDirectory)
         }
         return manifest

@@ -22,7 +22,7 @@ enum Preamble {
     ) throws(StorageError) {
         guard bytes.count >= byteCount else {
             throw StorageError(
-                .damaged, path, at: 0, "\(bytes.count) bytes are too few for \(what)", advice: advice)
+                .damaged, path, at: 0, "\(bytes.count) bytes are too short for \(what)", advice: advice)
         }
         let found = bytes.word32(at: 12).littleEndian
         let crc = checksum(bytes.slice(0, 12))
@@ -30,13 +30,14 @@ enum Preamble {
             let isOther = crc == found
             throw StorageError(
                 isOther ? .foreign : .damaged, path, at: 0,
-                isOther ? "another file of a2, not \(what)" : "not \(what) of a2, or its first bytes are damaged",
+                isOther
+                    ? "a different kind of a2 file, not \(what)" : "not \(what) of a2, or its first bytes are damaged",
                 advice: advice)
         }
         guard crc == found else {
             throw StorageError(
                 .damaged, path, at: 0,
-                "the checksum of the first bytes is \(hexadecimal(crc)), written was \(hexadecimal(found))",
+                "checksum mismatch in the first bytes: computed \(hexadecimal(crc)), stored \(hexadecimal(found))",
                 advice: advice)
         }
         let other = bytes.word32(at: 8).littleEndian

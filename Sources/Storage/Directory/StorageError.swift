@@ -43,10 +43,11 @@ public struct StorageError: Error, Equatable, Sendable {
     }
 
     static func unknownVersion(_ path: String, found: UInt32, known: UInt32) -> StorageError {
-        let whose = found > known ? "a later a2 has" : "an a2 of another format has"
+        let whose = found > known ? "a newer" : "an older"
         return StorageError(
             .unknownVersion(found: found, known: known), path,
-            "format version \(found), which \(whose) written; this a2 reads version \(known)")
+            "format version \(found), written by \(whose) a2; this a2 reads version \(known), so use the release that wrote the file"
+        )
     }
 
     public var errno: Int32? {

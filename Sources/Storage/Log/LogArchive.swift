@@ -91,8 +91,8 @@ public struct LogArchive {
         guard position >= end else {
             throw StorageError(
                 .damaged, segment.path, at: offset,
-                "no batch can be read at position \(position), and the log goes on to \(end)",
-                advice: ["the directory of another node holds the same writes"])
+                "no batch can be read at position \(position), although the log continues to \(end)",
+                advice: ["use another node's data directory, which has the same writes"])
         }
     }
 }

@@ -46,14 +46,14 @@ public struct LogSegmentHeader: Equatable, Sendable {
             bytes, magic, version: version, what: "a log segment", path: path, advice: Advice.log)
         guard bytes.count >= byteCount else {
             throw StorageError(
-                .damaged, path, at: bytes.count, "ends within the segment's header", advice: Advice.log)
+                .damaged, path, at: bytes.count, "truncated within the segment header", advice: Advice.log)
         }
         let found = bytes.word32(at: byteCount - 4).littleEndian
         let crc = checksum(bytes.slice(0, byteCount - 4))
         guard crc == found else {
             throw StorageError(
                 .damaged, path, at: 0,
-                "the checksum of the segment's header is \(hexadecimal(crc)), written was \(hexadecimal(found))",
+                "segment header checksum mismatch: computed \(hexadecimal(crc)), stored \(hexadecimal(found))",
                 advice: Advice.log)
         }
         var reader = ByteReader(bytes.slice(Preamble.byteCount, byteCount - Preamble.byteCount))
@@ -131,10 +131,11 @@ public struct LogBatchHeader: Equatable, Sendable {
 enum Advice {
     static let log = [
         "`a2 inspect log` shows what can be read",
-        "`a2 serve --repair-from-peers` drops the log from there on and fetches the rest from the peers",
+        "`a2 serve --repair-from-peers` truncates the log there and fetches the rest from the peers",
     ]
     static let snapshot = ["`a2 snapshot verify FILE` checks the whole file"]
     static let wholeDirectory = [
-        "restore the data directory from a copy", "or start with an empty one and let the peers fill it",
+        "restore the data directory from a backup",
+        "or move it aside and start with an empty one to resync from the peers",
     ]
 }

@@ -18,11 +18,11 @@ public enum LogReadFailure: Error, Equatable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .storage(let error): error.description
-        case .gap(let expected, let found): "the log has nothing from position \(expected) to \(found) any more"
-        case .ended(let position, let wanted): "the log ends at position \(position), wanted was \(wanted)"
-        case .unreadable(let position, let what): "the batch at position \(position) of the log holds \(what)"
-        case .renamed: "what was written before has got other stamps since"
-        case .recovered: "some of what this node wrote came back to it as states"
+        case .gap(let expected, let found): "the log no longer contains positions \(expected) to \(found)"
+        case .ended(let position, let wanted): "the log ends at position \(position), before the requested \(wanted)"
+        case .unreadable(let position, let what): "the batch at position \(position) of the log contains \(what)"
+        case .renamed: "earlier writes have since been given new timestamps"
+        case .recovered: "some of this node's writes were recovered by state transfer and are not in its log"
         }
     }
 }
@@ -84,6 +84,6 @@ public final class LogFrameReader<D: Disk> {
             case .recovered: throw .recovered
             }
         }
-        guard entries.isComplete else { throw .unreadable(position: batch.position, "an entry that is none") }
+        guard entries.isComplete else { throw .unreadable(position: batch.position, "a malformed entry") }
     }
 }

@@ -167,7 +167,8 @@ private struct LogJoining {
         }
         if kept.isEmpty, durable > 0 {
             return StorageError(
-                .missing, directory, "no segment of the log is there, but it is needed from position \(files.from) on",
+                .missing, directory,
+                "all log segments are missing, but recovery needs the log from position \(files.from)",
                 advice: Advice.log)
         }
         return nil
@@ -186,18 +187,18 @@ private struct LogJoining {
             if header.position <= files.from { return nil }
             return StorageError(
                 .missing, segment.path,
-                "the log begins here at position \(header.position), but is needed from \(files.from) on",
+                "the log begins at position \(header.position), but recovery needs it from \(files.from)",
                 advice: Advice.log)
         }
         guard header.number == last.segment.number + 1 else {
             return StorageError(
                 .missing, segment.path,
-                "follows segment \(last.segment.number): what is between them is missing", advice: Advice.log)
+                "follows segment \(last.segment.number): the segments between them are missing", advice: Advice.log)
         }
         guard header.previousEnd == end, header.position >= end else {
             return StorageError(
                 .damaged, segment.path, at: 0,
-                "continues a log that ended at position \(header.previousEnd), but the segment before ends at \(end)",
+                "continues a log that ended at position \(header.previousEnd), but the previous segment ends at \(end)",
                 advice: Advice.log)
         }
         return nil

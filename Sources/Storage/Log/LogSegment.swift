@@ -65,13 +65,13 @@ public struct LogSegment: Sendable {
         let rest = bytes.dropFirst(offset)
         guard let header = LogBatchHeader.decode(rest, segmentCRC: crc) else {
             if isZero(rest) { return .zeros }
-            return .problem("no batch whose header's checksum holds")
+            return .problem("no batch header with a valid checksum")
         }
         guard header.position == position else {
-            return .problem("a batch of position \(header.position), expected was \(position)")
+            return .problem("a batch for position \(header.position) instead of \(position)")
         }
         guard header.durable <= position else {
-            return .problem("a batch at position \(position) takes \(header.durable) for durable")
+            return .problem("a batch at position \(position) has an invalid durable position \(header.durable)")
         }
         guard header.length <= rest.count - LogBatchHeader.byteCount else {
             return .problem("a batch of \(header.length) bytes reaches beyond the end of the file")
@@ -80,11 +80,11 @@ public struct LogSegment: Sendable {
         let crc = checksum(content)
         guard crc == header.contentCRC || faults.contains(.checksumsSkipped) else {
             return .problem(
-                "the checksum of a batch's content is \(hexadecimal(crc)), written was "
+                "batch checksum mismatch: computed \(hexadecimal(crc)), stored "
                     + hexadecimal(header.contentCRC))
         }
         guard let count = LogEntries.count(content), count == Int(header.entryCount) else {
-            return .problem("a batch whose content is not its \(header.entryCount) entries")
+            return .problem("a batch that does not contain its declared \(header.entryCount) entries")
         }
         return .batch(header)
     }

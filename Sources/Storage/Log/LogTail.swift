@@ -108,7 +108,7 @@ public struct LogTail<D: Disk>: ~Copyable {
         if next == number + 1, header.previousEnd != position {
             throw StorageError(
                 .damaged, path, at: offset,
-                "no batch at position \(position), though segment \(next) goes on from \(header.previousEnd)",
+                "no batch at position \(position), although segment \(next) continues from \(header.previousEnd)",
                 advice: Advice.log)
         }
         return try open(next)

@@ -186,7 +186,9 @@ public struct LogWriter<D: Disk>: ~Copyable {
     }
 
     func refuseWhenStopped() throws(StorageError) {
-        if isStopped { throw StorageError(.stopped, directory, "the log is closed after a failure or for good") }
+        if isStopped {
+            throw StorageError(.stopped, directory, "the log was closed by a shutdown or an earlier failure")
+        }
     }
 
     mutating func stop(_ error: StorageError) -> StorageError {

@@ -64,7 +64,7 @@ public struct SnapshotHeader: Equatable, Sendable {
             checksum(bytes.slice(0, length - 4)) == bytes.word32(at: length - 4).littleEndian
         else {
             throw StorageError(
-                .damaged, path, at: Preamble.byteCount, "the checksum of the header does not hold",
+                .damaged, path, at: Preamble.byteCount, "header checksum mismatch",
                 advice: Advice.snapshot)
         }
         let created = reader.littleEndian(Int64.self)

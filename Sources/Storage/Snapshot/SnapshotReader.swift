@@ -78,7 +78,7 @@ public struct SnapshotReader: Sendable {
             offset + SnapshotBlock.headBytes + block.length + SnapshotTrailer.byteCount == walk.bytes.count
         else {
             throw StorageError(
-                .damaged, walk.path, at: offset, "the footer does not match what is before it",
+                .damaged, walk.path, at: offset, "the footer does not match the preceding blocks",
                 advice: Advice.snapshot)
         }
         return footer
@@ -106,7 +106,7 @@ public struct SnapshotReader: Sendable {
         }
         if !isGood {
             throw StorageError(
-                .damaged, path, at: block.offset, "partition \(number) is not what its end says",
+                .damaged, path, at: block.offset, "partition \(number) does not match its end marker",
                 advice: Advice.snapshot)
         }
     }
@@ -152,7 +152,7 @@ public struct SnapshotReader: Sendable {
         guard crc == block.contentCRC else {
             throw StorageError(
                 .damaged, path, at: block.offset,
-                "the checksum of a block of partition \(block.partition) is \(hexadecimal(crc)), written was "
+                "checksum mismatch in a block of partition \(block.partition): computed \(hexadecimal(crc)), stored "
                     + hexadecimal(block.contentCRC), advice: Advice.snapshot)
         }
         return content
@@ -174,7 +174,7 @@ private struct BlockWalk {
         }
         guard offset == end else {
             throw StorageError(
-                .damaged, path, at: end, "the footer is said to be inside a block", advice: Advice.snapshot)
+                .damaged, path, at: end, "the footer offset points inside a block", advice: Advice.snapshot)
         }
     }
 
@@ -184,7 +184,7 @@ private struct BlockWalk {
             (block.kind == .footer) == isFooter, isFooter || block.length <= SnapshotBlock.contentBytesMax
         else {
             throw StorageError(
-                .damaged, path, at: offset, "no block \(index) of a snapshot", advice: Advice.snapshot)
+                .damaged, path, at: offset, "block \(index) is missing or invalid", advice: Advice.snapshot)
         }
         return block
     }

@@ -48,8 +48,10 @@ public struct StartingPoint: Sendable {
         }
         throw StorageError(
             newest.kind, newest.path, at: newest.offset,
-            "\(newest.reason); and neither an older snapshot nor the whole log is there to begin from instead",
-            advice: Advice.snapshot + ["`a2 serve --repair-from-peers` begins with what can be read"])
+            "\(newest.reason); there is no older snapshot or complete log to recover from",
+            advice: Advice.snapshot + [
+                "`a2 serve --repair-from-peers` loads the readable data and fetches the rest from the peers"
+            ])
     }
 }
 

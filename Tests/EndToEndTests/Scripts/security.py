@@ -22,7 +22,7 @@ def versions():
     with contextlib.suppress(OSError):
         dial(node, context)
         assert False, "TLS 1.2 is still spoken"
-    assert "may name" in node.call("CONFIG SET tls-protocols TLSv1")
+    assert "accepts only" in node.call("CONFIG SET tls-protocols TLSv1")
 
 
 def records():
@@ -57,8 +57,8 @@ def records():
 
 def wrong_port():
     node = Node()
-    assert Client(node.tls_port)("PING") in ("this port speaks TLS", "closed")
-    node.logs("speaks plain text")
+    assert Client(node.tls_port)("PING") in ("this port requires TLS: connect with --tls or a rediss:// URI", "closed")
+    node.logs("sent plain text")
     assert Client(node.port, tls=True)("PING") == "closed"
     until(lambda: b"a2_tls_handshakes_failed:2" in node.call("INFO stats"))
 
@@ -66,7 +66,7 @@ def wrong_port():
 def client_certificates():
     for line in "client shop", "authority --dir other", "client shop --dir other":
         assert a2("certificates " + line).returncode == 0
-    assert "there already" in a2("certificates client shop").stderr
+    assert "already exists" in a2("certificates client shop").stderr
     assert os.stat("certificates/client.shop.key").st_mode & 0o777 == 0o600
     node = Node("--tls-ca-cert-file certificates/ca.crt --tls-auth-clients-user CN")
     name = lambda stem: Client(node.tls_port, tls=True, ssl_certfile=stem + ".crt", ssl_keyfile=stem + ".key")("ACL WHOAMI")
@@ -86,7 +86,7 @@ def reload():
     a2("certificates server next localhost --days 5")
     shutil.copy("certificates/next.crt", "certificates/localhost.crt")
     node.process.send_signal(signal.SIGHUP)
-    node.logs("the old ones stay")
+    node.logs("the previous certificate remains in use")
     assert shown() == first
     shutil.copy("certificates/next.key", "certificates/localhost.key")
     assert node.call("CONFIG SET tls-cert-file certificates/localhost.crt") == b"OK"
