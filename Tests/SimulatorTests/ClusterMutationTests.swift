@@ -32,7 +32,6 @@
             Rule(name: "the past comes before writes", profile: .crashes, replication: .noGate),
             Rule(name: "a frame follows the one before", profile: .partitions, replication: .ignoresPrevious),
             Rule(name: "who cannot be reached is counted", profile: .partitions, replication: .countsReachableOnly),
-            Rule(name: "what was counted alone adds up", profile: .alone, merge: .forgetsCounts),
             Rule(name: "history is forgotten at the lowest announced cut", profile: .flaky, merge: .settlesAtOwnCut),
             Rule(
                 name: "a restart looks at how far stamps were reserved", profile: .diskEverything, disk: .ignoresLease,

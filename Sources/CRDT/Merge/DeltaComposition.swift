@@ -16,7 +16,7 @@ public enum KeyOperation: Equatable, Sendable {
     /// DEL, and every command that leaves the key empty.
     case clear
     case increment(Int64)
-    /// What has been counted, written anew.
+    /// The exact sum of several increments.
     case count(Amount)
     /// Refused (see `compose`) when the sum is not finite or the value no number.
     case incrementFloat(LongDouble)

@@ -92,8 +92,6 @@ public struct Faults: OptionSet, Sendable {
     public static let forgetsSeenAhead = Faults(rawValue: 65536)
     /// No rule is left out, but plain records go by the general rules too.
     public static let composesAll = Faults(rawValue: 131072)
-    /// What a node has counted alone is a value like any other when it meets others.
-    public static let forgetsCounts = Faults(rawValue: 262144)
     /// A write to one of two types under a key leaves the other there.
     public static let keepsOtherTypes = Faults(rawValue: 1 << 19)
     /// What has expired by the clock is forgotten before the settle cut has passed its deadline.

@@ -11,15 +11,6 @@ extension Executor {
         return partitions[partition].pointee.versions
     }
 
-    /// Whether what this node holds was written among others.
-    func knowsOthers() -> Bool {
-        (0..<Slots.partitionCount).contains { partition in
-            lending.acquire(partition)
-            defer { lending.release(partition) }
-            return partitions[partition].pointee.knowsOthers
-        }
-    }
-
     /// How far ahead the clock of any partition has been driven.
     func latestMomentMilliseconds() -> Int64 {
         var latest = Int64.min
@@ -36,7 +27,7 @@ extension Executor {
         lending.acquire(partition)
         defer { lending.release(partition) }
         guard partitions[partition].pointee.isSole else { return }
-        partitions[partition].pointee.startCounting(&context.pointee)
+        partitions[partition].pointee.startCounting()
         enter(.startsCounting(partition: partition))
         // A replay would bring the expired values back, and they would win over a peer's older writes.
         if partitions[partition].pointee.hasForgottenExpired { enterWhole(partition) }
@@ -50,17 +41,6 @@ extension Executor {
             if partitions[partition].pointee.versions.stamps.isEmpty { return lowest }
             return min(lowest, partitions[partition].pointee.recoveredCuts.cut)
         }
-    }
-
-    /// Renames what was written before anybody was met. Returns whether there was anything.
-    mutating func restamp(_ partition: Int, above floor: Stamp) -> Bool {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
-        let isEmpty = partitions[partition].pointee.versions.stamps.isEmpty
-        partitions[partition].pointee.restamp(above: floor, &context.pointee)
-        if !isEmpty { enterWhole(partition) }
-        tellListeners()
-        return !isEmpty
     }
 
     mutating func goOn(_ partition: Int, as replica: Replica) {
@@ -103,9 +83,8 @@ extension Executor {
     static var sliceCellsMax: Int { 256 }
 
     /// Joins a peer's state of a partition with what is here.
-    /// `isFirst`: this node's own content has been seen by nobody yet, and goes on top.
     mutating func join(
-        _ partition: Int, state: ByteView, limit: Stamp, adoptsOwnPast: Bool, isFirst: Bool
+        _ partition: Int, state: ByteView, limit: Stamp, adoptsOwnPast: Bool
     ) -> StateJoinOutcome {
         // A join reads the state, and looks at every cell that is here.
         lending.acquire(partition)
@@ -114,7 +93,7 @@ extension Executor {
         lending.release(partition)
         // A node that loads has no clients to spare, and a walk only takes longer.
         let walk =
-            takesLong && !isFirst && !adoptsOwnPast && !node.isLoading
+            takesLong && !adoptsOwnPast && !node.isLoading
             ? JoinWalk(state, for: partitions[partition], largeCellsMin: isRehearsal ? 1 : Self.sliceCellsMax) : nil
         if let walk {
             if walk.latestStamp > limit { return .ahead(walk.latestStamp) }
@@ -127,7 +106,7 @@ extension Executor {
         defer { if takesLong { node.process.reserveForJoin(nil) } }
         return Self.reserving(node.window.log, upTo: limit) { limit in
             joinReserved(
-                partition, state: state, walk, spare, limit: limit, adoptsOwnPast: adoptsOwnPast, isFirst: isFirst)
+                partition, state: state, walk, spare, limit: limit, adoptsOwnPast: adoptsOwnPast)
         }
     }
 
@@ -150,19 +129,11 @@ extension Executor {
     }
 
     private mutating func joinReserved(
-        _ partition: Int, state: ByteView, _ walk: JoinWalk?, _ spare: SpareCopy?, limit: Stamp, adoptsOwnPast: Bool,
-        isFirst: Bool
+        _ partition: Int, state: ByteView, _ walk: JoinWalk?, _ spare: SpareCopy?, limit: Stamp, adoptsOwnPast: Bool
     ) -> StateJoinOutcome {
         lending.acquire(partition)
         defer { lending.release(partition) }
         defer { tellListeners() }
-        if isFirst {
-            let outcome = partitions[partition].pointee.adoptState(state, limit: limit, &context.pointee)
-            if case .joined = outcome { enterWhole(partition) }
-            if partition == StoredCode.partition { rereadSystemDatabases() }
-            node.report(partitions[partition])
-            return outcome
-        }
         let outcome =
             walk?.finish(limit: limit, context)
             ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)

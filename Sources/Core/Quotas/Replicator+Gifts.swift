@@ -107,7 +107,7 @@ extension Replicator {
     }
 
     func mayWrite(_ now: Moment) -> Bool {
-        node.shutGate == nil && !node.isLoading && !isListening
+        node.shutGate == nil && !node.isLoading
             && now.unixMilliseconds < node.window.log?.leaseMilliseconds ?? .max
     }
 

@@ -146,7 +146,7 @@ extension Replicator {
             let haveAll =
                 reports.count { $0.nodes.contains(replica.node) } == otherHolders.count && departures.isEmpty
                 && hasHeardMostSeeds
-            guard !past.isAsking, !isListening, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
+            guard !past.isAsking, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
                 return
             }
             if reports.contains(where: \.hasUnbookedUse) { restUnbooked(now) }

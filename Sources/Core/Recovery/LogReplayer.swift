@@ -161,7 +161,7 @@ public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
             replica = next
             forEachOwn { partitions[$0].pointee.goOn(as: next) }
         case .startsCounting(let partition):
-            if isOwn(partition) { partitions[partition].pointee.startCounting(&context.pointee) }
+            if isOwn(partition) { partitions[partition].pointee.startCounting() }
         case .cuts(let cut, let settleCut, let fences):
             forEachOwn {
                 partitions[$0].pointee.replayCuts(cut: cut, settleCut: settleCut, fences: fences, &context.pointee)

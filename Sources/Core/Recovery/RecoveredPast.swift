@@ -62,8 +62,6 @@ extension Replicator {
         stability.resume(cut: min(recovered.cut, reached), settleCut: min(recovered.settleCut, reached))
         if members.entries.contains(where: { $0.replica.node != replica.node }) {
             acquaintance = Acquaintance(.cluster)
-        } else if executor.knowsOthers() {
-            acquaintance = Acquaintance(.sharedData)
         }
         onDisk.resumePoints = recovered.resumePoints
     }
@@ -96,9 +94,9 @@ extension Replicator {
         return points
     }
 
-    /// The table is kept on the disk whenever it has changed; the first time not before the log has what was renamed.
+    /// The table is kept on the disk whenever it has changed.
     func keepMembers() {
-        guard onDisk.membersVersion != members.version, hasKeptNames else { return }
+        guard onDisk.membersVersion != members.version else { return }
         onDisk.membersVersion = members.version
         actions.append(.keepMembers(members.entries))
     }

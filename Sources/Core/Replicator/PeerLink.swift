@@ -169,8 +169,6 @@ final class PeerLink {
         var announcedCounted: [Replica]?
         /// A member has told the peer that it is none any more.
         var isShutOut = false
-        /// See `Heartbeat.isListening`.
-        var isListening = false
         /// Not to be asked for its versions before this.
         var nextLeadMilliseconds: Int64 = 0
         var nextDigestMilliseconds: Int64 = 0

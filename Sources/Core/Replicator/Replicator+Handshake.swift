@@ -169,7 +169,7 @@ extension Replicator {
         }
         meet(peer.identity, now)
         startCountingPartitions()
-        meetFirst(peer, link, now)
+        _ = acquaintance.meet(on: link.number, peerHasCluster: !peer.horizon.isZero)
         if let former = link.isUpstream ? self.peer(replica)?.upstream : self.peer(replica)?.downstream,
             let old = self.link(former)
         {

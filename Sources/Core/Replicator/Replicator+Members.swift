@@ -65,7 +65,6 @@ extension Replicator {
     func noteDepartures(since before: UInt64, _ now: Moment) {
         let departed = members.departed(since: before).map(\.replica).filter { $0 != replica }
         startDepartures(Set(departed).sorted().filter { noteDeparture($0, now) })
-        speakIfLastMember()
     }
 
     /// Whether the replica is gone under every incarnation.

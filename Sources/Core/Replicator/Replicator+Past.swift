@@ -164,7 +164,6 @@ extension Replicator {
         if past.isWhole { return }
         past.resumableFrom = node.window.end + (past.disk == .lacking ? 1 : 0)
         if faults.contains(.resumesPastRecoveredWrites) { past.resumableFrom = node.window.end }
-        if isListening { return }
         for link in links where link.isEstablished && link.isUpstream { tellAll(link) }
     }
 
@@ -185,7 +184,7 @@ extension Replicator {
     /// then has seen nothing of what the others have settled, and must not pass for what removes it.
     private func meetAnewWhereNothingCame() {
         if faults.contains(.countsSilentMeeting) { return }
-        if acquaintance.origin == .alone, !executor.knowsOthers() { acquaintance.forgetMeeting() }
+        if acquaintance.origin == .alone { acquaintance.forgetMeeting() }
     }
 
     private func goOnAsNextGeneration(_ now: Moment) -> Bool {

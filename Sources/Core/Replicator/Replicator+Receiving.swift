@@ -187,8 +187,6 @@ extension Replicator {
         link.receiving.owesAcknowledgement = true
         link.receiving.announcedCounted = heartbeat.counted
         link.receiving.isShutOut = heartbeat.isShutOut
-        link.receiving.isListening = heartbeat.isListening
-        if heartbeat.isListening { speakIfLastMember() }
         recount()
         keepFormerPromise(heartbeat)
         observe(heartbeat, of: peer, now)

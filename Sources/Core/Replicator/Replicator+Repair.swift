@@ -123,8 +123,7 @@ extension Replicator {
         guard isLast else { return }
         let ownBefore = executor.versions(partition)[replica]
         let outcome = executor.join(
-            partition, state: link.state.pointee.view, limit: latestFollowed(now), adoptsOwnPast: past.isAsking,
-            isFirst: acquaintance.awaitsFirstState(of: partition))
+            partition, state: link.state.pointee.view, limit: latestFollowed(now), adoptsOwnPast: past.isAsking)
         switch outcome {
         case .ahead:
             // It is as good as a frame that is held: asked for again until its time has come.
@@ -135,7 +134,6 @@ extension Replicator {
             link.receiving.stateRequest = nil
             return
         case .joined(let keysChanged):
-            acquaintance.noteState(of: partition)
             if executor.versions(partition)[replica] > ownBefore { past.noteComeBack() }
             counters.statesJoined &+= 1
             counters.keysRepaired &+= UInt64(keysChanged)
@@ -179,10 +177,7 @@ extension Replicator {
             return
         }
         link.receiving.comparison = nil
-        if let peer = link.peer {
-            noteHeard(peer.replica, fences: known)
-            finishDepartures(with: peer.replica)
-        }
+        if let peer = link.peer { finishDepartures(with: peer.replica) }
         for stamp in known.stamps where stamp.replica != replica {
             // Of its own it may be ahead of what it has sent so far; its heartbeats come behind that.
             if link.receiving.isResumed, stamp.replica == link.peer?.replica { continue }

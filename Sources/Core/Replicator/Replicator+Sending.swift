@@ -32,12 +32,6 @@ extension Replicator {
     func fill(_ link: PeerLink, _ now: Moment) -> Bool {
         while link.unsentByteCount < outputBytesMax(link) {
             sendHeartbeat(link, now)
-            if isListening {
-                // What is written now will be told as a state. Signs of life go out, which prove nothing yet.
-                link.sending.cursor = node.window.end
-                if !sendPieces(link), !isHeartbeatNext(link) { return false }
-                continue
-            }
             let hasFrames = link.stream.isEmpty ? sendNextFrames(link, now) : sendPiece(of: .stream, link)
             let hasState = link.bulk.isEmpty ? serveState(link) : sendPiece(of: .bulk, link)
             let hasQuotaMessages = sendQuotaMessages(link)
@@ -91,7 +85,7 @@ extension Replicator {
 
     /// How far peers may be told of the window, in whatever form: with `fsync always` as far as it would survive a crash.
     private var tellableEnd: UInt64 {
-        guard let log = node.window.log, log.tellsOnlyDurable || !hasKeptNames else {
+        guard let log = node.window.log, log.tellsOnlyDurable else {
             return node.window.end
         }
         return min(log.durablePosition, node.window.end)
@@ -164,9 +158,16 @@ extension Replicator {
         }
     }
 
+    /// Tells the peer all versions before the next fence, because the stream does not carry everything that is here.
+    func tellAll(_ link: PeerLink) {
+        link.sending.heartbeat = nil
+        if link.sending.fromLog != nil { return jump(link) }
+        link.send(.jumped(position: link.sending.cursor))
+        sendVersions(link)
+    }
+
     /// All partitions' versions, and the fences behind which they stand, taken first.
     func sendVersions(_ link: PeerLink) {
-        if isListening { return }
         let applied = fences.stamps.map { AppliedFence($0.replica, tick: $0.tick) }
         var partitions: [PartitionVersions] = []
         for partition in 0..<Slots.partitionCount {

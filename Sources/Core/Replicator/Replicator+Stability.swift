@@ -42,7 +42,6 @@ extension Replicator {
         heartbeat.counted = ownCounted
         heartbeat.shares = shareReport(now)
         heartbeat.isShutOut = !standing.farewells.isEmpty
-        heartbeat.isListening = isListening
         heartbeat.detectorIncarnation = detector.incarnation
         heartbeat.reports = detector.reports(now)
         heartbeat.memoryLimitBytes = UInt64(node.memoryLimitBytes.load(ordering: .relaxed))

@@ -91,6 +91,8 @@ public final class Replicator<Lending: PartitionLending> {
     /// The replica this node writes as: the next generation once it could not be sure of its past.
     var replica: Replica { node.replica }
 
+    public var hasEverMet: Bool { acquaintance.hasEverMet }
+
     /// To be called once, before anything else.
     public func start(_ now: Moment) {
         setClock(now)
@@ -154,7 +156,7 @@ public final class Replicator<Lending: PartitionLending> {
         hasMore =
             hasMore
             || links.contains {
-                $0.isUpstream && !isListening && $0.stream.isEmpty
+                $0.isUpstream && $0.stream.isEmpty
                     && $0.messages.messages.first?.position ?? .max <= $0.sending.cursor
             }
         return hasMore ? now.monotonicMilliseconds : nextDeadline(now)

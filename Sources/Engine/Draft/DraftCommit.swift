@@ -132,8 +132,6 @@ extension UnsafeMutablePointer<Partition> {
             guard old.kind == .counter, old.stamp <= pointee.settleCut else { return false }
             return key.effect.contains(.sets)
         }
-        // A count with a fraction has a form of its own.
-        if pointee.isSole, key.entry.kind == .bytes, key.effect.contains(.adds) { return false }
         if key.effect.contains(.sets) || key.effect.isEmpty { return true }
         guard pointee.isSole else { return false }
         // See `KeyHandle.isOvertaken`.

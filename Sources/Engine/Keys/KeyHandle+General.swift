@@ -130,9 +130,7 @@ extension Partition {
         let stamp = entry.isDrafted ? draftStamp : entry.stamp
         let isSettled = stamp <= settleCut || isSole
         switch entry.kind {
-        case .general:
-            let state = entry.general.takeUnretainedValue().state
-            return isSole ? state.value : state
+        case .general: return entry.general.takeUnretainedValue().state
         case .collection: return KeyState()
         case .counter: return CompactCounter(entry).state
         case .bytes:
@@ -155,7 +153,7 @@ extension Partition {
         }
         let isHeld = !isSole && handle.decidesContest(state)
         if isSole {
-            state.settleAlone(over: position?.entry.countAlone?.modified)
+            state.settle(state.modified, expiredBy: .min)
         } else if !isHeld {
             state.settle(settleCut)
         }
@@ -167,12 +165,6 @@ extension Partition {
         }
         if let compact = state.compact {
             compact.value.withView { handle.putPlain($0, compact.deadline, compact.dot, position) }
-            return
-        }
-        if isSole, state.isCountAlone, let count = state.cell.settledSum?.integer {
-            handle.shape(
-                position, kind: .integer, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified
-            ).integer = count
             return
         }
         if !isSole, state.modified > settleCut, let counter = CompactCounter(state),
@@ -190,21 +182,6 @@ extension Partition {
             unsettled.insert(DatabaseKey(handle.place))
         } else if isHeld {
             collections.contestedCells.insert(DatabaseKey(handle.place))
-        }
-    }
-}
-
-extension Entry {
-    /// The state of a count, on a node that is alone; nil for any other key.
-    var countAlone: KeyState? {
-        switch kind {
-        case .integer:
-            return KeyState(
-                count: Amount(integer), stamp: stamp, deadline: hasDeadline ? deadlineMilliseconds : nil)
-        case .general:
-            let state = general.takeUnretainedValue().state
-            return state.isCountAlone ? state : nil
-        case .bytes, .shared, .counter, .collection: return nil
         }
     }
 }

@@ -36,8 +36,6 @@ extension Partition {
             while let at = position {
                 position = visitCells(database, from: at) { place, slot in
                     guard let state = slot.entry.unsettledState else { return }
-                    // What a node that is alone has counted in fractions.
-                    if isSole, state.isCountAlone, !state.cell.isSaturated { return }
                     if collections.contestedCells.contains(DatabaseKey(place)) { return history.keptStrings += 1 }
                     let living = state.living(at: settleCut.unixMilliseconds)
                     if state.modified <= settleCut, living.cell.exists,

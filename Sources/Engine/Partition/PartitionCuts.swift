@@ -24,39 +24,7 @@ extension Partition {
     /// from before both sides had heard of each other.
     var cutAgreed: Stamp { isSole || announcedByAll < settlesAfter ? .zero : cut }
 
-    /// Whether what is here was written among others, as far as it shows.
-    public var knowsOthers: Bool {
-        let own = replica.node
-        return versions.stamps.contains { $0.replica.node != own } || fences.stamps.contains { $0.replica.node != own }
-    }
-
-    /// There are peers now, or there will be: from here on only what they have applied is stable, and what was counted
-    /// until now adds up with what they have counted.
-    public mutating func startCounting(_ context: inout ExecutionContext) {
-        guard isSole else { return }
-        let settled = receiver.faults.contains(.forgetsCounts) ? [] : settledAlone
-        startCounting()
-        for (key, state) in settled {
-            withHandle(key, &context) { $0.partition.pointee.store(state.amongOthers, for: $0) }
-        }
-    }
-
-    /// Everything whose form is that of a node which is alone.
-    private var settledAlone: [(key: DatabaseKey, state: KeyState)] {
-        var settled: [(key: DatabaseKey, state: KeyState)] = []
-        for database in 0..<databaseCount {
-            var position: UInt64? = 0
-            while let at = position {
-                position = visitCells(database, from: at) { place, slot in
-                    guard let state = slot.entry.countAlone ?? slot.entry.unsettledState else { return }
-                    settled.append((DatabaseKey(place), state))
-                }
-            }
-        }
-        return settled
-    }
-
-    /// The same for a partition that holds nothing yet.
+    /// The node has peers now: from here on only what they have applied is stable.
     public mutating func startCounting() {
         guard isSole else { return }
         isSole = false

@@ -82,7 +82,9 @@ struct RenewedSnapshot: SnapshotSource {
             plain.stamp = stamp
             return isShown(plain.place) ? .plain(plain) : nil
         case .general(let place, let state):
-            return isShown(place) ? state.restamped(stamp, at: now).map { .general(place, $0) } : nil
+            guard isShown(place), let value = state.visible(at: now) else { return nil }
+            return .general(
+                place, KeyState(value: value, stamp: stamp, deadline: state.deadline(at: now), isSettled: false))
         case .name: return nil
         }
     }
