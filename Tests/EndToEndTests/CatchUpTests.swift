@@ -57,12 +57,14 @@ extension EndToEnd {
         func stopped() throws {
             let mesh = try DurableMesh(2)
             try mesh.waitUntilEqual()
+            // A joiner gets the first keys by state transfer.
+            let repaired = try mesh.info(1, "a2_keys_repaired")
             mesh.signal(1, SIGSTOP)
             try mesh.write(0, rounds: 2000, valueBytes: 8000)
             mesh.signal(1, SIGCONT)
             try mesh.waitUntilEqual()
             #expect(try poll(forSeconds: 40) { try mesh.info(0, "a2_log_frames_served") > 0 })
-            #expect(try mesh.info(1, "a2_keys_repaired") == 0)
+            #expect(try mesh.info(1, "a2_keys_repaired") == repaired)
         }
 
         @Test(

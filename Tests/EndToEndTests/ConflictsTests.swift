@@ -37,7 +37,6 @@ extension EndToEnd {
         private func run(_ rows: [Conflict], size: Int) throws {
             let mesh = try Mesh(size)
             try mesh.waitUntilAllWritable()
-            try mesh.waitUntilJoined()
             let clients = try (0..<size).map { try mesh.connect($0) }
             func call(_ row: Int, _ node: Int, _ command: String) throws -> Reply {
                 // Few of them in one partition, so that the table's order is not one partition's clock.

@@ -202,7 +202,7 @@ final class DurableServer {
         server.end(SIGKILL)
     }
 
-    @Test("A node that has counted alone is given a peer, and the counts add up")
+    @Test("A node with data of its own is given a peer: both sides refuse, and keep their data")
     func joining() throws {
         let directories = [try TemporaryDirectory(), try TemporaryDirectory(), try TemporaryDirectory()]
         let port = try ServerProcess.freePort()
@@ -219,8 +219,9 @@ final class DurableServer {
         #expect(try alone.connect().call("INCRBY", "count", "5") == .integer(5))
         alone.end(SIGTERM)
         alone = try DurableServer(in: directories[2], ["--node-id", "3"] + seed)
-        for server in members + [alone] {
-            #expect(try poll(forSeconds: 30) { try server.connect().call("GET", "count").string == "11" })
+        for (server, count) in [(first, "6"), (alone, "5")] {
+            #expect(poll(forSeconds: 30) { server.process.output.contains("a2 snapshot restore --into") })
+            #expect(try server.connect().call("GET", "count").string == count)
         }
     }
 

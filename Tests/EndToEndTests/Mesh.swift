@@ -1,6 +1,7 @@
-/// Several nodes of one cluster as real processes on the loopback, linked with nothing but one --peer each.
+/// Several nodes of one cluster as real processes on the loopback.
 import Base
 import Foundation
+import Replication
 import TestSupport
 
 final class Mesh {
@@ -14,14 +15,13 @@ final class Mesh {
         for number in 0..<count { nodes.append(try launch(number)) }
     }
 
-    /// Node ids begin with 1; each node is told one other, the first one the second.
+    /// Node ids begin with 1; every node has all as its peers.
     private func launch(_ number: Int) throws -> ServerProcess {
-        let seed = number == 0 ? 1 : 0
         var all = [
             (name: "node-id", value: "\(number + 1)"), (name: "peer-port", value: "\(peerPorts[number])"),
             (name: "enable-debug-command", value: "local"),
         ]
-        if peerPorts.count > 1 { all.append((name: "peer", value: "127.0.0.1:\(peerPorts[seed])")) }
+        all.append((name: "peer", value: peerPorts.map { "127.0.0.1:\($0)" }.joined(separator: ",")))
         return try ServerProcess.start(.a2, .init(settings: all + settings))
     }
 
@@ -49,21 +49,10 @@ final class Mesh {
 
     func waitUntilAllWritable() throws { for number in nodes.indices { try waitUntilWritable(number) } }
 
-    /// Waits until every node is linked with all others and stamps by its clock. The stamps of a node that joins a running
-    /// cluster lead for some seconds, which changes the order of concurrent writes.
-    func waitUntilJoined() throws {
-        func field(_ name: String, _ number: Int) throws -> Int64 {
-            let lines = try connect(number).call("INFO", "a2").string?.split(whereSeparator: \.isNewline) ?? []
-            return lines.first { $0.hasPrefix(name + ":") }.flatMap { Int64($0.dropFirst(name.count + 1)) } ?? -1
-        }
-        func wait(_ condition: (Int) throws -> Bool) throws {
-            guard try poll(forSeconds: 40, until: { try nodes.indices.allSatisfy(condition) }) else {
-                throw TestSupportError(
-                    "the nodes do not join:\n\(nodes.compactMap { $0?.log }.joined(separator: "\n"))")
-            }
-        }
-        try wait { try field("a2_peers_up", $0) == nodes.count - 1 }
-        try wait { try (connect($0).increment("probe:\($0)") ?? .max) <= nowMilliseconds() }
+    func clusterID() throws -> ClusterID? {
+        let lines = try connect(0).call("INFO", "a2").string?.split(whereSeparator: \.isNewline) ?? []
+        let digits = lines.first { $0.hasPrefix("a2_cluster_id:") }?.split(separator: ":").last ?? ""
+        return UInt128(digits, radix: 16).flatMap { ClusterID(rawValue: $0) }
     }
 
     func digest(_ number: Int) throws -> String {

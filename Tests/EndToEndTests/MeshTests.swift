@@ -6,7 +6,7 @@ import Testing
 
 extension EndToEnd {
     @Suite struct Replication {
-        @Test("Three nodes with one --peer each form a mesh; every write is everywhere")
+        @Test("Three nodes form a mesh; every write is everywhere")
         func mesh() throws {
             let mesh = try Mesh(3)
             try mesh.waitUntilAllWritable()
@@ -70,6 +70,27 @@ extension EndToEnd {
                 node.process.signal(SIGKILL)
                 node.process.waitForExit(seconds: 10)
             }
+        }
+
+        @Test("A node waits for a missing peer until a2 cluster init, and later nodes get their ids from it")
+        func initialize() throws {
+            let ports = try (0..<2).map { _ in try ServerProcess.freePort() }
+            func start(_ number: Int) throws -> ServerProcess {
+                let peers = ports.map { "127.0.0.1:\($0)" }.joined(separator: ",")
+                return try .start(.a2, .init(settings: [("peer-port", "\(ports[number])"), ("peer", peers)]))
+            }
+            let first = try start(0)
+            #expect(try first.connect().call("A2.READY").string?.hasPrefix("LOADING") == true)
+            #expect(poll(forSeconds: 40) { first.log.contains("127.0.0.1:\(ports[1]). Start them") }, "\(first.log)")
+            let arguments = ["cluster", "init", "--node", "127.0.0.1:\(first.port)"]
+            let founded = try ChildProcess.run(try TestEnvironment.a2Binary(), arguments)
+            #expect(founded.exit == .exited(0), "\(founded.output)")
+            #expect(try first.connect().call("SET", "k", "v") == .ok)
+            #expect(try ChildProcess.run(try TestEnvironment.a2Binary(), arguments).exit != .exited(0))
+            let second = try start(1)
+            let client = try second.connect()
+            #expect(try poll(forSeconds: 40) { try client.call("GET", "k").string == "v" }, "\(second.log)")
+            #expect(try client.call("INFO", "a2").string?.contains("a2_node_id:2\r\n") == true)
         }
 
         @Test("A value larger than the window takes comes by repair")

@@ -100,12 +100,13 @@ extension EndToEnd {
                 cluster: "a2", replica: Replica(node: 9, generation: 0),
                 incarnation: maker.random.below(10) == 0 ? 10 : 9,
                 name: "mad", region: "", address: try PeerAddress("127.0.0.1:\(listener.port)"))
+            let cluster = try mesh.clusterID()
             let dialling = try PeerSpeaker(dialling: mesh.peerPorts[0], key: key)
-            let isLinked = try dialling.link(as: identity) != nil
+            let isLinked = try dialling.link(as: identity, of: cluster) != nil
             var speakers = isLinked ? [dialling] : []
             // The node dials back, and takes other messages there.
             if let accepted = PeerSpeaker(accepting: listener, key: key, seconds: 0.05),
-                try accepted.link(as: identity) != nil
+                try accepted.link(as: identity, of: cluster) != nil
             {
                 speakers.append(accepted)
             }

@@ -118,9 +118,11 @@ final class PeerSpeaker {
     }
 
     /// Links as the node of this identity; returns who has answered, or nil where this one was refused.
-    func link(as identity: PeerIdentity) throws -> PeerIdentity? {
+    func link(as identity: PeerIdentity, of cluster: ClusterID?) throws -> PeerIdentity? {
         guard try open() else { return nil }
-        var handshake = Handshake(role, identity: identity, nonce: UInt128(connection.localPort))
+        var handshake = Handshake(
+            role, identity: identity, nonce: UInt128(connection.localPort),
+            standing: HandshakeStanding(clusterID: cluster))
         if let hello = handshake.start() { say(hello) }
         while true {
             let step = try hear { handshake.receive($0, HandshakeFacts()) }
@@ -129,7 +131,7 @@ final class PeerSpeaker {
             case .established(let peer, let welcome):
                 if let welcome { say(welcome) }
                 return peer.identity
-            case .refused, nil: return nil
+            case .refused, .unrelated, .introduced, nil: return nil
             }
         }
     }

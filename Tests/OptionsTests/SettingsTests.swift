@@ -83,7 +83,7 @@ import Testing
         #expect(try refusal(toml: "port = true") == "a2.toml:1:1: port: expected a whole number")
         #expect(try refusal(toml: "port = ") == "a2.toml:1:8: expected a value, found the end")
         #expect(try refusal(toml: "config = 'x'") == "a2.toml:1:1: unknown key 'config'")
-        #expect(try refusal(["--node-id", "0"]) == "--node-id: argument must be between 1 and 255 inclusive")
+        #expect(try refusal(["--node-id", "256"]) == "--node-id: argument must be between 0 and 255 inclusive")
         #expect(
             try refusal(environment: ["A2_LOG_FORMAT": "xml"])
                 == "A2_LOG_FORMAT: argument(s) must be one of the following: auto, pretty, json, plain")

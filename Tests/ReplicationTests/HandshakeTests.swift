@@ -16,7 +16,9 @@ private func identity(
 private func dialler(
     _ identity: PeerIdentity, isUnsure: Bool = false, protocols: ClosedRange<UInt8> = 1...1
 ) -> Handshake {
-    Handshake(.dialler, identity: identity, nonce: 11, isUnsure: isUnsure, protocols: protocols)
+    var standing = HandshakeStanding()
+    standing.isUnsure = isUnsure
+    return Handshake(.dialler, identity: identity, nonce: 11, standing: standing, protocols: protocols)
 }
 
 private func acceptor(_ identity: PeerIdentity, protocols: ClosedRange<UInt8> = 1...1) -> Handshake {
@@ -52,6 +54,7 @@ private func run(
         let step = isAcceptorsTurn ? acceptor.receive(current, acceptorFacts) : dialler.receive(current, diallerFacts)
         switch step {
         case .send(let next): message = next
+        case .unrelated, .introduced: (ending.acceptor, message) = (step, nil)
         case .established(_, let next), .refused(_, _, let next):
             if isAcceptorsTurn { ending.acceptor = step } else { ending.dialler = step }
             message = next
@@ -68,6 +71,7 @@ private func refusal(_ step: HandshakeStep) -> Refusal? {
 private func sent(_ step: HandshakeStep) -> LinkMessage? {
     switch step {
     case .send(let message): message
+    case .unrelated, .introduced: nil
     case .established(_, let message), .refused(_, _, let message): message
     }
 }
@@ -150,10 +154,11 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         var table = MemberTable()
         table.admit(former)
         func isRefused(isUnsure: Bool) -> Bool {
-            var dialling = dialler(one, isUnsure: isUnsure)
-            var accepting = acceptor(two)
+            var dialling = dialler(
+                one, isUnsure: isUnsure, protocols: Handshake.lowestProtocol...Handshake.highestProtocol)
+            var accepting = Handshake(.acceptor, identity: two, nonce: 22)
             let ending = run(&dialling, &accepting, acceptorFacts: HandshakeFacts(table: table))
-            if case .refused(let refusal, _, _) = ending.acceptor { return refusal.code == .otherHistory }
+            if case .refused(let refusal, _, _) = ending.acceptor { return refusal.code == .nameUsed }
             return false
         }
         #expect(isRefused(isUnsure: true) && !isRefused(isUnsure: false))
@@ -193,63 +198,36 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 
     // MARK: Who is who
 
-    @Test("Two clusters stay two; who has no cluster yet, or is known to one of the two, comes in", arguments: 0..<5)
-    func clusters(_ situation: Int) throws {
-        let (one, two) = (try identity(1), try identity(2))
-        let far = Stamp(rawValue: 1 << 40)
-        var dialling = Handshake(
-            .dialler, identity: one, nonce: 1, horizon: situation == 1 ? .zero : far)
+    private func ending(_ standing: HandshakeStanding, _ facts: HandshakeFacts = HandshakeFacts()) throws -> Ending {
+        var dialling = Handshake(.dialler, identity: try identity(1), nonce: 1, standing: standing)
         var accepting = Handshake(
-            .acceptor, identity: two, nonce: 2, horizon: situation == 2 ? .zero : far)
-        var table = MemberTable()
-        table.admit(situation == 3 ? two : one)
-        let knows = HandshakeFacts(table: table)
-        let ending = run(
-            &dialling, &accepting, diallerFacts: situation == 3 ? knows : HandshakeFacts(),
-            acceptorFacts: situation == 4 ? knows : HandshakeFacts())
-        #expect(ending.refusal?.code == (situation == 0 ? .otherHistory : nil))
-        if case .established(let peer, _)? = ending.acceptor { #expect(peer.horizon.isZero == (situation == 1)) }
-        // Another process of that name is not the one that was heard of.
-        var stranger = one
-        stranger.incarnation += 1
-        #expect(!HandshakeFacts(table: table).knows(stranger))
+            .acceptor, identity: try identity(2), nonce: 2,
+            standing: HandshakeStanding(clusterID: ClusterID(rawValue: 1)))
+        return run(&dialling, &accepting, acceptorFacts: facts)
     }
 
-    @Test("Whom a cluster may be letting in keeps strangers waiting", arguments: [0, 1, 2, 3, 4])
-    func waiting(situation: Int) throws {
-        let (one, two) = (try identity(1), try identity(2))
+    @Test("Nodes with different cluster ids do not link", arguments: [0, 1, 2])
+    func clusterIDs(_ id: Int) throws {
+        let ending = try ending(HandshakeStanding(clusterID: ClusterID(rawValue: UInt128(id))))
+        #expect((ending.acceptor == .unrelated) == (id != 1) && ending.refusal == nil)
+    }
+
+    @Test("Two groups with one cluster id link only if they have a member in common", arguments: [3, 4])
+    func groups(companion: UInt8) throws {
         var facts = HandshakeFacts()
-        facts.mayBeLetIn = situation > 0
-        // Of one who has a cluster only another who has one is a reason to wait.
-        facts.isBeingLetIn = situation == 4
-        if situation == 2 { facts.table.admit(two) }
-        var dialling = Handshake(.dialler, identity: one, nonce: 1)
-        var accepting = Handshake(
-            .acceptor, identity: two, nonce: 2, horizon: situation >= 3 ? Stamp(rawValue: 1 << 40) : .zero)
-        #expect(!dialling.mayLetIn)
-        let hello = try started(&dialling)
-        // He has not said yet whether he has a cluster.
-        #expect(dialling.mayLetIn)
-        let challenge = try #require(sent(accepting.receive(hello, HandshakeFacts())))
-        let step = dialling.receive(challenge, facts)
-        #expect(refusal(step)?.code == (situation == 1 || situation == 4 ? .notYet : nil))
-        #expect(dialling.mayLetIn == (situation == 3))
-        #expect(dialling.isBeingLetIn == (situation == 3))
+        for member: UInt8 in [2, 3] { facts.table.admit(try identity(member)) }
+        var standing = HandshakeStanding(clusterID: ClusterID(rawValue: 1))
+        standing.companions = [try identity(companion).incarnation]
+        #expect(try ending(standing, facts).refusal?.code == (companion == 3 ? nil : .otherHistory))
     }
 
-    @Test("A member that has joined another cluster since is refused", arguments: [true, false])
-    func memberOfAnotherCluster(hasJoinedAnother: Bool) throws {
-        let (one, two, stranger) = (try identity(1), try identity(2), try identity(3))
-        let horizon = Stamp(rawValue: 1 << 40)
-        var ours = HandshakeFacts()
-        for member in [one, two] { ours.table.admit(member) }
-        // Node 2 stopped before its disk had the member table, so it does not know node 1.
-        var theirs = HandshakeFacts()
-        theirs.companions = [hasJoinedAnother ? stranger.incarnation : one.incarnation]
-        var dialling = Handshake(.dialler, identity: one, nonce: 1, horizon: horizon)
-        var accepting = Handshake(.acceptor, identity: two, nonce: 2, horizon: horizon)
-        let ending = run(&dialling, &accepting, diallerFacts: ours, acceptorFacts: theirs)
-        #expect(ending.refusal?.code == (hasJoinedAnother ? .otherHistory : nil))
+    @Test("A joiner is refused whose assigned id is promised to another name", arguments: ["n1", "other"])
+    func promisedID(holder: String) throws {
+        var facts = HandshakeFacts()
+        facts.holders = [NodeIDHolder(1, name: holder, .promised)]
+        var standing = HandshakeStanding(clusterID: ClusterID(rawValue: 1))
+        (standing.isJoining, standing.hasAssignedID) = (true, true)
+        #expect(try ending(standing, facts).refusal?.code == (holder == "n1" ? nil : .idTaken))
     }
 
     @Test("A node that dials itself finds out, and a copy of it does not pass for it")

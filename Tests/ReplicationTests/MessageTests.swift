@@ -240,6 +240,7 @@ extension MessageMaker {
         func message(_ stamps: [Stamp], partition: UInt64 = 7) -> [UInt8] {
             var buffer = ByteBuffer()
             buffer.append(MessageKind.versions.rawValue)
+            buffer.append(UInt8(1))
             buffer.append(varint: 0)
             buffer.append(varint: 1)
             buffer.append(varint: partition)

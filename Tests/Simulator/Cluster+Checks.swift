@@ -44,7 +44,7 @@ extension Cluster {
 
     func check(_ when: String) {
         for index in members {
-            guard let node = slots[index].node else { continue }
+            guard let node = slots[index].node, node.cluster.id == latestCluster else { continue }
             checkLedger(index, node, when)
             checkPair(index, node)
             checkReplaced(index, node, when)
@@ -63,7 +63,7 @@ extension Cluster {
 
     /// A node shows exactly what its versions say that it has.
     func checkLedger(_ index: Int, _ node: ClusterNode, _ when: String) {
-        for key in Ledger.keys.indices where !ledger.textsWrittenOver.contains(key) {
+        for key in Ledger.keys.indices {
             if node.core.partition(Ledger.partitions[key]).pointee.showsMore { continue }
             let versions = node.versions(Ledger.partitions[key])
             let expected = ledger.expected(key, versions)
@@ -136,8 +136,6 @@ extension Cluster {
     private func writtenStamps(_ node: ClusterNode) -> [(partition: Int, stamp: Stamp)] {
         Self.watchedPartitions.compactMap { partition in
             let last = node.core.sent.last { $0.header.partition == partition }
-            // Before it met anybody all of it got other stamps, and comes to the others as state.
-            if node.framesRestamped > 0 { return (partition, node.core.partition(partition).pointee.latestOwnStamp) }
             return last.map { (partition, $0.header.stamp) }
         }
     }
@@ -175,52 +173,13 @@ extension Cluster {
         node.framesRead = node.core.sent.count
     }
 
-    /// A node has another name from now on, or has given what it wrote before it met anybody other stamps.
-    func noteName(_ index: Int, _ node: ClusterNode, isRestamped: Bool = false) {
-        guard node.replica != node.formerReplica || isRestamped else { return }
-        if node.replica != node.formerReplica {
-            note("node \(slots[index].number) is \(node.replica) from now on")
-            counts.generations += 1
-        }
+    /// A node may have another name from now on.
+    func noteName(_ index: Int, _ node: ClusterNode) {
+        guard node.replica != node.formerReplica else { return }
+        note("node \(slots[index].number) is \(node.replica) from now on")
+        if node.replica.node == node.formerReplica.node { counts.generations += 1 }
         readOwnFrames(index, node, author: node.formerReplica)
-        if isRestamped { node.framesRestamped = node.framesRead }
-        node.core.drainWindow()
-        for partition in 0..<Slots.partitionCount {
-            var latest = node.core.partition(partition).pointee.latestOwnStamp
-            // An amendment may have followed in the same turn.
-            for frame in node.core.sent[node.framesRead...].reversed()
-            where frame.header.partition == partition && frame.header.stamp == latest {
-                latest = frame.header.prev
-            }
-            guard latest.replica == node.replica, !latest.isZero, chains[node.replica, partition]?.latest != latest
-            else { continue }
-            // A name that had been used before and is free again: its next frame tells what was lost of it.
-            guard isRestamped || chains[node.replica, partition] == nil else { continue }
-            if isRestamped { loseUnrecovered(index, node, partition) }
-            chains[node.replica, partition] = Chains.Chain(
-                replica: node.replica, partition: partition, life: (index, node.life), latest: latest,
-                stamps: (chains[node.replica, partition]?.stamps ?? []).union([latest]))
-            for position in ledger.entries.indices {
-                let entry = ledger.entries[position]
-                guard entry.partition == partition, entry.slot == index,
-                    entry.life == node.life || node.recovered[partition]?.covers(entry.stamp) == true
-                else { continue }
-                guard entry.stamp.replica == node.formerReplica else { continue }
-                if Ledger.isText(entry.key) { ledger.textsWrittenOver.insert(entry.key) }
-                ledger.entries[position].formerStamps.append(entry.stamp)
-                ledger.entries[position].stamp = latest
-            }
-        }
         node.formerReplica = node.replica
-    }
-
-    /// What a former life of a node that has met nobody wrote, and its disk has lost, is not among what now gets other
-    /// stamps: these are no continuation of the chain by which the loss would show.
-    private func loseUnrecovered(_ index: Int, _ node: ClusterNode, _ partition: Int) {
-        guard let chain = chains[node.formerReplica, partition], chain.life != (index, node.life) else { return }
-        let recovered = node.recovered[partition]?[node.formerReplica] ?? .zero
-        guard recovered < chain.latest else { return }
-        lose(node.formerReplica, partition, from: recovered, to: chain.latest, before: node.life, of: index)
     }
 
     /// A new process of a replica has gone on from an earlier frame: nobody may have what came behind it. What the new
@@ -228,7 +187,7 @@ extension Cluster {
     private func lose(
         _ replica: Replica, _ partition: Int, from: Stamp, to: Stamp, before life: Int, of slot: Int
     ) {
-        for index in members {
+        for index in members where slots[index].node?.cluster.id == slots[slot].node?.cluster.id {
             guard let latest = slots[index].node?.versions(partition)[replica], slots[index].node?.replica != replica
             else { continue }
             if latest > from, latest <= to {
@@ -244,6 +203,23 @@ extension Cluster {
     }
 
     // MARK: several nodes
+
+    /// A node has founded, joined or given up a cluster.
+    func checkFormation(_ index: Int, _ node: ClusterNode) {
+        guard let id = node.cluster.id else { return }
+        if !knownClusters.contains(id) { knownClusters.append(id) }
+        for other in slots.indices where other != index {
+            let peer = slots[other].node
+            guard let theirs = peer?.cluster ?? slots[other].disk?.cluster, theirs.id != nil else { continue }
+            let areComplete = node.isComplete && !theirs.isLoading
+            if theirs.id != id {
+                if areComplete, !mayHaveTwoClusters { fail("places \(index) and \(other) are members of two clusters") }
+            } else if slots[other].number == slots[index].number, areComplete || counts.crashes + counts.restarts == 0 {
+                // Members that have lost their promises refuse the second joiner before it has their data.
+                fail("places \(index) and \(other) share node id \(slots[index].number)")
+            }
+        }
+    }
 
     /// Nodes that have applied the same frames of a partition show the same, now and at any later time.
     private func compareEquals(_ when: String) {
@@ -288,8 +264,7 @@ extension Cluster {
                 guard let peer = slots[other].node, peer.takesWrites || slots[other].keepsWhatItSays,
                     counted.contains(peer.replica)
                 else { continue }
-                // A process without a disk that has met no node is not the one that was counted under its name.
-                if slots[other].disk == nil, !peer.replicator.hasEverMet { continue }
+                guard peer.isComplete, peer.cluster.id == node.cluster.id else { continue }
                 let pair = CutPair(node: index, life: node.life, other: other, otherLife: peer.life)
                 let missing = missingBelowCut(node, counted) { peer.versions(Self.watchedPartitions[$0]) }
                 if let synced = slots[other].disk?.synced, missingBelowCut(node, counted, { synced[$0] }) == nil {
@@ -312,11 +287,10 @@ extension Cluster {
             if cut.isZero { continue }
             let versions = versionsAt(position)
             for author in members {
-                // What somebody wrote before he met others may still get other stamps.
                 guard let origin = slots[author].node, counted.contains(origin.replica),
                     origin.report.counted.contains(node.replica)
                 else { continue }
-                let last = origin.core.sent.dropFirst(origin.framesRestamped).last {
+                let last = origin.core.sent.last {
                     $0.header.partition == partition && $0.header.stamp <= cut && $0.header.origin == origin.replica
                 }
                 if let stamp = last?.header.stamp, !versions.covers(stamp) {
@@ -339,8 +313,8 @@ extension Cluster {
         for index in running {
             guard let node = slots[index].node else { continue }
             let name = "node \(slots[index].number)"
+            if node.core.node.isLoading { return "\(name) is loading: \(node.report.obstacle)" }
             if let gate = node.core.node.writeGate { return "\(name) takes no writes: \(gate.text)" }
-            if node.core.node.isLoading { return "\(name) is loading" }
             let report = node.report
             for other in replicas where other != node.replica {
                 guard let peer = report.peers.first(where: { $0.replica == other }) else {
@@ -380,12 +354,8 @@ extension Cluster {
         }
         history.keptStrings = 0
         // A remove of what a crash has lost everywhere is remembered: nobody can say that it will never come.
-        // Who has never met anybody may yet meet those who need it: whom it is told of now, or was told of in a former
-        // life that its log remembers.
-        let wasTold = !node.settings.seeds.isEmpty || !node.core.partition(0).pointee.isSole
-        if wasTold, node.report.peers.allSatisfy({ $0.replica.node == slots[index].number }) { return nil }
-        // Links over which nothing came are no meeting.
-        if wasTold, members.count == 1, !node.replicator.hasEverMet { return nil }
+        // A node that has counted a peer, and stopped before its disk had that peer, keeps its history for the next one.
+        if !node.core.partition(0).pointee.isSole, !node.replicator.hasEverMet { return nil }
         if counts.crashes > 0 {
             history.deferredKeys = 0
             history.pendingClears = 0

@@ -16,11 +16,7 @@ struct Ledger {
         /// The process that wrote it.
         let slot: Int
         let life: Int
-        var stamp: Stamp
-        /// Those it had before its author met others, who go by the last.
-        var formerStamps: [Stamp] = []
-        /// One of these, which a restored copy has brought back.
-        var stampInCopy: Stamp?
+        let stamp: Stamp
         let amount: Int64
         let element: [UInt8]
         /// Its author lost it before anybody had it, and has gone on without it.
@@ -33,14 +29,12 @@ struct Ledger {
     static let keys = counters + sets + texts
     static let partitions = keys.map { $0.withView { Slots.partition(of: $0) } }
     var entries: [Entry] = []
-    /// Texts that a newcomer had begun by himself, and has written over those of the cluster that let him in.
-    var textsWrittenOver: Set<Int> = []
 
     static func isText(_ key: Int) -> Bool { key >= counters.count + sets.count }
 
     /// What a node with these versions must show.
     func expected(_ key: Int, _ versions: Versions) -> VisibleValue? {
-        let seen = entries.filter { $0.key == key && !$0.isLost && versions.covers($0.stampInCopy ?? $0.stamp) }
+        let seen = entries.filter { $0.key == key && !$0.isLost && versions.covers($0.stamp) }
         if seen.isEmpty { return nil }
         if key < Self.counters.count { return .string(Array("\(seen.reduce(0) { $0 + $1.amount })".utf8)) }
         if key < Self.counters.count + Self.sets.count {

@@ -26,7 +26,7 @@ extension Cluster {
     private static let leaseMilliseconds: Int64 = 3000
 
     func makeDisk(_ index: Int) -> ClusterDisk {
-        let replica = Replica(node: slots[index].number, generation: 0)
+        let replica = Replica(node: max(slots[index].number, 1), generation: 0)
         return ClusterDisk(replica: replica, sync: pick([.always, .everySecond, .everySecond, .slow]))
     }
 
@@ -65,7 +65,7 @@ extension Cluster {
         past.isWhole = disk.isWhole && !disk.isCopy
         past.resumePoints = disk.resumePoints
         past.isUnsure = disk.isUnsure
-        past.wasLoading = disk.isLoading
+        past.cluster = disk.cluster
         past.incarnation = disk.knownIncarnation
         past.isCopy = disk.isCopy
         past.meters = disk.isCopy ? .lostWithLog : disk.hasBookedMeters ? .known : .lost
@@ -294,10 +294,6 @@ extension Cluster {
         guard let node = slots[index].node, !node.isOutside, node.takesWrites else { return }
         drain(index)
         guard var copy = slots[index].disk, !node.core.partition(0).pointee.isSole else { return }
-        // One that is back before what it wrote got other stamps is refused: a test by itself shows it.
-        let known = KeptReplication(copy.members)?.members ?? []
-        let hasWritten = (0..<Slots.partitionCount).contains { !node.versions($0)[node.replica].isZero }
-        guard !hasWritten || known.contains(where: { $0.replica.node != slots[index].number }) else { return }
         note("the disk of \(slots[index].number) is copied")
         _ = copy.lose(random: &random)
         copy.batchesSynced = copy.batchesWritten
@@ -333,7 +329,7 @@ extension Cluster {
         let isOut = slots[index].disk != nil && text.contains("start it empty and it joins anew")
         let isRefused =
             text.hasPrefix("a peer refuses this node")
-            && (text.contains("start it empty where it reaches a peer")
+            && (text.contains("start it empty where it reaches all members")
                 || text.contains("start it with an empty data directory"))
         guard isOut || isRefused else { return }
         node.isOutside = true

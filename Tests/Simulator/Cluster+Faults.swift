@@ -29,7 +29,6 @@ extension Cluster {
         case .join: join()
         case .joinPartly: join(isPartly: true)
         case .leave: leave()
-        case .introduce: introduce()
         case .expel: expel()
         case .step: step(Int64(random.below(6001)) - 3000)
         case .leap: leap()
@@ -116,7 +115,7 @@ extension Cluster {
         if returns { planReturn(index) }
     }
 
-    private func planReturn(_ index: Int) {
+    func planReturn(_ index: Int) {
         slots[index].isToRestart = true
         queue.insert(.start(node: index), at: now + [10, 300, 2000, 5000][random.below(4)])
     }
@@ -191,17 +190,6 @@ extension Cluster {
         start(index)
     }
 
-    private func introduce() {
-        let others = members.filter { !slots[$0].isAlone }
-        guard let alone = members.first(where: { slots[$0].isAlone }), let other = others.first else { return }
-        let (told, of) = chance(70) ? (alone, other) : (other, alone)
-        guard let node = slots[told].node else { return }
-        note("node \(slots[told].number) is told of node \(slots[of].number)")
-        slots[alone].isAlone = false
-        end(told, node, isSilent: false, isClean: true)
-        start(told, seeds: [of])
-    }
-
     private func leave() {
         guard members.count > 2 else { return }
         let index = pick(members)
@@ -263,51 +251,45 @@ extension Cluster {
 
     /// A line of the log that says of a node what an operator has to do about it.
     func noteRefusal(_ index: Int, _ node: ClusterNode, _ text: String) {
-        let name = "node \(node.replica) (node\(slots[index].number)) at"
-        let isTwoClusters = text.contains("belong to two clusters")
-        if text.contains(name), text.contains("took writes alone") { node.isRefused = .forItsName }
-        if text.contains(name), isTwoClusters, node.isRefused == nil { node.isRefused = .forItsCluster }
+        let name = "node \(node.replica) (\(node.settings.name)) at"
+        if text.contains(name), text.contains("took writes under a name") { node.isRefused = true }
     }
 
-    /// Who is refused for good is started empty, as the log says: all but the first, whose cluster is kept.
+    /// A node that is refused for good is started empty, as its log says.
     private func restartTheRefused() {
-        let first = members.first { slots[$0].node?.isRefused == nil } ?? members.first
-        guard let first, let keeper = slots[first].node else { return }
-        for index in members where index != first && slots[index].node?.isRefused != nil {
-            guard let replica = slots[index].node?.replica else { continue }
-            let status = keeper.report.peers.first { $0.replica == replica }
-            let isCluster = slots[index].node?.isRefused == .forItsCluster
-            if isCluster, status?.outgoing == "up", status?.incoming == "up" {
-                slots[index].node?.isRefused = nil
-                continue
-            }
+        for index in members where slots[index].node?.isRefused == true {
             note("node \(slots[index].number) is refused: it is started empty")
             crash(index, returns: false)
             wipe(index)
-            start(index, seeds: [first])
+            start(index)
         }
     }
 
-    /// Of two groups that have never heard of each other, because each began with those of its seeds that were there,
-    /// the operator starts the smaller again and names one of the other.
-    private func introduceStrangers() {
-        guard let first = members.first else { return }
-        var group = [first]
-        var asked = 0
-        while asked < group.count {
-            let report = slots[group[asked]].node?.report
-            asked += 1
-            for index in members where !group.contains(index) {
-                let peer = report?.peers.first { $0.replica == slots[index].node?.replica }
-                if peer?.outgoing == "up" || peer?.incoming == "up" { group.append(index) }
-            }
+    /// Nodes wait for peers that have left or were expelled. The operator names a member to them, or founds a cluster.
+    private func helpTheWaiting() {
+        let waiting = members.filter { slots[$0].node?.isComplete == false }
+        guard let first = waiting.first, !slots.contains(where: { $0.isToRestart || $0.node?.isOutside == true }) else {
+            return
         }
-        for index in members where !group.contains(index) && slots[index].node?.isRefused == nil {
+        if counts.departures == 0, counts.setBack == 0 { return }
+        guard let member = members.first(where: { slots[$0].node?.isComplete == true }) else {
+            return initialize(first)
+        }
+        for index in waiting {
             guard let node = slots[index].node else { continue }
-            note("node \(slots[index].number) is told of node \(slots[first].number)")
+            note("node \(slots[index].number) is told of node \(slots[member].number)")
             end(index, node, isSilent: false, isClean: slots[index].disk != nil)
-            start(index, seeds: [first])
+            start(index, seeds: [member])
         }
+    }
+
+    /// A2.INIT.
+    func initialize(_ index: Int) {
+        note("A2.INIT on place \(index)")
+        mayHaveTwoClusters = true
+        slots[index].node?.replicator.request(.initialize, moment(index))
+        obey(index)
+        planTurn(index, in: 0)
     }
 
     // MARK: the end
@@ -342,16 +324,15 @@ extension Cluster {
         let deadline = now + plan.restMilliseconds
         var unrest = "nothing has happened"
         var round = 0
-        while failures.isEmpty, !isAbandoned, now < deadline {
+        while failures.isEmpty, now < deadline {
             advance(to: now + 400)
             round += 1
             if round % 10 == 0 { expelTheGone() }
             if round % 10 == 5 { restartTheRefused() }
-            if round % 20 == 18 { introduceStrangers() }
+            if round % 20 == 18 { helpTheWaiting() }
             guard let reason = reasonForUnrest() else { return checkRest() }
             unrest = reason
         }
-        if isAbandoned { return }
         if failures.isEmpty { fail("no rest after \(plan.restMilliseconds) ms: \(unrest)") }
     }
 }

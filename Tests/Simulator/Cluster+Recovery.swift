@@ -28,7 +28,6 @@ extension Cluster {
                         + text(shown.views[position]))
             }
         }
-        takeFormerStamps(index, node)
         checkLedger(index, node, "come back")
         checkPair(index, node)
         if chance(40) { checkAgain(name, node, disk, lease) }
@@ -36,28 +35,6 @@ extension Cluster {
         // It stands where its former life stood.
         for pair in coveredOnDisk where pair.other == index && pair.otherLife == node.life - 1 {
             covered.insert(CutPair(node: pair.node, life: pair.life, other: index, otherLife: node.life))
-        }
-    }
-
-    /// The crash came before the disk knew the stamps that were given when the first peer was met: the old ones are
-    /// there again, and of the new ones nobody may have anything.
-    private func takeFormerStamps(_ index: Int, _ node: ClusterNode) {
-        for position in ledger.entries.indices where ledger.entries[position].slot == index {
-            let entry = ledger.entries[position]
-            guard let versions = node.recovered[entry.partition], !versions.covers(entry.stamp),
-                let former = entry.formerStamps.lastIndex(where: versions.covers)
-            else { continue }
-            // Peers may well have what the original of a copy renamed. The write counts once, under either stamp.
-            if slots[index].lifeSetBack == node.life || entry.stampInCopy != nil {
-                ledger.entries[position].stampInCopy = entry.formerStamps[former]
-                continue
-            }
-            for other in members where other != index {
-                guard slots[other].node?.versions(entry.partition).covers(entry.stamp) == true else { continue }
-                fail("node \(slots[other].number) has \(entry.stamp), which its author's disk never had")
-            }
-            ledger.entries[position].stamp = entry.formerStamps[former]
-            ledger.entries[position].formerStamps.removeSubrange(former...)
         }
     }
 
@@ -107,7 +84,7 @@ extension Cluster {
     /// Nothing that was told to anybody is missing.
     private func checkWhole(_ index: Int, _ node: ClusterNode) {
         for other in members where other != index {
-            guard let peer = slots[other].node else { continue }
+            guard let peer = slots[other].node, peer.cluster.id == node.cluster.id else { continue }
             for partition in Self.watchedPartitions {
                 let told = peer.versions(partition)[node.replica]
                 if !node.versions(partition).covers(told) {

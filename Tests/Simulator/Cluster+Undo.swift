@@ -72,8 +72,10 @@ extension Cluster {
         if Self.watchedPartitions.contains(where: { versions(past, $0) != versions(then, $0) }) {
             counts.withLateWrites += 1
         }
-        // The ledger knows renamed writes only by their last stamps.
-        guard !isDoubted, !log[last...].contains(where: \.renames), !then.partition(0).pointee.isSole else { return }
+        // No entry after a state that replaces a partition speaks of the moment.
+        guard !isDoubted, !log[last...].contains(where: \.replacesPartition), !then.partition(0).pointee.isSole else {
+            return
+        }
         for (key, partition) in Ledger.partitions.enumerated() {
             guard let place = Self.watchedPartitions.firstIndex(of: partition), let final = log.last?.versions[place]
             else { continue }
@@ -117,7 +119,7 @@ extension Cluster {
 }
 
 extension ClusterDisk.Batch {
-    fileprivate var renames: Bool {
+    fileprivate var replacesPartition: Bool {
         entries.contains { entry in
             entry.content.withView {
                 if case .state(_, let flags, _) = LogRecord(kind: entry.kind, $0) {

@@ -41,7 +41,8 @@ public final class Cluster {
         public var framesApplied = 0
         public var duplicates = 0
         public var heldAhead = 0
-        public var abandoned = 0
+        /// A node took a name of which only an absent peer knew, and the operator started it empty again.
+        public var namesReused = 0
         public var restarts = 0
         public var recoveries = 0
         public var batchesLost = 0
@@ -67,7 +68,7 @@ public final class Cluster {
             left.framesApplied += right.framesApplied
             left.duplicates += right.duplicates
             left.heldAhead += right.heldAhead
-            left.abandoned += right.abandoned
+            left.namesReused += right.namesReused
             left.restarts += right.restarts
             left.recoveries += right.recoveries
             left.batchesLost += right.batchesLost
@@ -78,14 +79,13 @@ public final class Cluster {
 
     /// A place for a process: its address and its clock outlive it.
     struct Slot {
-        let number: UInt8
+        /// The node id; 0 until the cluster has assigned one.
+        var number: UInt8
         let address: PeerAddress
         var clock: SimClock
         var lives = 0
         var node: ClusterNode?
         var crashedAt: Int64?
-        /// Told of nobody, and nobody of it.
-        var isAlone = false
         /// It is to come back by itself.
         var isToRestart = false
         /// It left or was expelled, and has not come back.
@@ -137,7 +137,7 @@ public final class Cluster {
                 drift: Int64(random.below(2 * plan.driftMax + 1) - plan.driftMax), now: now,
                 monotonicStart: Int64(random.below(1_000_000)))
             slots.append(
-                Slot(number: UInt8(number + 1), address: Self.address(number), clock: clock))
+                Slot(number: plan.assignsNodeIDs ? 0 : UInt8(number + 1), address: Self.address(number), clock: clock))
             delays.append((0..<Self.nodesMax).map { _ in [0, 1, 5, 40][random.below(4)] })
         }
         if plan.profile == .unequalDelays {
@@ -171,20 +171,19 @@ public final class Cluster {
     public func run() {
         let start = now
         if plan.startsApart, chance(25) { isolate(for: 3000 + Int64(random.below(3000))) }
-        if plan.startsAlone { for index in 1..<plan.nodes { slots[index].isAlone = chance(60) } }
         for index in 0..<plan.nodes { startFounder(index) }
         queue.insert(.client, at: now + 100)
         queue.insert(.check, at: now + 500)
         if !plan.faults.isEmpty { queue.insert(.disturb, at: now + Int64(random.below(1500))) }
         advance(to: start + plan.milliseconds)
-        if failures.isEmpty, !isAbandoned { quiesce() }
+        if failures.isEmpty { quiesce() }
         counts.milliseconds += now - start
         for index in slots.indices { collect(index) }
     }
 
     /// Lets happen what is due until then.
     func advance(to end: Int64) {
-        while failures.isEmpty, !isAbandoned, let time = queue.nextTime, time <= end, let (_, event) = queue.next() {
+        while failures.isEmpty, let time = queue.nextTime, time <= end, let (_, event) = queue.next() {
             now = max(now, time)
             happen(event)
         }
@@ -219,7 +218,11 @@ public final class Cluster {
     }
 
     var isQuiescing = false
-    var isAbandoned = false
+    /// In the order of their founding.
+    var knownClusters: [ClusterID] = []
+    var latestCluster: ClusterID? { knownClusters.last }
+    /// The operator has run A2.INIT, or has started a node without --peer beside others.
+    var mayHaveTwoClusters = false
 
     func running(_ index: Int, _ life: Int) -> ClusterNode? {
         guard let node = slots[index].node, node.life == life else { return nil }
@@ -234,22 +237,21 @@ public final class Cluster {
     // MARK: processes
 
     private func startFounder(_ index: Int) {
-        if slots[index].isAlone { return start(index, seeds: []) }
-        let others = (0..<plan.nodes).filter { $0 != index && !slots[$0].isAlone }
+        if plan.profile == .founding, chance(40) { return planReturn(index) }
+        let others = (0..<plan.nodes).filter { $0 != index }
         // Whom it is told of; the rest it must learn.
         let seeds = chance(50) ? others : others.filter { $0 == (index + 1) % plan.nodes || chance(40) }
         start(index, seeds: seeds)
     }
 
-    /// Starts, or starts again, with some of those who run as seeds.
+    /// Starts, or starts again. Its seeds are all other nodes, or one member.
     func start(_ index: Int) {
-        if slots[index].isAlone { return start(index, seeds: []) }
-        var seeds = slots.indices.filter {
-            $0 != index && !slots[$0].isAlone && (slots[$0].node != nil || slots[$0].isToRestart)
+        var seeds = slots.indices.filter { $0 != index && (slots[$0].node != nil || slots[$0].isToRestart) }
+        if seeds.count > 1, chance(50), case let one = pick(seeds), slots[one].node?.isComplete == true {
+            seeds = [one]
         }
-        if seeds.count > 1, chance(50) { seeds = [pick(seeds)] }
         // Whom it knew it finds by itself.
-        if let disk = slots[index].disk, chance(30) {
+        if let disk = slots[index].disk, !disk.cluster.isLoading, chance(30) {
             let known = (KeptReplication(disk.members)?.members ?? []).map(\.replica.node)
             if seeds.allSatisfy({ known.contains(slots[$0].number) }), !seeds.isEmpty { seeds = [] }
         }
@@ -258,9 +260,14 @@ public final class Cluster {
 
     func start(_ index: Int, seeds: [Int]) {
         var settings = ReplicationSettings(
-            nodeNumber: slots[index].number, name: "node\(slots[index].number)", region: "", cluster: "simulated",
+            nodeNumber: plan.assignsNodeIDs ? 1 : slots[index].number, name: "node\(index + 1)", region: "",
+            cluster: "simulated",
             incarnation: UInt128(random.next()), advertise: slots[index].address,
             seeds: seeds.map { slots[$0].address }, linkKey: plan.hasSecret ? [UInt8](1...32) : [])
+        settings.isNodeNumberGiven = !plan.assignsNodeIDs
+        if seeds.isEmpty, slots[index].disk?.cluster.id == nil, slots.contains(where: { $0.node != nil }) {
+            mayHaveTwoClusters = true
+        }
         settings.timing = plan.timing
         settings.bounds.linkOutputBytesMax = plan.outputBytesMax
         settings.bounds.stateMessageBytesMax = plan.stateMessageBytesMax
@@ -320,8 +327,8 @@ public final class Cluster {
             maintain(index, node, partition)
         }
         let wanted = node.replicator.turn(moment)
-        if wasShut, node.core.node.writeGate == nil { checkPast(index, node) }
         obey(index)
+        if wasShut, node.core.node.writeGate == nil { checkPast(index, node) }
         drain(index)
         pump(index)
         planTurn(index, in: max(wanted - moment.monotonicMilliseconds, 1) + Int64(random.below(3)))
@@ -330,9 +337,7 @@ public final class Cluster {
     /// What the node's replication wants done.
     func obey(_ index: Int) {
         guard let node = slots[index].node else { return }
-        // What nobody has seen is renamed, and renamed again where the cluster's state has come.
-        noteName(index, node, isRestamped: node.wasListening)
-        node.wasListening = node.replicator.isListening
+        noteName(index, node)
         while true {
             let actions = node.replicator.takeActions()
             if actions.isEmpty { return }
@@ -350,18 +355,18 @@ public final class Cluster {
                     }
                 case .noteResumePoints(let points, let onceSynced):
                     if !onceSynced { slots[index].disk?.resumePoints = points }
-                case .noteLoading(let isLoading): slots[index].disk?.isLoading = isLoading
+                case .keepCluster(let cluster): keep(cluster, index, node)
                 case .keepReplica(let replica, let incarnation, let isUnsure):
                     if !plan.faultsOfDisk.contains(.forgetsGeneration) { slots[index].disk?.replica = replica }
                     slots[index].disk?.knownIncarnation = incarnation
                     slots[index].disk?.isUnsure = isUnsure
+                    (node.isUnsure, slots[index].number) = (isUnsure, replica.node)
                 case .syncLog: queue.insert(.syncOnce(node: index, life: node.life), at: now + Int64(random.below(6)))
                 case .noteMetersBooked: slots[index].disk?.hasBookedMeters = true
                 case .keepHome: slots[index].disk?.isCopy = false
                 case .log(let severity, let text):
                     node.lines.append(ClusterNode.Line(severity: severity, text: text))
                     note("\(slots[index].number) \(severity): \(text)")
-                    if text.hasSuffix("counts as written now") { noteName(index, node, isRestamped: true) }
                     if text.hasPrefix("every member in reach has what this node wrote") { checkFarewell(index, node) }
                     if text.contains("its name is free") { counts.namesFreed += 1 }
                     if text.contains("a name that is free again") { counts.namesTaken += 1 }
@@ -371,6 +376,13 @@ public final class Cluster {
                 }
             }
         }
+    }
+
+    private func keep(_ cluster: KeptCluster, _ index: Int, _ node: ClusterNode) {
+        node.cluster = cluster
+        slots[index].disk?.cluster = cluster
+        if cluster.isLoading { slots[index].disk?.isWhole = false }
+        checkFormation(index, node)
     }
 
     private func isExpected(_ text: String) -> Bool {
@@ -384,55 +396,42 @@ public final class Cluster {
         // All come back in the end, and then it writes.
         if text.hasPrefix("all generations of node") { return true }
         return isOfPlan || isOfOperator || text.hasPrefix("this node was expelled")
-            || text.hasPrefix("this node was replaced")
+            || text.hasPrefix("this node was replaced") || text.contains("took writes under a name")
     }
 
-    /// A node that came back empty has just begun to take writes, so it must know its past. Unless nobody it met could
-    /// tell, because they had come back empty too or were out of reach: a limit of nodes without a disk, and nothing
-    /// holds from there on.
+    /// A node has just begun to take writes, so no peer of its cluster may know more of its past. One case is allowed: the
+    /// node has lost its disk, says that it is unsure, and only an absent peer knows that its name was used. That peer
+    /// would refuse it later. The operator here starts it again before it has written, and the run goes on.
     private func checkPast(_ index: Int, _ node: ClusterNode) {
         guard node.life > 1 else { return }
-        for other in slots.indices where other != index {
-            // A node that is leaving still hands on what it has.
-            guard let peer = slots[other].node, !peer.isOutside || peer.isHandingOver else { continue }
-            let forgotten = Self.watchedPartitions.contains {
-                peer.versions($0)[node.replica] > node.versions($0)[node.replica]
-            }
-            if !forgotten { continue }
-            let status = node.report.peers.first { $0.replica == peer.replica }
+        let hasLostDisk = slots[index].disk.map { $0.firstLife > 1 || slots[index].lifeSetBack > 0 } ?? true
+        for other in slots.indices where other != index && knowsMore(other, of: node) {
             // The link may be that of a former process of the peer.
-            let isLinked =
-                status?.incoming == "up"
-                && peer.report.peers.contains { $0.replica == node.replica && $0.outgoing == "up" }
-            if isLinked || node.isWhole {
-                fail("node \(slots[index].number) takes writes, and \(slots[other].number) knows more of its past")
-            } else {
-                note("nobody could tell node \(slots[index].number) of its past: the run ends here")
-                isAbandoned = true
+            let isLinked = slots[other].node.map { peer in
+                node.report.peers.contains { $0.replica == peer.replica && $0.incoming == "up" }
+                    && peer.report.peers.contains { $0.replica == node.replica && $0.outgoing == "up" }
             }
+            guard node.isUnsure, hasLostDisk, !node.isWhole, isLinked != true else {
+                return fail(
+                    "node \(slots[index].number) takes writes, and \(slots[other].number) knows more of its past")
+            }
+            note("only \(slots[other].number) knows that \(node.replica) was used")
+            counts.namesReused += 1
+            crash(index, returns: true)
+            return wipe(index)
         }
-        checkDisks(index, node)
-        if isAbandoned { counts.abandoned += 1 }
     }
 
-    /// The same of who is not running, and whose disk knows more. To know of them is the member table there: a node whose
-    /// disk has always been its own has to ask them, or to take another name.
-    private func checkDisks(_ index: Int, _ node: ClusterNode) {
-        let beganEmpty = slots[index].disk.map { $0.firstLife > 1 } ?? true
-        let known = node.report.peers.filter { $0.membership == "member" || $0.membership == "joining" }
-        for other in slots.indices where other != index && slots[other].node == nil {
-            guard let disk = slots[other].disk, let has = disk.batches.last?.versions ?? disk.synced else { continue }
-            for (position, partition) in Self.watchedPartitions.enumerated()
-            where has[position][node.replica] > node.versions(partition)[node.replica] {
-                let isMember = known.contains { $0.replica.node == slots[other].number }
-                if !beganEmpty, isMember, !disk.isCut {
-                    fail("node \(slots[index].number) takes writes, and \(slots[other].number)'s disk knows more of it")
-                    return
-                }
-                note("only a disk could tell node \(slots[index].number) of its past: the run ends here")
-                isAbandoned = true
-            }
+    private func knowsMore(_ other: Int, of node: ClusterNode) -> Bool {
+        var theirs: [Versions] = []
+        if let peer = slots[other].node {
+            // A node that is leaving still hands on what it has.
+            guard peer.cluster.id == node.cluster.id, !peer.isOutside || peer.isHandingOver else { return false }
+            theirs = Self.watchedPartitions.map(peer.versions)
+        } else if let disk = slots[other].disk, disk.cluster.id == node.cluster.id {
+            theirs = (disk.isCut ? nil : disk.batches.last?.versions) ?? disk.synced ?? []
         }
+        return zip(theirs, Self.watchedPartitions).contains { $0[node.replica] > node.versions($1)[node.replica] }
     }
 
     /// Adds up what a process has counted.

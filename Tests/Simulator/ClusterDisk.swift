@@ -55,7 +55,7 @@ struct ClusterDisk {
     var members: [UInt8] = []
     var resumePoints: [HandshakeFacts.ResumePoint] = []
     var isUnsure = false
-    var isLoading = false
+    var cluster = KeptCluster()
     var hasBookedMeters = true
     var knownIncarnation: UInt128?
     var leaseMilliseconds: Int64 = 0

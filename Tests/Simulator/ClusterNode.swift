@@ -62,12 +62,11 @@ final class ClusterNode {
     var isGivenUp = false
     /// Asked to leave, and not gone before all it has is with somebody else.
     var isHandingOver: Bool { core.node.writeGate?.text.hasPrefix("READONLY this node leaves") == true }
-    /// Others refuse it for what was written where they could not be reached: the operator has to start it empty.
-    enum LastingRefusal { case forItsName, forItsCluster }
-    var isRefused: LastingRefusal?
-    /// Of these, how many got other stamps before anybody had seen them.
-    var framesRestamped = 0
-    var wasListening = false
+    /// A member refuses it for its name: the operator has to start it empty.
+    var isRefused = false
+    /// What it has last given to be kept.
+    var cluster: KeptCluster
+    var isUnsure: Bool
     /// The name it was last seen under.
     var formerReplica: Replica
     /// Of its own frames, how many have been looked at.
@@ -81,12 +80,13 @@ final class ClusterNode {
     var isWhole = false
 
     convenience init(
-        settings: ReplicationSettings, life: Int, windowBytes: Int, hasQuotas: Bool = false, random: inout SeededRandom
+        settings: ReplicationSettings, life: Int, windowBytes: Int, hasQuotas: Bool = false,
+        recovered: RecoveredPast = RecoveredPast(), random: inout SeededRandom
     ) {
         let core = SimNode(
             replica: settings.replica, counted: [settings.replica], seed: random.next(), windowBytes: windowBytes,
             hasQuotas: hasQuotas)
-        self.init(settings: settings, life: life, core: core, recovered: RecoveredPast(), random: &random)
+        self.init(settings: settings, life: life, core: core, recovered: recovered, random: &random)
     }
 
     init(
@@ -95,7 +95,8 @@ final class ClusterNode {
         self.settings = settings
         self.life = life
         self.core = core
-        formerReplica = settings.replica
+        formerReplica = core.node.replica
+        (cluster, isUnsure) = (recovered.cluster, recovered.isUnsure)
         replicator = Replicator(
             node: core.node, lending: PlainLending(), settings: settings,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
@@ -105,6 +106,8 @@ final class ClusterNode {
     deinit { for link in links { Self.release(link) } }
 
     var replica: Replica { core.node.replica }
+    /// It has all data of its cluster.
+    var isComplete: Bool { cluster.id != nil && !cluster.isLoading }
     var takesWrites: Bool { core.node.writeGate == nil && !core.node.isLoading }
 
     func addLink(connection: Int, end: Int) -> Int {

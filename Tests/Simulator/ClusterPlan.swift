@@ -39,8 +39,10 @@ public struct ClusterPlan: Sendable {
         case names
         /// Directories are copied, and nodes set back to such a copy.
         case copies
-        /// Some begin without peers and count by themselves, until the operator tells them of the others.
+        /// One node begins without peers and takes writes, and empty nodes join it later.
         case alone
+        /// Nodes without --node-id start at different times, crash and join. The operator never has to step in.
+        case founding
         /// Logs, snapshots, and all that else can go wrong.
         case diskEverything
         /// Three nodes and no faults. One link is much slower than the others, so removes overtake the writes that they remove.
@@ -72,11 +74,11 @@ public struct ClusterPlan: Sendable {
     public var bigValues = false
     /// More than the window holds is written at once, now and then.
     public var overruns = true
-    /// Some write before they meet the others.
+    /// Some are cut off from the others at first.
     public var startsApart = false
-    /// Some are told of nobody at first, and nobody of them.
-    public var startsAlone = false
-    /// Words are added to texts. Who joins with a text of its own writes it over the cluster's, so all begin together.
+    /// No node has a --node-id.
+    public var assignsNodeIDs = false
+    /// Words are added to texts.
     public var appends = false
     /// Values are replaced and deleted that no other write makes, and none of them may come back. Not where a crash can
     /// take a remove with it.
@@ -103,7 +105,7 @@ public struct ClusterPlan: Sendable {
 
     public init(_ profile: Profile, nodes: Int) {
         self.profile = profile
-        self.nodes = profile == .unequalDelays ? 3 : nodes
+        self.nodes = profile == .unequalDelays ? 3 : profile == .alone ? 1 : nodes
         timing = Self.quickTiming
         switch profile {
         case .calm: faults = [(.slowDown, 1)]
@@ -145,8 +147,12 @@ public struct ClusterPlan: Sendable {
         case .alone:
             durablePercent = 100
             walkMilliseconds = 700
-            startsAlone = true
-            faults = [(.introduce, 3), (.restart, 2), (.crash, 1), (.reset, 1)]
+            appends = true
+            disturbMilliseconds = 600
+            faults = [(.join, 2), (.restart, 2), (.crash, 1), (.powerLoss, 1), (.reset, 1)]
+        case .founding:
+            (durablePercent, assignsNodeIDs, startsApart) = (40, true, true)
+            faults = [(.crash, 3), (.powerLoss, 3), (.join, 3), (.restart, 1), (.cut, 2), (.isolate, 1), (.reset, 1)]
         case .names:
             durablePercent = 60
             milliseconds = 90_000
@@ -238,8 +244,6 @@ public enum ClusterFault: Sendable {
     /// A node joins, and does not reach one of the members for seconds.
     case joinPartly
     case leave
-    /// The operator tells a node that is alone of another, or another of it.
-    case introduce
     case expel
     /// A wall clock steps by up to three seconds.
     case step

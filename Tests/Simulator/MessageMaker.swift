@@ -49,6 +49,25 @@ public struct MessageMaker {
             address: try address(), clientPort: UInt16(truncatingIfNeeded: number()))
     }
 
+    mutating func standing() -> HandshakeStanding {
+        var standing = HandshakeStanding(clusterID: ClusterID(rawValue: wide()), horizon: stamp())
+        (standing.isUnsure, standing.isJoining, standing.hasAssignedID) = (flag(), flag(), flag())
+        standing.companions = list { $0.wide() }
+        return standing
+    }
+
+    mutating func introduction() throws -> Introduction {
+        let phase = Introduction.Phase(rawValue: UInt8(random.below(5))) ?? .waiting
+        var introduction = Introduction(
+            try identity(), phase, clusterID: phase == .waiting ? nil : ClusterID(&random), ticket: number(),
+            nodeID: flag() ? nil : replica().node)
+        introduction.wantedNodeID = flag() ? nil : replica().node
+        introduction.peers = [try address()]
+        let claims: [NodeIDHolder.Claim] = [.promised, .former, .member(try address())]
+        introduction.holders = claims.map { NodeIDHolder(replica().node, name: text(), $0) }
+        return introduction
+    }
+
     mutating func report() -> PeerReport {
         PeerReport(
             replica(), incarnation: number(), health: PeerHealth.allCases[random.below(3)],
@@ -117,11 +136,11 @@ public struct MessageMaker {
         let request = number()
         let partition = random.below(256)
         let hello = Hello(
-            lowestProtocol: UInt8(random.below(4)), highestProtocol: UInt8(4 + random.below(4)),
-            identity: try identity(), nonce: wide(), horizon: stamp(), isUnsure: flag(), companions: [1, .max])
+            lowestProtocol: UInt8(random.below(4)), highestProtocol: Handshake.lowestProtocol + UInt8(random.below(4)),
+            identity: try identity(), nonce: wide(), standing: standing())
         let challenge = Challenge(
-            protocolVersion: UInt8(random.below(4)), identity: try identity(), horizon: stamp(),
-            isUnsure: flag(), knowsDialler: flag(), companions: [2])
+            protocolVersion: Handshake.lowestProtocol + UInt8(random.below(4)), identity: try identity(),
+            standing: standing())
         let proof = LinkProof(place: LinkPlace(name: text(), socket: text()), code: bytes())
         let refusal = Refusal(RefusalCode.allCases[random.below(RefusalCode.allCases.count)], text())
         let entries = [try entry(), try entry()]
@@ -140,6 +159,7 @@ public struct MessageMaker {
                 case .entrance: .entrance(Entrance(host: "h", port: UInt16(random.below(9)), tlsPort: 1))
                 case .quotas: .quotas(list { $0.quotaMessage() })
                 case .consent: .consent
+                case .introduction: .introduction(try introduction())
                 case .greeting: .greeting(version: UInt8(random.below(4)), nonce: wide())
                 case .proof: .proof(proof)
                 case .welcome: .welcome(resume: flag() ? nil : request)

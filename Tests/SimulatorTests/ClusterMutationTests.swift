@@ -29,7 +29,7 @@
                 replication: .fenceBeforeFrames),
             Rule(name: "a heartbeat waits for holes", profile: .slow, replication: .heartbeatInSpiteOfHoles),
             Rule(name: "heartbeats come in band", profile: .slow, replication: .heartbeatOutOfBand),
-            Rule(name: "the past comes before writes", profile: .crashes, replication: .noGate),
+            Rule(name: "the past comes before writes", profile: .disks, replication: .noGate),
             Rule(name: "a frame follows the one before", profile: .partitions, replication: .ignoresPrevious),
             Rule(name: "who cannot be reached is counted", profile: .partitions, replication: .countsReachableOnly),
             Rule(name: "history is forgotten at the lowest announced cut", profile: .flaky, merge: .settlesAtOwnCut),
@@ -40,7 +40,6 @@
                 name: "stamps are reserved by the partitions' clocks", profile: .diskEverything,
                 disk: .leasesByWallClock),
             Rule(name: "no position of the window is used twice", profile: .disks, disk: .reusesPositions),
-            Rule(name: "the member table is kept", profile: .disks, disk: .forgetsMembers),
             Rule(
                 name: "the log stays until a snapshot's end is durable", profile: .snapshots, disk: .dropsLogEarly),
             Rule(

@@ -24,8 +24,6 @@ private func environment(_ name: String) -> UInt64? {
         return plan
     }
 
-    /// A run ends unjudged when a node has lost its past and no node in reach can tell it. Each profile has to reach a
-    /// verdict on `seeds` clusters, so a new seed replaces such a run.
     @Test("Clusters agree in spite of everything", arguments: ClusterPlan.Profile.allCases)
     func agreement(profile: ClusterPlan.Profile) {
         if let wanted = getenv("A2_SIM_PROFILE"), String(cString: wanted) != "\(profile)" { return }
@@ -35,25 +33,15 @@ private func environment(_ name: String) -> UInt64? {
         let wanted = Int(Self.seeds)
         // About one seed in five takes a freed name, and each change of the protocol picks other seeds.
         let needsName = profile == .names && wanted > 5
-        while runs - counts.abandoned < wanted || needsName && counts.namesTaken == 0, runs < 2 * wanted + 40 {
+        while runs < wanted || needsName && counts.namesTaken == 0, runs < 2 * wanted + 40 {
             let cluster = run(profile, seed: UInt64(runs))
             if !cluster.failures.isEmpty, getenv("A2_SIM_GOES_ON") == nil { return }
             counts += cluster.counts
             runs += 1
         }
-        print("\(profile): \(runs) clusters, \(counts.abandoned) unjudged")
+        print("\(profile): \(runs) clusters, \(counts.namesReused) names used again")
         if getenv("A2_SIM_COUNTS") != nil { print(profile, counts) }
-        #expect(counts.abandoned * 100 <= runs * Self.unjudgedPercentMax(profile), "of \(runs) runs")
         if needsName { #expect(counts.namesFreed > 0 && counts.namesTaken > 0) }
-    }
-
-    /// The sample is small, so this catches only a large change. `SoakTests` has a tighter bound.
-    private static func unjudgedPercentMax(_ profile: ClusterPlan.Profile) -> Int {
-        switch profile {
-        case .calm, .flaky, .slow, .flips, .unequalDelays: 0
-        case .names: 60
-        default: 40
-        }
     }
 
     private func run(_ profile: ClusterPlan.Profile, seed: UInt64) -> Cluster {

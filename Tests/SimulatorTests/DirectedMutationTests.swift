@@ -11,25 +11,6 @@
     @testable import Simulator
 
     @Suite struct DirectedMutationTests {
-        @Test("A node that comes from alone listens first", arguments: [true, false])
-        func newcomer(hasRule: Bool) {
-            let scenario = Scenario([[1], [0], []], .disks) { if !hasRule { $0.faultsOfReplication = .speaksAtOnce } }
-            scenario.pass(1500)
-            scenario.runUntilTaken(2, "SET counted 5")
-            // Until the slowest disk has it.
-            scenario.pass(6000)
-            scenario.crash(2)
-            // With a member away the increment does not settle: only a writer that has seen it removes it.
-            scenario.crash(1)
-            scenario.runUntilTaken(0, "INCRBY counted 6")
-            scenario.cluster.start(2, seeds: [0])
-            scenario.pass(3000)
-            scenario.cluster.start(1, seeds: [0])
-            let failures = scenario.rest()
-            #expect((scenario.shown("counted") == ["'5'"]) == hasRule)
-            if hasRule { #expect(failures == []) }
-        }
-
         @Test("A joiner is counted by a member that has not met it", arguments: [true, false])
         func joiner(hasRule: Bool) {
             let scenario = Scenario([[1], [0]]) { if !hasRule { $0.faultsOfReplication = .countsMetOnly } }
@@ -44,6 +25,18 @@
             let partition = scenario.node(1).core.partition(Slots.partition("{a}"))
             let (cut, write) = (partition.pointee.announcedCut, partition.pointee.latestOwnStamp)
             #expect((cut < write) == hasRule)
+        }
+
+        @Test("The member table is kept, so a node without --peer asks for its past", arguments: [true, false])
+        func memberTable(hasRule: Bool) {
+            let scenario = Scenario([[1], [0]], .disks) { if !hasRule { $0.faultsOfDisk = .forgetsMembers } }
+            scenario.runUntilTaken(0, "SET counted 1")
+            scenario.pass(1500)
+            scenario.crash(0)
+            scenario.cluster.slots[0].disk?.isWhole = false
+            scenario.cluster.start(0, seeds: [])
+            #expect(scenario.node(0).takesWrites != hasRule)
+            if hasRule { #expect(scenario.rest() == []) }
         }
 
         @Test("The next generation is kept before it writes", arguments: [true, false])

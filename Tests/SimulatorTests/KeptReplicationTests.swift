@@ -19,7 +19,9 @@ import Testing
             HandshakeFacts.ResumePoint(Replica(node: 4, generation: 0), incarnation: .max - 5, position: 1 << 60),
             HandshakeFacts.ResumePoint(Replica(node: 255, generation: 3), incarnation: 1, position: 0),
         ], places: [LogPlace(window: 8, log: 0), LogPlace(window: 1 << 50, log: 1 << 40)], isUnsure: true,
-        isLoading: true, incarnation: 78, home: 79)
+        cluster: KeptCluster(
+            id: ClusterID(rawValue: 5), isLoading: true, promises: [.init(9, name: "nine", .promised)]),
+        incarnation: 78, home: 79)
 
     @Test("It reads back, and so does a table of many messages")
     func roundTrip() {

@@ -48,13 +48,14 @@ import Testing
         #expect(answers(scenario, 8000).last == .bulk([49]))
     }
 
-    @Test("Where no peer can be reached it serves what it has after a while")
+    @Test("Where no peer can be reached it goes on saying so, and logs the address every ten seconds")
     func alone() {
         let scenario = Scenario.mesh(2)
         for index in 0..<2 { scenario.crash(index) }
         scenario.cluster.start(0, seeds: [1])
-        let patience = scenario.node(0).settings.timing.ownPastMilliseconds
-        #expect(answers(scenario, patience * 9 / 10) == [loading])
-        #expect(answers(scenario, patience / 2).last == .null)
+        scenario.pass(35_000)
+        #expect(answers(scenario, 10) == [loading] && scenario.run(0, "A2.READY") == loading)
+        #expect(
+            scenario.node(0).lines.count { $0.text.contains("n2:16379. Start them, or run 'a2 cluster init'") } == 4)
     }
 }

@@ -25,7 +25,7 @@ import Testing
             let cluster = Cluster(seed: seed, plan: plan)
             cluster.workload.types = seed % 2 == 0 ? .setsAndHashes : .listsAndSortedSets
             cluster.run()
-            if cluster.failures.isEmpty, !cluster.isAbandoned { try cluster.checkUndo(momentsPerDisk: 10, &undone) }
+            if cluster.failures.isEmpty { try cluster.checkUndo(momentsPerDisk: 10, &undone) }
             #expect(cluster.failures.isEmpty, "seed \(seed)")
             run += cluster.counts
         }

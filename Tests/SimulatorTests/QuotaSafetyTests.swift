@@ -35,7 +35,7 @@ import Testing
                 world.make("\(kind) \(limit) \(window) \(kind == "bucket" ? limit : 0)", pause: 0)
             }
         }
-        for step in 0..<600 where world.violations.isEmpty && cluster.failures.isEmpty && !cluster.isAbandoned {
+        for step in 0..<600 where world.violations.isEmpty && cluster.failures.isEmpty {
             world.pass(50)
             let running = cluster.slots.indices.filter { cluster.slots[$0].node != nil }
             if running.isEmpty { continue }

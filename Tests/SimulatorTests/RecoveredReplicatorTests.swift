@@ -22,40 +22,31 @@ import Testing
         return RecoveredPast(members: table.entries)
     }
 
-    @Test("Who comes back from its disk has its cluster before it has met anybody, and is merged with no other")
-    func cluster() throws {
-        let desk = try Desk(recovered: try Self.past(of: Desk()))
-        let horizon = try desk.heard(desk.linkFrom()) { message in
-            if case .challenge(let challenge) = message { challenge.horizon } else { nil }
-        }
-        #expect(horizon.count == 1 && horizon.allSatisfy { $0.unixMilliseconds >= desk.now - 1 })
-
-        let other = try Desk(recovered: try Self.past(of: Desk()))
-        other.replicator.dialled(target: try other.takeDial(), link: 50, other.moment)
-        other.say(other.challenge(horizon: Stamp(tick: 1 << 40, replica: other.peer.replica)), 50)
-        other.turn()
-        #expect(other.lines.contains { $0.contains("belong to two clusters") })
-    }
-
     @Test(
         "Who ended before it had all that its peers had says so, and not that there are no keys",
         arguments: [true, false])
     func endedWhileLoading(_ wasLoading: Bool) throws {
-        let past = RecoveredPast(members: try Self.past(of: Desk()).members, wasLoading: wasLoading)
+        let members = try Self.past(of: Desk()).members
+        let past = RecoveredPast(members: members, cluster: KeptCluster(isLoading: wasLoading))
         let desk = try Desk(recovered: past, writing: ["SET some thing"], seeds: [])
         let core = desk.node.core
+        desk.pass(60_000)
         #expect(core.node.isLoading == wasLoading)
-        #expect(desk.loading == (wasLoading ? [true] : []))
         guard wasLoading else { return }
-        #expect(
-            core.run(["GET", "other"].map { Array($0.utf8) }) == .error(CommandError.loading.text))
-        // Nobody is there.
-        desk.pass(desk.node.settings.timing.ownPastMilliseconds)
-        #expect(!core.node.isLoading)
-        #expect(desk.loading == [true], "the disk does not have it yet")
+        #expect(core.run(["GET", "other"].map { Array($0.utf8) }) == .error(CommandError.loading.text))
+        for target in desk.dials { desk.replicator.dialFailed(target: target, reason: "away", desk.moment) }
+        let from = try desk.linkFrom()
+        desk.say(.versions(VersionsReport(applied: [], partitions: [])), from)
+        for _ in 0..<3 {
+            desk.pass(3000)
+            desk.say(.members([]), from)
+        }
+        desk.say(.refuse(Refusal(.busy, "")), from)
+        desk.pass(10)
+        #expect(core.node.isLoading && desk.loading.isEmpty, "the disk does not have it yet")
         core.node.window.log?.noteDurable(upTo: core.node.window.end)
         desk.pass(10)
-        #expect(desk.loading == [true, false])
+        #expect(!core.node.isLoading && desk.loading == [false])
     }
 
     @Test("Who comes back to find that all the others it knew have gone takes writes at once")
@@ -287,7 +278,7 @@ import Testing
         desk.pass(desk.node.settings.timing.ownPastMilliseconds + 100)
         #expect(desk.node.core.node.writeGate == nil)
         let said = try desk.heard(desk.dialled()) { message in
-            if case .hello(let hello) = message { hello.isUnsure } else { nil }
+            if case .hello(let hello) = message { hello.standing.isUnsure } else { nil }
         }
         #expect(said == [true])
         #expect(desk.names.isEmpty)
@@ -298,50 +289,5 @@ import Testing
         _ = try sure.becomeWritable()
         #expect(sure.node.core.node.writeGate == nil)
         #expect(sure.names.map(\.isUnsure) == [false])
-    }
-
-    @Test("Who listens to a cluster of which nobody is left speaks again")
-    func nobodyLeft() throws {
-        let desk = try Desk(recovered: RecoveredPast(), writing: ["SET k v"])
-        _ = try desk.linkTo(horizon: Stamp(tick: 1 << 41, replica: desk.peer.replica))
-        desk.pass(100)
-        #expect(desk.replicator.isListening)
-        desk.replicator.request(.expel(node: desk.peer.replica.node, isForced: false), desk.moment)
-        desk.turn()
-        #expect(!desk.replicator.isListening)
-    }
-
-    @Test("Until the disk has what was renamed, nobody is shown it, and the disk does not remember that we have met")
-    func renamed() throws {
-        let desk = try Desk(recovered: RecoveredPast(), writing: ["SET k v"])
-        let partition = Array("k".utf8).withView { Slots.partition(of: $0) }
-        desk.node.core.drainWindow()
-        desk.node.core.node.window.log?.noteDurable(upTo: desk.node.core.drainedPosition)
-        desk.turn()
-        desk.hasKeptMembers = false
-        let before = desk.node.versions(partition)
-        let link = try desk.linkTo(horizon: Stamp(tick: 1 << 41, replica: desk.peer.replica))
-        #expect(!before.covers(desk.node.versions(partition)[desk.node.replica]), "nothing was renamed")
-        var body = ByteBuffer()
-        StateRequest(versions: Versions(), fences: Versions(), isEmpty: true).encode(to: &body)
-        desk.say(.stateRequest(request: 1, partition: partition, body: body.view), link)
-        for _ in 0..<4 { desk.pass(300) }
-        func states() throws -> Int {
-            try desk.heard(link) { message in
-                if case .state = message { 1 } else { nil }
-            }.count
-        }
-        #expect(try states() == 0)
-        #expect(!desk.hasKeptMembers)
-        // It listens first: what the cluster has is nothing.
-        let from = try desk.linkFrom(horizon: Stamp(tick: 1 << 41, replica: desk.peer.replica))
-        desk.say(.versions(VersionsReport(applied: [], partitions: [])), from)
-        desk.pass(1)
-        #expect(try states() == 0)
-        desk.node.core.drainWindow()
-        desk.node.core.node.window.log?.noteDurable(upTo: desk.node.core.drainedPosition)
-        desk.pass(1)
-        #expect(try states() > 0)
-        #expect(desk.hasKeptMembers)
     }
 }

@@ -15,83 +15,17 @@
     @testable import Simulator
 
     @Suite struct RegressionTests {
-        // MARK: Newcomers
-
-        @Test("Of two newcomers that listen to each other, one speaks first", arguments: [true, false])
-        func twoListeners(hasFix: Bool) throws {
-            let (desk, from) = try listeningNewcomer(without: hasFix ? [] : .waitsForListeningPeers)
-            var heartbeat = Heartbeat(unixMilliseconds: desk.now)
-            heartbeat.counted = [desk.node.replica, desk.peer.replica]
-            heartbeat.isListening = true
-            desk.say(.heartbeat(heartbeat), from)
-            desk.turn()
-            #expect(desk.replicator.isListening != hasFix)
-        }
-
-        @Test("A newcomer goes on listening when the first member has no data either", arguments: [true, false])
-        func emptyMember(hasFix: Bool) throws {
-            let (desk, from) = try listeningNewcomer(without: hasFix ? [] : .trustsEmptyMember)
-            desk.say(.members(table(desk.peer, try third())), from)
-            desk.say(.versions(VersionsReport(applied: [], partitions: [])), from)
-            desk.turn()
-            #expect(desk.replicator.isListening == hasFix)
-        }
-
-        @Test(
-            "A node that took writes without having heard its peers listens when it meets them again",
-            arguments: [true, false], [true, false])
-        func silentMeeting(hasFix: Bool, hadFormerRun: Bool) throws {
-            let desk = try afterSilentMeeting(without: hasFix ? [] : .countsSilentMeeting, hadFormerRun: hadFormerRun)
-            #expect(desk.node.core.run(["SET", "k", "v"].map { Array($0.utf8) }) == .ok)
-            _ = try desk.linkFrom(horizon: desk.now(minus: 0))
-            #expect(desk.replicator.isListening == hasFix)
-        }
-
-        // MARK: Two clusters never become one
-
-        @Test("A node that has heard nothing of its cluster joins no other", arguments: [true, false])
-        func countedButUnheard(hasFix: Bool) throws {
-            let desk = try afterSilentMeeting(without: hasFix ? [] : .joinsSecondCluster, hadFormerRun: false)
-            let link = try desk.linkFrom(try third(), horizon: desk.now(minus: 0))
-            #expect(try refusals(desk, link) == (hasFix ? [.otherHistory] : []))
-        }
-
-        @Test(
-            "A node that stopped before its disk had a member table joins no other cluster", arguments: [true, false])
-        func stoppedBeforeMemberTable(hasFix: Bool) throws {
-            let peer = try Desk().peer
-            let point = HandshakeFacts.ResumePoint(peer.replica, incarnation: peer.incarnation, position: 1)
-            let desk = try Desk(recovered: RecoveredPast(resumePoints: [point]))
-            desk.replicator.acquaintance = Acquaintance(.sharedData)
-            if !hasFix { desk.replicator.leaveOut(.joinsSecondCluster) }
-            let link = try desk.linkFrom(try third(), horizon: desk.now(minus: 0))
-            #expect(try refusals(desk, link) == (hasFix ? [.otherHistory] : []))
-        }
-
-        @Test("A node joins no other cluster after a peer has relied on its versions", arguments: [true, false])
-        func reliedOn(hasFix: Bool) throws {
-            let desk = try Desk()
-            if !hasFix { desk.replicator.leaveOut(.ignoresAskingPeer) }
-            desk.say(.versionsRequest, try desk.linkTo())
-            // A dialler that has a cluster lets in only a node without a horizon.
-            let link = try desk.linkFrom(try third(), horizon: desk.now(minus: 0))
-            let horizons = try desk.heard(link) { message in
-                if case .challenge(let challenge) = message { challenge.horizon } else { nil }
-            }
-            #expect(horizons.map(\.isZero) == [!hasFix])
-        }
-
         // MARK: Handshakes
 
-        @Test("A newcomer does not name the members of an old table as its companions", arguments: [true, false])
+        @Test("A joiner does not name the members of an old table as its companions", arguments: [true, false])
         func oldMemberTable(hasFix: Bool) throws {
             let desk = try Desk()
             if !hasFix { desk.replicator.leaveOut(.namesUnheardMembers) }
-            // The cluster may have expelled node 3 since, and would refuse a newcomer that names it.
+            // The cluster may have expelled node 3 since, and would refuse a joiner that names it.
             let expelled = try third()
             desk.say(.members(table(desk.peer, expelled)), try desk.linkFrom())
             let companions = try desk.heard(desk.dialled()) { message in
-                if case .hello(let hello) = message { hello.companions } else { nil }
+                if case .hello(let hello) = message { hello.standing.companions } else { nil }
             }
             #expect(companions.map { $0.contains(expelled.incarnation) } == [!hasFix])
         }
@@ -104,7 +38,7 @@
             let late = desk.accept()
             let hello = Hello(
                 lowestProtocol: Handshake.lowestProtocol, highestProtocol: Handshake.highestProtocol,
-                identity: desk.peer, nonce: 1, horizon: .zero)
+                identity: desk.peer, nonce: 1, standing: HandshakeStanding(clusterID: Desk.clusterID))
             desk.say(.hello(hello), late)
             var successor = desk.peer
             successor.incarnation = 0x5555 << 100
@@ -141,17 +75,14 @@
 
         @Test("A replay brings back no expired value that a lone node had freed", arguments: [true, false])
         func freedValue(hasFix: Bool) {
-            let scenario = Scenario([[], []], .disks) { if !hasFix { $0.mergeFaults = .replaysFreedValues } }
-            scenario.runUntilTaken(1, "SET {a}k kept")
-            scenario.pass(100)
-            scenario.runUntilTaken(0, "SET {a}k expires PX 50")
+            let scenario = Scenario([[]], .disks) { if !hasFix { $0.mergeFaults = .replaysFreedValues } }
+            for command in ["SADD {a}k old", "PEXPIRE {a}k 50"] { scenario.runUntilTaken(0, command) }
             scenario.pass(1000)
             scenario.cluster.maintain(0, scenario.node(0), Slots.partition("{a}"))
-            scenario.restart(1, seeds: [0])
-            scenario.pass(3000)
-            #expect(scenario.run(0, "GET {a}k") == .bulk(Array("kept".utf8)))
+            scenario.cluster.start(1, seeds: [0])
+            scenario.runUntilTaken(1, "SET {a}other v")
             scenario.restart(0, seeds: [1])
-            #expect((scenario.shown("{a}k") == ["'kept'"]) == hasFix)
+            #expect((scenario.node(0).core.partition(Slots.partition("{a}")).pointee.count(database: 0) == 0) == hasFix)
         }
 
         @Test("A replayed DEL holds although its generation began during the snapshot", arguments: [true, false])
@@ -228,38 +159,6 @@
         private func tableOfPair() throws -> [MemberEntry] {
             let desk = try Desk()
             return table(desk.node.settings.identity, desk.peer)
-        }
-
-        private func refusals(_ desk: Desk, _ link: Int) throws -> [RefusalCode] {
-            try desk.heard(link) { message in
-                if case .refuse(let refusal) = message { refusal.code } else { nil }
-            }
-        }
-
-        /// A node with data of its own that a cluster has just let in, and the link on which its peer speaks.
-        private func listeningNewcomer(without fix: ReplicatorFaults) throws -> (desk: Desk, from: Int) {
-            let desk = try Desk(recovered: RecoveredPast(), writing: ["SET k v"])
-            desk.replicator.leaveOut(fix)
-            _ = try desk.linkTo(horizon: desk.now(minus: 0))
-            let from = try desk.linkFrom(horizon: desk.now(minus: 0))
-            try #require(desk.replicator.isListening)
-            return (desk, from)
-        }
-
-        /// A node without a disk whose peer linked and told no versions. It has given up waiting, and takes writes.
-        private func afterSilentMeeting(without fix: ReplicatorFaults, hadFormerRun: Bool) throws -> Desk {
-            let desk = try Desk()
-            desk.replicator.leaveOut(fix)
-            let from = try desk.linkFrom(horizon: desk.now(minus: 0))
-            if hadFormerRun {
-                var former = desk.node.settings.identity
-                former.incarnation = 0x1111 << 100
-                desk.say(.members(table(former, desk.node.settings.identity)), from)
-            }
-            for _ in 0..<2 { desk.pass(desk.node.settings.timing.ownPastMilliseconds) }
-            let expected = hadFormerRun ? "goes on as" : "takes writes alone"
-            try #require(desk.node.takesWrites && desk.lines.contains { $0.contains(expected) }, "\(desk.lines)")
-            return desk
         }
 
         /// Whether the node continues its stream at the position that its peer names.

@@ -210,57 +210,19 @@ import Testing
     func joiner() {
         let scenario = Scenario([[1, 2]])
         scenario.pass(6000)
-        #expect(scenario.run(0, "INCR {a}x") == .integer(1))
         scenario.cluster.start(1, seeds: [])
-        scenario.pass(4000)
+        scenario.runUntilTaken(0, "INCR {a}x")
         // Told of nobody but the first: all must come to know each other.
         scenario.cluster.start(2, seeds: [0])
         scenario.cluster.start(3, seeds: [2])
         scenario.pass(4000)
         for index in 0..<4 {
-            // The first had nobody to ask at its start, and writes under another name than it had then.
             let peers = scenario.report(index).peers.filter { $0.membership != "left" }
             #expect(peers.count == 3)
             #expect(peers.allSatisfy { $0.outgoing == "up" && $0.incoming == "up" && $0.membership == "member" })
         }
         #expect(scenario.rest() == [])
         #expect(scenario.shown("{a}x") == ["'1'"])
-    }
-
-    @Test("Nodes that wrote before they met keep what both wrote")
-    func strangers() {
-        let scenario = Scenario([[1], [0]])
-        scenario.part(0, 1)
-        scenario.pass(4000)
-        for index in 0..<2 {
-            #expect(scenario.run(index, "INCRBY {a}x 3") == .integer(3))
-            scenario.run(index, "SET {a}c\(index) v")
-        }
-        scenario.join(0, 1)
-        #expect(scenario.rest() == [])
-        #expect(scenario.shown("{a}x") == ["'6'"])
-        #expect(scenario.shown("{a}c0") == ["'v'"])
-        #expect(scenario.shown("{a}c1") == ["'v'"])
-    }
-
-    @Test("Who wrote alone and meets a newcomer first is news to the newcomer's whole cluster")
-    func metNewcomer() {
-        let scenario = Scenario([[1], [0], [0, 3]])
-        for other in [0, 1, 3] { scenario.part(2, other) }
-        scenario.pass(4000)
-        scenario.run(2, "INCRBY {a}x 3")
-        scenario.run(0, "INCRBY {a}x 5")
-        // The cut of the others moves past what was written alone.
-        scenario.pass(3000)
-        scenario.cluster.start(3, seeds: [0, 1])
-        scenario.pass(200)
-        scenario.join(2, 3)
-        // A dial that times out, and the longest pause before the next.
-        scenario.pass(3000)
-        #expect(scenario.node(2).lines.contains { $0.text.contains("counts as written now") })
-        for other in [0, 1] { scenario.join(2, other) }
-        #expect(scenario.rest() == [])
-        #expect(scenario.shown("{a}x") == ["'8'"])
     }
 
     @Test("After days apart both sides' writes are there")

@@ -3,14 +3,17 @@ import Base
 import CRDT
 import Commands
 import Engine
+import RESP
 import Replication
 import Testing
 
 @testable import Core
 @testable import Simulator
 
-/// A node with one seed, and a scripted peer at that seed's address.
+/// A member of a cluster with one seed, and a scripted peer at that seed's address.
 final class Desk {
+    static let clusterID = ClusterID(rawValue: 0xC1)
+
     let node: ClusterNode
     var now: Int64 = 1_750_000_000_000
     var monotonic: Int64 = 1000
@@ -42,14 +45,16 @@ final class Desk {
         peer = PeerIdentity(
             cluster: "c", replica: Replica(node: 2, generation: 0), incarnation: 22, name: "two", region: "",
             address: seed)
-        if let recovered {
+        var past = recovered ?? RecoveredPast()
+        past.cluster.id = Self.clusterID
+        if recovered != nil {
             let core = SimNode(
                 replica: settings.replica, counted: [settings.replica], seed: 7, windowBytes: 1 << 16, keepsLog: true)
             core.setClock(now)
             for command in commands { _ = core.run(command.split(separator: " ").map { Array($0.utf8) }) }
-            node = ClusterNode(settings: settings, life: 1, core: core, recovered: recovered, random: &random)
+            node = ClusterNode(settings: settings, life: 1, core: core, recovered: past, random: &random)
         } else {
-            node = ClusterNode(settings: settings, life: 1, windowBytes: 1 << 16, random: &random)
+            node = ClusterNode(settings: settings, life: 1, windowBytes: 1 << 16, recovered: past, random: &random)
         }
         if let gate { node.core.node.writeGate = gate }
         node.replicator.start(moment)
@@ -77,7 +82,7 @@ final class Desk {
                 case .keepReplica(let replica, _, let isUnsure): names.append((replica, isUnsure))
                 case .keepHome: isAtHome = true
                 case .syncLog, .noteMetersBooked: break
-                case .noteLoading(let isLoading): loading.append(isLoading)
+                case .keepCluster(let cluster): loading.append(cluster.isLoading)
                 case .noteResumePoints, .readLog, .endLogRead: break
                 case .log(_, let text): lines.append(text)
                 case .close(let link): replicator.closed(link: link, reason: "", moment)
@@ -140,7 +145,8 @@ final class Desk {
         let link = accept()
         let hello = Hello(
             lowestProtocol: Handshake.lowestProtocol, highestProtocol: Handshake.highestProtocol,
-            identity: identity ?? peer, nonce: 1, horizon: horizon)
+            identity: identity ?? peer, nonce: 1,
+            standing: HandshakeStanding(clusterID: Self.clusterID, horizon: horizon))
         say(.hello(hello), link)
         say(.consent, link)
         return link
@@ -156,7 +162,10 @@ final class Desk {
 
     /// The peer says who it is.
     func challenge(horizon: Stamp = .zero) -> LinkMessage {
-        .challenge(Challenge(protocolVersion: Handshake.highestProtocol, identity: peer, horizon: horizon))
+        .challenge(
+            Challenge(
+                protocolVersion: Handshake.highestProtocol, identity: peer,
+                standing: HandshakeStanding(clusterID: Self.clusterID, horizon: horizon)))
     }
 
     /// The link of a dial that somebody takes.
@@ -404,7 +413,26 @@ final class Desk {
             tick: UInt64(desk.now + 30_000 - Stamp.epochMilliseconds) << Stamp.counterBits, replica: desk.peer.replica)
         _ = try desk.linkFrom(horizon: near)
         desk.turn()
-        #expect(desk.node.core.partition(0).pointee.momentMilliseconds > desk.now + 29_000)
+        #expect(desk.lines.contains { $0.hasPrefix("linked from") })
+    }
+
+    @Test("A joiner writes later than every fence of the member that has let it in")
+    func writesAboveFences() throws {
+        let desk = try Desk(recovered: RecoveredPast(cluster: KeptCluster(isLoading: true)))
+        let fence = AppliedFence(desk.peer.replica, tick: desk.now(minus: -30_000).tick)
+        desk.say(.versions(VersionsReport(applied: [fence], partitions: [])), try desk.linkFrom())
+        #expect(desk.node.core.partition(0).pointee.momentMilliseconds >= desk.now + 30_000)
+    }
+
+    @Test("A node whose name a peer knows from a former run takes no writes and is not ready")
+    func usedName() throws {
+        let desk = try Desk()
+        desk.pass(6000)
+        try #require(desk.node.takesWrites)
+        try desk.refuseDial(.nameUsed, isProved: true)
+        for command in [["A2.READY"], ["SET", "k", "v"]] {
+            #expect(desk.node.core.run(command.map { Array($0.utf8) }) == .error(Array("READONLY no".utf8)))
+        }
     }
 
     @Test("A cut beyond all fences of ours is of before we were counted, and we write later than it")
@@ -448,28 +476,6 @@ final class Desk {
         #expect(isShut(dialling))
         dialling.pass(20_000)
         #expect(isShut(dialling) && dialling.node.replica.generation == 0)
-    }
-
-    @Test("While one cluster has our proof another that dials us is sent away")
-    func oneClusterAtATime() throws {
-        let desk = try Desk()
-        let horizon = Stamp(
-            tick: UInt64(desk.now - Stamp.epochMilliseconds) << Stamp.counterBits, replica: desk.peer.replica)
-        desk.replicator.dialled(target: try desk.takeDial(), link: 70, desk.moment)
-        desk.say(desk.challenge(horizon: horizon), 70)
-        var other = desk.peer
-        other.replica = Replica(node: 3, generation: 0)
-        other.incarnation = 33
-        other.address = try PeerAddress("three:1")
-        let from = try desk.linkFrom(other, horizon: horizon)
-        let refusals = try desk.heard(from) { message in
-            if case .refuse(let refusal) = message { refusal.code } else { nil }
-        }
-        #expect(refusals == [.notYet])
-        desk.say(.welcome(resume: nil), 70)
-        desk.turn()
-        #expect(
-            desk.lines.contains { $0.contains("linked to node 2") } && !desk.lines.contains { $0.contains("node 3") })
     }
 
     @Test("Whose writes a peer cannot take beside others of the same name tells its clients so")

@@ -92,7 +92,7 @@ struct Scenario {
     /// Until all have all and nothing is remembered. What was wrong, if anything.
     func rest() -> [String] {
         cluster.quiesce()
-        return cluster.failures + (cluster.isAbandoned ? ["the run ended unjudged"] : [])
+        return cluster.failures
     }
 
     /// What the nodes show, once for each that differs.

@@ -157,7 +157,7 @@ private func read(
             let end = log.writer.endPosition
             let reader = try LogFrameReader(log.directory, from: 0, entryBytesMax: 4096)
             _ = try read(reader, upTo: before)
-            #expect(throws: LogReadFailure.renamed) { _ = try read(reader, upTo: end) }
+            #expect(throws: LogReadFailure.replaced) { _ = try read(reader, upTo: end) }
             log.enter(.state, [1, 0, LogStateFlags.adoptsOwnPast.rawValue, 5])
             try log.flush()
             let recovered = log.writer.endPosition

@@ -41,6 +41,17 @@ public struct ClusterReport: Sendable {
         public init(replica: Replica) { self.replica = replica }
     }
 
+    /// The name that peers know the node by.
+    public var name = ""
+    /// Nil while the node waits for a cluster.
+    public var clusterID: ClusterID?
+    /// The node has its cluster's data. Otherwise `obstacle` says what it waits for.
+    public var isMember = true
+    public var obstacle = ""
+    /// It knows of a member through which it can join.
+    public var reachesMember = false
+    /// Meetings with nodes of another cluster id.
+    public var clusterConflicts: UInt64 = 0
     /// In order of replica.
     public var peers: [Peer] = []
     /// This node's own; nil where it links with no other.

@@ -61,13 +61,15 @@ extension InfoReport {
     var ours: Fields {
         let own: Fields = [
             ("a2_version", Version.number), ("a2_node_id", "\(node.replica.node)"), ("a2_replica", "\(node.replica)"),
-            ("a2_name", settings.nodeName), ("a2_region", settings.text(.region)),
+            ("a2_name", node.name), ("a2_region", settings.text(.region)),
             ("a2_cluster", settings.text(.cluster)), ("a2_loops", "\(node.identity.loopCount)"),
             ("a2_loop_turns_total", "\(readings.loopTurns)"), ("a2_partitions", "\(Slots.partitionCount)"),
             ("a2_frames_total", "\(counts.frames)"), ("a2_frame_bytes_total", "\(counts.frameBytes)"),
             ("a2_window_bytes", "\(windowBytes)"), ("a2_window_capacity_bytes", "\(node.window.capacity)"),
             ("a2_stable_ms", "\(stableMilliseconds)"), ("a2_ephemeral", settings.flag(.ephemeral) ? "1" : "0"),
             ("a2_peer_port", "\(readings.peerPort)"), ("a2_write_gate", node.shutGate?.text ?? ""),
+            ("a2_cluster_id", cluster.clusterID?.description ?? ""), ("a2_waiting_for", cluster.obstacle),
+            ("a2_cluster_conflicts", "\(cluster.clusterConflicts)"),
             ("a2_eviction_warning", cluster.evictionWarning),
         ]
         return own + clusterNumbers + peerLines + silentLines

@@ -17,6 +17,12 @@ let peerCommands: [Command] = [
         conflict: "expelling a node twice is harmless; its writes that reached no other member are lost",
         handler: expel),
     Command(
+        name: "A2.INIT", arity: 1, flags: steeringFlags,
+        summary:
+            "Founds a new, empty cluster on a node that waits for its peers, unless one of them answers as a member.",
+        since: "0.1.0", group: "a2", conflict: "on two nodes that cannot reach each other it founds two clusters",
+        handler: initialize),
+    Command(
         name: "A2.LEAVE", arity: 1, flags: steeringFlags,
         summary: "Permanently removes this node from the cluster, after the other members have received its writes.",
         since: "0.1.0",
@@ -177,6 +183,14 @@ private func expel(_ call: inout Invocation) throws(CommandError) {
     if holder?.isReachable == true { throw .fixed("ERR this node has links with that one: it is not dead") }
     let node = if let holder { holder.owner.node } else { try call.peer(1) }
     call.ask(.expel(node: node, isForced: isForced, isDead: isDead))
+}
+
+@Sendable
+private func initialize(_ call: inout Invocation) throws(CommandError) {
+    let report = call.node.cluster.withLock { $0 }
+    if report.isMember, !call.node.isLoading { throw .fixed("ERR this node is a member of a cluster already") }
+    if report.reachesMember { throw .built("ERR a cluster exists, and this node is joining it: \(report.obstacle)") }
+    call.ask(.initialize)
 }
 
 @Sendable

@@ -10,6 +10,8 @@ public enum PeerRequest: Sendable, Equatable {
     case expel(node: UInt8, isForced: Bool, isDead: Bool = false)
     /// This node gives up its membership for good.
     case leave
+    /// A2.INIT: found a cluster, unless a member answers.
+    case initialize
     /// The process is about to end, and no client writes any more: linked peers are to get all that was written.
     case handOver
     /// The process ends: peers are to know that this is meant.

@@ -84,8 +84,6 @@ public enum DurabilityPage {
                 "a2 does not detect a whole machine that was set back to an earlier state, nor a directory that was "
                     + "written over in place. Never start a node from one that is older than its last write: it would "
                     + "write under stamps that its peers know already. Start it empty, or from a2 snapshot restore.",
-                "Start a node empty, too, instead of from a copy that was made before the node first met its cluster: the "
-                    + "cluster has that data as written later, and would count it twice.",
             ]
         ),
     ]

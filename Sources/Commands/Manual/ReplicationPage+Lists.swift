@@ -137,7 +137,7 @@ extension ReplicationPage {
             "A node that dialled was turned away, seen from either side. What follows is the reason, one of the next."
         ),
         (
-            "… belongs to cluster …",
+            "… belongs to cluster '…', … to '…'",
             "The address is right and the cluster is not: give both the same --cluster, or take the address out of "
                 + "--peer."
         ),
@@ -154,7 +154,7 @@ extension ReplicationPage {
         ),
         (
             "… has the node id of …, which is connected",
-            "Two nodes with one --node-id. The one that came second is kept out: give it another number, or stop the "
+            "Two nodes with one --node-id or --name. The second is kept out: give it another, or stop the "
                 + "first if it was to be replaced."
         ),
         (
@@ -186,20 +186,26 @@ extension ReplicationPage {
         ),
         (
             "… was expelled from the cluster; … has left the cluster",
-            "Its data is not taken any more. Stop it, or start it empty and it joins anew."
+            "Its data is not taken any more, and it fails /ready. Stop it, or start it empty and it joins anew."
         ),
         (
             "not all peers have answered: node … goes on as …",
             "The node started while peers were away that may know writes of its own. Nothing is to be done."
         ),
         (
-            "no peer has answered: this node takes writes alone",
-            "It started empty and reached no peer. It writes under another generation of its name, and links as soon as "
-                + "a peer is reached; should that generation have been used before, the peers refuse it and say so."
+            "this node answers LOADING: …",
+            "It waits for a cluster, for a node id or for data. The line names the peers and the remedies, and so does "
+                + "a2_waiting_for in INFO."
         ),
         (
-            "belong to two clusters that have each gone their own way",
-            "Each has settled data the other has never heard of. Keep one; start the nodes of the other empty."
+            "… belongs to cluster …, and this node to cluster …",
+            "Two clusters were founded, and both count the meeting in a2_cluster_conflicts. Keep one, copy the keys of the "
+                + "other with a2 snapshot save and a2 snapshot restore --into, and start its nodes empty. A node without "
+                + "other members takes no writes while the other cluster lists it."
+        ),
+        (
+            "… have one cluster id and no member in common",
+            "One backup was restored twice. Keep one group; start the nodes of the other empty."
         ),
         (
             "all generations of node … are used up",

@@ -25,11 +25,9 @@ public enum ReplicationPage {
         return text + ".Sh SEE ALSO\n.Xr a2 1 ,\n.Xr a2.toml 5 ,\n.Xr a2-commands 7 ,\n.Xr a2-serve 8\n"
     }
 
-    private static let threeNodes = [
-        "a2 serve --ephemeral --node-id 1 --port 7001 --peer-port 17001 --peer 127.0.0.1:17002",
-        "a2 serve --ephemeral --node-id 2 --port 7002 --peer-port 17002 --peer 127.0.0.1:17001",
-        "a2 serve --ephemeral --node-id 3 --port 7003 --peer-port 17003 --peer 127.0.0.1:17001",
-    ]
+    private static let threeNodes =
+        ["export A2_PEER=127.0.0.1:17001,127.0.0.1:17002,127.0.0.1:17003"]
+        + (1...3).map { "a2 serve --ephemeral --port 700\($0) --peer-port 1700\($0) &" }
 
     private static let description = [
         "Every node of a cluster takes every write, answers its clients by itself and tells the others afterwards. "
@@ -43,7 +41,7 @@ public enum ReplicationPage {
     private static let concepts: [Mdoc.Item] = [
         (
             "node",
-            "One process of a2 serve, named by its --node-id, a number from 1 to 255 that no other node of the "
+            "One process of a2 serve, with a node id: a number from 1 to 255 that no other node of the "
                 + "cluster has. A node has all data."
         ),
         (
@@ -102,12 +100,23 @@ public enum ReplicationPage {
         (
             "Starting a cluster",
             [
-                "Give each node a --node-id of its own, all the same --cluster, and each at least one --peer: it "
-                    + "learns of the others from that one. The address of a peer is that of its peer port, 16379 by "
-                    + "default. A node tells the others where to reach it with --advertise, which is needed where it "
-                    + "listens on another address than it is reached at.",
-                "A node that is started without --peer takes writes at once and counts only itself, until "
-                    + "another node dials it. So give one to the first node too.",
+                "Give every node the same --cluster, and all initial nodes as --peer; a node ignores its own address. The "
+                    + "address of a peer is that of its peer port, 16379 by default. A node tells the others where to reach "
+                    + "it with --advertise, which is needed where it listens on another address than it is reached at.",
+                "A new node with --peer waits: it answers LOADING, fails /ready, and logs every ten seconds what it waits "
+                    + "for. If a member answers, it joins and serves once it has that member's data. If all its peers, "
+                    + "their peers and all nodes that dial it are waiting too, one of them founds the cluster. No timeout "
+                    + "ends the wait. To start without a missing node, run a2 cluster init (A2.INIT) on one node.",
+                "A node with --ephemeral is new at every start. So a cluster without disks that restarts while one of its "
+                    + "nodes is unreachable waits for that node, or for A2.INIT.",
+                "A new node without --peer founds a cluster of one at once, and empty nodes can join it later. If it ever "
+                    + "restarts empty it founds another, so give it --peer once it has peers.",
+                "A cluster has a random id, a2_cluster_id in INFO. Nodes with different ids never link, and their data never "
+                    + "merges. Only a cluster of one that has never had a key, user or function gives way and joins the other. "
+                    + "A restored snapshot keeps its id; with --as-new-writes it begins a new cluster.",
+                "--node-id is optional. Without it a joiner gets a free id, which needs the promise of every member. Its "
+                    + "--name, by default its advertised address, gets the same id back after a lost disk, also while members "
+                    + "are away. Where addresses change, give each node a --name.",
                 "A single node opens no peer port. One option makes it the first of a cluster: --peer-secret-file, or "
                     + "on one machine --peer-port. A node whose clients need a password links with no other unless "
                     + "there is a --peer-secret-file too, because a linked node reads and changes everything.",
@@ -123,21 +132,13 @@ public enum ReplicationPage {
                     + "if none of the peers that answered knew it. A node that was stopped in order, or killed under "
                     + "--fsync always, has all it ever told its peers: it keeps its name, and takes writes within half "
                     + "a second, also while peers are away.",
-                "A node that starts with nothing, because its data directory was lost or it keeps none, fills itself from "
-                    + "its peers. Until it has what they have it answers LOADING to every command that needs keys, and to "
-                    + "PING. Where no peer can be reached for five seconds it serves what it has: so the first node of a "
-                    + "cluster starts before the others.",
-                "A node with --ephemeral knows its past only from its peers. If it starts while all peers that knew it are "
-                    + "out of reach, it may write under a name that it has used before. Those peers refuse it later, and "
-                    + "their log says so. Start it empty again, and also every new node that took its writes meanwhile.",
-                "A node that wrote while it was alone, and then meets a cluster, keeps all of it. A number that INCR, "
-                    + "INCRBYFLOAT or the like have made or changed is a count, and is added to the cluster's: where "
-                    + "the node had counted 5 and the cluster 6, all show 11. Any other value counts as written at the "
-                    + "meeting, over what the cluster had. Of two nodes that were both alone counts add up as well, "
-                    + "and of other values the later one stays. To join without its data, start a node empty.",
-                "A node that joins tells nothing before it has heard what the cluster has. A node restored from a snapshot that "
-                    + "was taken among others keeps the stamps in it, and brings nothing back that the cluster has "
-                    + "changed or removed since.",
+                "A node that starts with nothing fills itself from a member, and answers LOADING until it has the data. If "
+                    + "every copy of the data is lost meanwhile, it drops the part that it has and waits like a new node.",
+                "A node that has lost its disk knows its past only from its peers. If the members that know of its last "
+                    + "generation are all out of reach, it may take that generation again. They refuse it later, and it then "
+                    + "fails /ready and takes no writes. Start it empty again, and also every node that took its writes meanwhile.",
+                "A node restored from a snapshot keeps the stamps in it, and brings nothing back that the cluster has changed "
+                    + "or removed since.",
                 "On SIGTERM a node waits until every linked peer has acknowledged its writes, for ten seconds at most. "
                     + "The log names each member that has not. The node stays a member.",
             ]
@@ -174,7 +175,7 @@ public enum ReplicationPage {
             [
                 "A2.LEAVE, sent to the node itself, ends its membership for good: it takes no more writes, the "
                     + "others take what they do not have yet, and wait for it no more. When A2.PEERS of another node "
-                    + "says left, stop it."
+                    + "says left, stop it. If it is started again, it drops its old data once a member answers, and joins anew."
             ]
         ),
         (

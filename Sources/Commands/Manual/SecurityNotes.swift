@@ -63,7 +63,7 @@ enum SecurityNotes {
                 --tls-cert-file certificates/localhost.crt \e
                 --tls-key-file certificates/localhost.key \e
                 --password-file password --peer-secret-file secret \e
-                --peer-port 1700$n --peer 127.0.0.1:1700$((n % 3 + 1)) &
+                --peer-port 1700$n --peer 127.0.0.1:17001,127.0.0.1:17002,127.0.0.1:17003 &
         done
         until a2 console --cacert certificates/ca.crt -p 7001 --password-file password \e
             ACL SETUSER shop on '>its-password' '~cart:*' +@all -@dangerous +info

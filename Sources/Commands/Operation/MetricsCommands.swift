@@ -94,7 +94,7 @@ private struct Metrics {
         add("redis_up", "The node answers.", 1)
         for (name, field) in Self.repeated { add(name, "\(field) of INFO.", fields[field]) }
         let names = [
-            ("version", Version.number), ("node", report.settings.nodeName), ("region", report.settings.text(.region)),
+            ("version", Version.number), ("node", report.node.name), ("region", report.settings.text(.region)),
         ]
         add("a2_build_info", "What runs here.", each: [(Self.labels(names), 1)])
         let role = [("role", "master"), ("redis_version", Version.redisLevel)]
@@ -162,6 +162,8 @@ private struct Metrics {
         add(
             "a2_takes_writes", "0 while the disk, the clock or the cluster stops all writes.",
             node.shutGate == nil ? 1 : 0)
+        add("a2_cluster_member", "0 while the node waits for a cluster or loads its data.", node.isLoading ? 0 : 1)
+        add("a2_cluster_conflicts_total", "Meetings with nodes of another cluster id.", report.cluster.clusterConflicts)
         add(
             "a2_acl_denied_total", "What ACL has refused.",
             each: AccessLog.Reason.allCases.map { (Self.labels([("reason", $0.rawValue)]), denials[$0] ?? 0) })

@@ -102,6 +102,12 @@ public final class Node: Sendable {
     /// Without the system databases.
     var clientDatabaseCount: Int { min(databaseCount, Limits.databasesMax) }
 
+    /// Without --name and --node-id it follows the node id, which the cluster assigns.
+    var name: String {
+        let known = cluster.withLock { $0.name }
+        return known.isEmpty ? settings.nodeName : known
+    }
+
     /// The replica that this node writes as.
     public var replica: Replica { Replica(rawValue: replicaNumber.load(ordering: .relaxed)) }
 

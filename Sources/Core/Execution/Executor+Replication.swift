@@ -29,7 +29,7 @@ extension Executor {
         guard partitions[partition].pointee.isSole else { return }
         partitions[partition].pointee.startCounting()
         enter(.startsCounting(partition: partition))
-        // A replay would bring the expired values back, and they would win over a peer's older writes.
+        // A replay would bring the expired values back, and a peer that never saw them would not remove them.
         if partitions[partition].pointee.hasForgottenExpired { enterWhole(partition) }
     }
 
@@ -41,6 +41,21 @@ extension Executor {
             if partitions[partition].pointee.versions.stamps.isEmpty { return lowest }
             return min(lowest, partitions[partition].pointee.recoveredCuts.cut)
         }
+    }
+
+    /// Whether no partition has ever applied a write. Users and functions are writes too.
+    var isUnused: Bool { (0..<Slots.partitionCount).allSatisfy { versions($0).stamps.isEmpty } }
+
+    var isSole: Bool { slice(of: 0) { partitions[0].pointee.isSole } }
+
+    mutating func discardAll(_ partition: Int) {
+        lending.acquire(partition)
+        defer { lending.release(partition) }
+        partitions[partition].pointee.discardAll(&context.pointee)
+        enterWhole(partition)
+        if partition == StoredCode.partition { rereadSystemDatabases() }
+        node.report(partitions[partition])
+        tellListeners()
     }
 
     mutating func goOn(_ partition: Int, as replica: Replica) {

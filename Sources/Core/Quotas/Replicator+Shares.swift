@@ -30,13 +30,19 @@ struct Shares {
 
 extension Replicator {
     func startShares(_ now: Moment) {
+        if shares.roster.own.node != replica.node || formation.hasJoined {
+            let faults = shares.roster.faults
+            shares = Shares(roster: QuotaRoster(alone: replica.node, isAdmitted: false), meters: .known)
+            shares.roster.faults = faults
+        }
+        shares.tableVersion = nil
         shares.roster.startMilliseconds = now.monotonicMilliseconds
         if shares.meters != .known, !shares.roster.faults.contains(.noRestAfterCrash) {
             restUnbooked(now)
             node.quotas.noteUnbookedUse(steady: now.monotonicMilliseconds)
         }
         // An operator who restores the only node has chosen to go back.
-        if shares.meters == .lostWithLog, acquaintance.origin == .cluster { noteLoss(now) }
+        if shares.meters == .lostWithLog, past.hadPeers { noteLoss(now) }
         if (0..<Slots.partitionCount).contains(where: { executor.hasQuotaLedgers($0) }) {
             node.quotas.isUsed.store(true, ordering: .relaxed)
         }
@@ -123,7 +129,8 @@ extension Replicator {
 
     /// It was started without peers and had all of every quota.
     private var isFounder: Bool {
-        settings.seeds.isEmpty && acquaintance.origin != .cluster && ownHolder?.standing.forgotMilliseconds ?? 0 == 0
+        settings.seeds.isEmpty && !past.hadPeers && !formation.hasJoined
+            && ownHolder?.standing.forgotMilliseconds ?? 0 == 0
     }
 
     /// Seeds that have not answered may be a cluster of their own.
@@ -246,7 +253,9 @@ extension Replicator {
         var roster = shares.roster
         let forgets = roster.faults.contains(.trustsEmptyDisk)
         roster.own = forgets ? QuotaOwner(own.node) : own.owner
-        roster.isAdmitted = (own.isAdmitted || holders.count == 1 && targets.allSatisfy(\.isSelf)) && !shares.isClosed
+        roster.isAdmitted =
+            (own.isAdmitted || holders.count == 1 && targets.allSatisfy(\.isSelf) && !formation.hasJoined)
+            && !shares.isClosed
         if own.standing.restsFromMilliseconds > roster.shareRest?.unixMilliseconds ?? 0, !forgets {
             roster.shareRest = rest(since: own.standing.restsFromMilliseconds, now)
         }

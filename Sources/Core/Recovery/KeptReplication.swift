@@ -1,6 +1,6 @@
 /// What the replication of a node keeps in its identity, as bytes.
 ///
-///     version    u8 4
+///     version    u8 5
 ///     members    the member table, as the messages that tell it to peers, and one without a row
 ///     points     varint count, then replica(2) incarnation(16) position(8) each: how far of a peer's window everything is
 ///                on this disk
@@ -10,33 +10,48 @@
 ///                have not yet told it all they had when it began with nothing; 4: it booked its quotas' meters before it ended
 ///     known      incarnation(16): as what the node is known; 0: as its directory says
 ///     home       u64: where the identity lay when it was written, see `Disk.home`; 0: unknown
+///     cluster    id(16), 0 for none, then the promised node ids as an introduction has them
 ///
-/// No bytes at all are a node that has met no peer. Another version is refused.
+/// No bytes at all are a node that has no cluster. Another version is refused.
 import Base
 import Replication
+
+/// The cluster that a directory belongs to.
+public struct KeptCluster: Equatable, Sendable {
+    public var id: ClusterID?
+    /// The data is incomplete. Without an id it is that of a cluster which the node has given up.
+    public var isLoading: Bool
+    public var promises: [NodeIDHolder]
+
+    public init(id: ClusterID? = nil, isLoading: Bool = false, promises: [NodeIDHolder] = []) {
+        self.id = id
+        self.isLoading = isLoading
+        self.promises = promises
+    }
+}
 
 public struct KeptReplication: Equatable, Sendable {
     public var members: [MemberEntry]
     public var resumePoints: [HandshakeFacts.ResumePoint]
     public var places: [LogPlace]
     public var isUnsure: Bool
-    public var isLoading: Bool
+    public var cluster: KeptCluster
     public var hasBookedMeters = false
     /// Nil: that of the directory.
     public var incarnation: UInt128?
     public var home: UInt64
 
-    private static let version: UInt8 = 4
+    private static let version: UInt8 = 5
     private static let pointBytes = 26
     private static let placeBytes = 16
 
     public init(
         members: [MemberEntry] = [], resumePoints: [HandshakeFacts.ResumePoint] = [], places: [LogPlace] = [],
-        isUnsure: Bool = false, isLoading: Bool = false, incarnation: UInt128? = nil, home: UInt64 = 0
+        isUnsure: Bool = false, cluster: KeptCluster = KeptCluster(), incarnation: UInt128? = nil, home: UInt64 = 0
     ) {
         self.home = home
         self.isUnsure = isUnsure
-        self.isLoading = isLoading
+        self.cluster = cluster
         self.incarnation = incarnation
         self.members = members
         self.resumePoints = resumePoints
@@ -60,9 +75,11 @@ public struct KeptReplication: Equatable, Sendable {
             bytes.append(littleEndian: place.window)
             bytes.append(littleEndian: place.log)
         }
-        bytes.append(UInt8((isUnsure ? 1 : 0) | (isLoading ? 2 : 0)) | UInt8(hasBookedMeters ? 4 : 0))
+        bytes.append(UInt8((isUnsure ? 1 : 0) | (cluster.isLoading ? 2 : 0)) | UInt8(hasBookedMeters ? 4 : 0))
         bytes.append(littleEndian: incarnation ?? 0)
         bytes.append(littleEndian: home)
+        bytes.append(littleEndian: cluster.id?.rawValue ?? 0)
+        bytes.append(holders: cluster.promises)
         return bytes.array
     }
 
@@ -78,7 +95,9 @@ public struct KeptReplication: Equatable, Sendable {
             let known = reader.littleEndian(UInt128.self)
             home = reader.littleEndian(UInt64.self)
             isUnsure = flags & 1 != 0
-            isLoading = flags & 2 != 0
+            let id = ClusterID(rawValue: reader.littleEndian(UInt128.self))
+            guard let promises = reader.holders() else { return false }
+            cluster = KeptCluster(id: id, isLoading: flags & 2 != 0, promises: promises)
             hasBookedMeters = flags & 4 != 0
             incarnation = known == 0 ? nil : known
             return reader.isValid && reader.isAtEnd && flags < 8

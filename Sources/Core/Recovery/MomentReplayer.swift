@@ -41,8 +41,8 @@ public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
         case beforeTime, beforeFrame
         /// Only what was written earlier counts.
         case after
-        /// The node has met its cluster since and renamed its writes: no entry speaks of the moment.
-        case renamed
+        /// A state has replaced the partition since: no later entry speaks of the moment.
+        case replaced
     }
 
     private struct Course {
@@ -94,7 +94,7 @@ public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
         case .state(let partition, let flags, let state):
             guard range.contains(partition) else { return }
             if courses[partition].isBefore { return try replayer.replay(record) }
-            if flags.contains(.replaces) { courses[partition].phase = .renamed }
+            if flags.contains(.replaces) { courses[partition].phase = .replaced }
             if courses[partition].phase == .after { try replayLate(state, of: partition, record) }
         case .keyStates(let partition, _):
             if courses[partition].isBefore { try replayer.replay(record) }

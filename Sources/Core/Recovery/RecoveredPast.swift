@@ -16,8 +16,7 @@ public struct RecoveredPast: Sendable {
     public var resumePoints: [HandshakeFacts.ResumePoint]
     /// It took writes before all peers had said whether its name had been used before, and has not heard since.
     public var isUnsure: Bool
-    /// It began with nothing, and ended before its peers had told it all they had.
-    public var wasLoading: Bool
+    public var cluster: KeptCluster
     /// As what the node is known where that is not what it began as.
     public var incarnation: UInt128?
     /// Its directory was copied from one that may have been written to since, under names of which it knows nothing.
@@ -36,7 +35,7 @@ public struct RecoveredPast: Sendable {
 
     public init(
         members: [MemberEntry] = [], cut: Stamp = .zero, settleCut: Stamp = .zero, isWhole: Bool = false,
-        resumePoints: [HandshakeFacts.ResumePoint] = [], isUnsure: Bool = false, wasLoading: Bool = false,
+        resumePoints: [HandshakeFacts.ResumePoint] = [], isUnsure: Bool = false, cluster: KeptCluster = KeptCluster(),
         incarnation: UInt128? = nil, isCopy: Bool = false, meters: Meters = .known
     ) {
         self.meters = meters
@@ -46,23 +45,29 @@ public struct RecoveredPast: Sendable {
         self.settleCut = settleCut
         self.isWhole = isWhole
         self.isUnsure = isUnsure
-        self.wasLoading = wasLoading
+        self.cluster = cluster
         self.incarnation = incarnation
         self.isCopy = isCopy
     }
 }
 
 extension Replicator {
-    /// Runs first, so that the node dials the members it knew and does not pass for a newcomer.
+    /// Runs first, so that the node dials the members it knew.
     func resume(_ recovered: RecoveredPast) {
+        guard let id = recovered.cluster.id else { return loading.hasStaleData = recovered.cluster.isLoading }
         members.merge(recovered.members)
         onDisk.membersVersion = members.version
         // A crash during the first repair leaves partitions that have heard nothing beside those with a peer's cut.
         let reached = executor.lowestCut()
         stability.resume(cut: min(recovered.cut, reached), settleCut: min(recovered.settleCut, reached))
-        if members.entries.contains(where: { $0.replica.node != replica.node }) {
-            acquaintance = Acquaintance(.cluster)
-        }
+        past.hadPeers = hasEverMet
+        let own = members.entry(of: replica, incarnation: incarnation)
+        let hasLostAll = recovered.meters == .lostWithLog && !recovered.isCopy && hasEverMet && executor.isUnused
+        var phase: ClusterFormation.Phase = recovered.cluster.isLoading || hasLostAll ? .joining(id) : .member(id)
+        // A2.LEAVE has handed over all its writes, so the node may drop its data. The last member has no one to ask.
+        if own?.status == .left, own?.shares.isOff == true, !members.present.isEmpty { phase = .departed(id) }
+        formation = ClusterFormation(phase, settings, ticket: formation.ticket)
+        if formation.isJoining { past.doubtDisk() }
         onDisk.resumePoints = recovered.resumePoints
     }
 

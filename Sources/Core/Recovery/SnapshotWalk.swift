@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Engine
+import Replication
 
 /// What a snapshot says of the node besides its keys: how what is in it is to be taken up again.
 public struct SnapshotOrigin: Equatable, Sendable {
@@ -9,28 +10,34 @@ public struct SnapshotOrigin: Equatable, Sendable {
     public var replica: Replica
     /// It had met others then: what only it had was not stable.
     public var countsOthers: Bool
+    /// Nil for an import and for new writes: the node that serves them founds a cluster.
+    public var clusterID: ClusterID?
 
-    private static let version: UInt8 = 1
+    private static let version: UInt8 = 2
 
-    public init(replica: Replica, countsOthers: Bool) {
+    public init(replica: Replica, countsOthers: Bool, clusterID: ClusterID? = nil) {
         self.replica = replica
         self.countsOthers = countsOthers
+        self.clusterID = clusterID
     }
 
     public var encoded: [UInt8] {
-        let number = replica.rawValue
-        return [
-            Self.version, countsOthers ? 1 : 0, UInt8(truncatingIfNeeded: number),
-            UInt8(truncatingIfNeeded: number >> 8),
-        ]
+        var bytes = ByteBuffer(capacity: 20)
+        bytes.append([Self.version, countsOthers ? 1 : 0])
+        bytes.append(littleEndian: replica.rawValue)
+        bytes.append(littleEndian: clusterID?.rawValue ?? 0)
+        return bytes.array
     }
 
     /// Nil where the bytes are none.
     public init?(_ bytes: ByteView) {
-        guard bytes.count == 4, bytes[0] == Self.version, bytes[1] < 2 else { return nil }
-        let number = UInt16(bytes[2]) | UInt16(bytes[3]) << 8
+        guard bytes.count == 20, bytes[0] == Self.version, bytes[1] < 2 else { return nil }
+        var reader = ByteReader(bytes.dropFirst(2))
+        let number = reader.littleEndian(UInt16.self)
         guard number < Replica.countMax, number & 0xFF > 0 else { return nil }
-        self.init(replica: Replica(rawValue: number), countsOthers: bytes[1] == 1)
+        self.init(
+            replica: Replica(rawValue: number), countsOthers: bytes[1] == 1,
+            clusterID: ClusterID(rawValue: reader.littleEndian(UInt128.self)))
     }
 }
 
@@ -38,9 +45,11 @@ public struct SnapshotWalk<Lending: PartitionLending> {
     private let partitions: PartitionArray
     private let lending: Lending
     private let bucketsMax: Int
+    private let clusterID: ClusterID?
 
     public init(_ node: Node, lending: Lending, bucketsMax: Int = 256) {
         partitions = node.partitions
+        clusterID = node.cluster.withLock { $0.clusterID }
         self.lending = lending
         self.bucketsMax = bucketsMax
     }
@@ -51,7 +60,8 @@ public struct SnapshotWalk<Lending: PartitionLending> {
         lending.acquire(last)
         defer { lending.release(last) }
         return SnapshotOrigin(
-            replica: partitions[last].pointee.replica, countsOthers: !partitions[last].pointee.isSole)
+            replica: partitions[last].pointee.replica, countsOthers: !partitions[last].pointee.isSole,
+            clusterID: clusterID)
     }
 
     /// Whether the node has met its first peer since: then some partitions were written as they are on a node that is

@@ -18,6 +18,9 @@ struct DialTarget {
         /// A member that takes this node for a second running node of its id.
         case refusesAsDuplicate
         case thisNode
+        /// A node that has no data of this cluster, and does not link with it.
+        case noMember
+        case otherCluster
     }
 
     let address: PeerAddress

@@ -17,9 +17,8 @@ public enum PeerAction: Sendable {
     /// they hold when all that has been entered into the log is on the disk, at the end of a process that ends in
     /// order.
     case noteResumePoints([HandshakeFacts.ResumePoint], onceSynced: Bool)
-    /// To be remembered over restarts with what is written next: whether peers still have to tell a node that began with
-    /// nothing what there is.
-    case noteLoading(Bool)
+    /// To be remembered before anything more is sent.
+    case keepCluster(KeptCluster)
     /// To be remembered before anything is written under it. `isUnsure`: not every peer has said whether the name has
     /// been used before.
     case keepReplica(Replica, incarnation: UInt128, isUnsure: Bool)

@@ -34,6 +34,9 @@ final class PeerLink {
     /// Known and trusted since the handshake is over.
     var peer: PeerIdentity?
     var isClosing = false
+    /// This node has sent its introduction; the other end has sent one.
+    var hasIntroduced = false
+    var isIntroduced = false
     /// Monotonic: when the other end last showed that it lives, by sending something or by taking what had to wait.
     var heardMilliseconds: Int64
     /// The version of the member table that the peer was last told.
@@ -162,6 +165,8 @@ final class PeerLink {
         var comparison: Versions?
         /// The versions of all partitions have not come yet.
         var awaitsVersions = true
+        /// See `VersionsReport.isComplete`; nil before the first report.
+        var isComplete: Bool?
         /// Whose pieces are coming.
         var stateRequest: UInt64?
         var lagMilliseconds: Int64?

@@ -15,6 +15,7 @@ struct HandOver {
 extension Replicator {
     /// No client writes any more.
     func startHandOver(_ now: Moment) {
+        guard formation.isMember || formation.isJoining else { return }
         bookMeters(now)
         // A node that still asks for its past has taken no write in this run.
         handOver = HandOver(
@@ -41,6 +42,8 @@ extension Replicator {
 
     /// Closes the links, after what still fits into them.
     func goodbye(_ now: Moment) {
+        defer { for link in links { close(link, "the process ends", now) } }
+        guard formation.isMember || formation.isJoining else { return actions.append(.noteMetersBooked) }
         if let handOver { nameMembersBehind(handOver.position) } else { bookMeters(now) }
         beat(now)
         for link in links where link.isEstablished && link.isUpstream {
@@ -48,6 +51,5 @@ extension Replicator {
             while sendPiece(of: .stream, link) {}
         }
         keepLastResumePoints()
-        for link in links where !link.isClosing { close(link, "the process ends", now) }
     }
 }

@@ -14,10 +14,25 @@ extension Replicator {
     }
 
     func handshake(_ role: HandshakeRole) -> Handshake {
-        Handshake(role, identity: identity, nonce: newNonce(), horizon: horizon, isUnsure: past.isUnsure)
+        var standing = HandshakeStanding(clusterID: formation.clusterID, horizon: horizon)
+        standing.isUnsure = past.isUnsure
+        standing.isJoining = formation.isJoining
+        standing.hasAssignedID = !settings.isNodeNumberGiven
+        standing.companions = companions
+        return Handshake(role, identity: identity, nonce: newNonce(), standing: standing)
     }
 
-    private func newNonce() -> UInt128 { UInt128(random.next()) << 64 | UInt128(random.next()) }
+    func newNonce() -> UInt128 { UInt128(random.next()) << 64 | UInt128(random.next()) }
+
+    private var linksWithPeers: Bool { formation.isJoining || formation.isMember }
+
+    /// The dialler's first message.
+    func greet(_ link: PeerLink) {
+        guard link.isUpstream else { return }
+        guard linksWithPeers else { return introduce(link) }
+        link.handshake = handshake(.dialler)
+        if let hello = link.handshake.start() { link.send(hello) }
+    }
 
     /// Nil where the cluster has no secret.
     func sealedConnection(_ role: HandshakeRole, _ place: LinkPlace) -> SealedConnection? {
@@ -37,10 +52,7 @@ extension Replicator {
         while !link.isClosing, let step = sealed.takeOpening(&bytes) {
             switch step {
             case .send: continue
-            case .opened:
-                // What is said of us is to be of now.
-                link.handshake = handshake(link.handshake.role)
-                if let hello = link.handshake.start(companions: companions) { link.send(hello) }
+            case .opened: greet(link)
             case .refused(let refusal, let isTheirs, _):
                 if refusal.code == .malformedMessage, !isTheirs {
                     logRefusal("refused a stranger: \(refusal.text)", &complaints.strangers, now)
@@ -52,13 +64,11 @@ extension Replicator {
         }
     }
 
-    /// No member's cut is later than this: a member may take what strangers wrote before it for settled. Zero while this
-    /// node shares fences with no peer. A node that comes back from its disk belongs to its former cluster before it has
-    /// met a peer again.
+    /// No member's cut is later than this. Zero for a node that has never had a peer.
     var horizon: Stamp {
+        guard hasEverMet else { return .zero }
         let latest = fences.stamps.map(\.tick).max() ?? 0
-        guard acquaintance.belongsToCluster(hasFences: latest > 0) else { return .zero }
-        // A clock that is refused has promised nothing, and would drive that of a newcomer.
+        // A clock that is refused has promised nothing.
         let trusted = clock.isRefused ? 0 : executor.context.pointee.nowMilliseconds
         let now = UInt64(max(trusted - Stamp.epochMilliseconds, 0))
         return Stamp(tick: max(latest, stability.cut.tick, now << Stamp.counterBits), replica: replica).asCut
@@ -72,18 +82,11 @@ extension Replicator {
         return Set((hasHeard ? members.present.map(\.incarnation) : []) + met).subtracting([incarnation]).sorted()
     }
 
-    /// The node has linked with members and heard nothing of them, or has stopped before its disk had their table.
-    private var isCountedElsewhere: Bool {
-        if acquaintance.hasForgottenMeeting { return members.present.count > 1 }
-        return acquaintance.origin == .sharedData && !acquaintance.hasMet && !onDisk.resumePoints.isEmpty
-    }
-
     /// What the handshake has to know of the other peers.
     private var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
-        facts.horizon = horizon
-        facts.isCountedElsewhere = isCountedElsewhere && !faults.contains(.joinsSecondCluster)
-        facts.companions = companions
+        facts.holders = nodeIDs.holders(members)
+        facts.linksWithPeers = linksWithPeers
         facts.connected = links.filter(\.isEstablished).compactMap(\.peer)
         facts.resumePoints = peers.compactMap { peer in
             peer.resumePosition.map {
@@ -97,13 +100,14 @@ extension Replicator {
     }
 
     func advance(_ link: PeerLink, _ message: LinkMessage, _ now: Moment) {
-        var facts = facts
-        facts.mayBeLetIn = mayBeLetIn(besides: link)
-        facts.isBeingLetIn = isBeingLetIn(besides: link)
+        // The node may have joined a cluster since it accepted the connection.
+        if case .hello = message, link.handshake.awaitsHello { link.handshake = handshake(.acceptor) }
         let dialled = link.handshake.dialled
         let hasProved = link.sealed != nil || dialled != nil
         switch link.handshake.receive(message, facts) {
         case .send(let answer): link.send(answer)
+        case .unrelated: introduce(link)
+        case .introduced(let theirs): receive(theirs, link, now)
         case .established(let peer, let welcome): establish(link, peer, welcome, now)
         case .refused(let refusal, let isTheirs, let answer):
             if let answer { link.send(answer) }
@@ -113,6 +117,9 @@ extension Replicator {
             if isTheirs, let dialled { noteShutOut(by: refusal, from: dialled.replica, now) }
             noteRefusal(refusal, isTheirs: isTheirs, isProved: hasProved, link, now)
             close(link, refusal.text, now)
+            guard isTheirs, dialled != nil else { return }
+            if refusal.code == .nameUsed { noteFork(refusal) }
+            if refusal.code == .idTaken, formation.isJoining { giveUpCluster(because: refusal.text, now) }
         }
     }
 
@@ -126,7 +133,7 @@ extension Replicator {
     }
 
     /// What comes before a proof is a reason to dial again later, and nothing more.
-    private func noteRefusal(
+    func noteRefusal(
         _ refusal: Refusal, isTheirs: Bool, isProved: Bool, _ link: PeerLink, _ now: Moment
     ) {
         if refusal.code == .oneself, let target = link.target, targets[target].isSelf {
@@ -136,19 +143,13 @@ extension Replicator {
             return
         }
         counters.refusals &+= 1
-        if refusal.code == .notYet {
-            guard let target = link.target else { return }
-            targets[target].nextDialMilliseconds =
-                now.monotonicMilliseconds + targets[target].backoff.failed(&random)
-            return
-        }
         // Before the proofs a refusal names no node.
         let text = link.sealed?.isOpen == false ? "\(link.place): \(refusal.text)" : refusal.text
         guard let target = link.target else {
             return logRefusal("refused a peer: \(text)", &complaints.refusedPeers, now)
         }
         let isDuplicate = isTheirs && isProved && refusal.code == .duplicateNode
-        targets[target].finding = isDuplicate ? .refusesAsDuplicate : .nothingWrong
+        if !link.isIntroduced { targets[target].finding = isDuplicate ? .refusesAsDuplicate : .nothingWrong }
         if isDuplicate { noteTakenName() }
         // Our own former self goes away by itself, and a link kept down comes up.
         let isPassing = refusal.code == .duplicateNode || refusal.code == .busy
@@ -163,13 +164,8 @@ extension Replicator {
             link.send(.refuse(Refusal(.busy, reason)))
             return close(link, reason, now)
         }
-        if let refusal = reasonToWait(link, peer) {
-            link.send(.refuse(refusal))
-            return close(link, refusal.text, now)
-        }
         meet(peer.identity, now)
         startCountingPartitions()
-        _ = acquaintance.meet(on: link.number, peerHasCluster: !peer.horizon.isZero)
         if let former = link.isUpstream ? self.peer(replica)?.upstream : self.peer(replica)?.downstream,
             let old = self.link(former)
         {
@@ -191,6 +187,8 @@ extension Replicator {
         detector.heard(from: replica, now)
         standing.forgetFarewell(of: replica)
         announce(peer.identity, now)
+        // A node whose disk names no peer asks none after a crash.
+        keepMembers()
         if link.isUpstream {
             startSending(link, resume: peer.resume, now)
         } else {
@@ -207,36 +205,14 @@ extension Replicator {
         if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {
             return "another process has joined as node \(node) during this handshake"
         }
-        // A newcomer writes later than the cluster's cuts: not at a time that is an hour away.
-        guard !acquaintance.hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
+        // A joiner writes later than the cluster's cuts: not at a time that is an hour away.
+        guard !hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
         let lead = (peer.horizon.unixMilliseconds - now.unixMilliseconds) / 1000
         let reason =
             "the clock of \(describe(peer.identity)), or of its cluster, is \(lead) seconds ahead of this node's: set the "
             + "one that is wrong right (chronyc makestep, timedatectl set-ntp true); until then they do not link"
         logRefusal(reason, &complaints.refusedPeers, now)
         return reason
-    }
-
-    /// Another peer has let this node into its cluster since this handshake began, or may be about to. The member table
-    /// will soon say whether this peer belongs to that cluster. A stranger must hear of the cluster in the handshake,
-    /// because it has to listen before it speaks. Until then neither end may count the other because of this link.
-    private func reasonToWait(_ link: PeerLink, _ peer: EstablishedPeer) -> Refusal? {
-        guard link.handshake.horizon.isZero,
-            members.entry(of: peer.identity.replica, incarnation: peer.identity.incarnation) == nil
-        else { return nil }
-        let mustWait =
-            !horizon.isZero || (peer.horizon.isZero ? mayBeLetIn(besides: link) : isBeingLetIn(besides: link))
-        return mustWait ? .notYet(identity) : nil
-    }
-
-    /// A member of a cluster has our proof, and may have counted us: of two clusters that let us in at once, each would
-    /// take the other for its own.
-    private func isBeingLetIn(besides link: PeerLink) -> Bool {
-        horizon.isZero && links.contains { $0.number != link.number && $0.handshake.isBeingLetIn }
-    }
-
-    private func mayBeLetIn(besides link: PeerLink) -> Bool {
-        horizon.isZero && links.contains { $0.number != link.number && $0.handshake.mayLetIn }
     }
 
     /// Notes the peer. A new incarnation of a known replica has nothing of what the former had.

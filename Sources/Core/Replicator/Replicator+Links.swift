@@ -5,7 +5,7 @@ import Replication
 
 extension Replicator {
     func addTarget(_ address: PeerAddress) {
-        guard !targets.contains(where: { $0.address == address }) else { return }
+        guard address != settings.advertise, !targets.contains(where: { $0.address == address }) else { return }
         let target = DialTarget(
             address: address, isSeed: settings.seeds.contains(address),
             backoff: Backoff(
@@ -29,8 +29,8 @@ extension Replicator {
     }
 
     func isWorthDialling(_ target: DialTarget) -> Bool {
-        if isGone { return false }
-        guard let replica = target.replica else { return true }
+        if isGone, !formation.isDeparted { return false }
+        guard let replica = target.replica else { return target.isSeed || !isDeserted(target) }
         // Another address of a peer that we are linked with already.
         if let peer = peer(replica), peer.upstream != nil { return false }
         return !policies.isDown(replica.node) && !isDeserted(target)
@@ -56,6 +56,8 @@ extension Replicator {
     /// The member at this address is gone, and no other has come. A node's next generation counts as another member.
     func isDeserted(_ target: DialTarget) -> Bool {
         if members.present.contains(where: { $0.address == target.address }) { return false }
+        // The first member table has not come yet.
+        if !formation.isMember, !hasEverMet, formation.addresses.contains(target.address) { return false }
         return !target.isSeed || members.entries.contains { $0.address == target.address }
     }
 
@@ -65,6 +67,7 @@ extension Replicator {
         targets[index].state = .waiting
         targets[index].finding = .unreachable
         targets[index].nextDialMilliseconds = now.monotonicMilliseconds + delay
+        if formation.isWaiting { formation.note(nil, from: targets[index].address) }
         complain(index, "cannot reach the peer at \(targets[index].address): \(reason)")
     }
 
@@ -86,7 +89,7 @@ extension Replicator {
             tableVersion: members.version, now)
         links.append(link)
         if let sealed = link.sealed { return sealed.start() }
-        if let hello = link.handshake.start(companions: companions) { link.send(hello) }
+        greet(link)
     }
 
     /// `socket` is this end of the connection, "ip:port".
@@ -106,6 +109,7 @@ extension Replicator {
         forget(link)
         if let target = link.target {
             targets[target].state = .waiting
+            if formation.isWaiting, !link.isIntroduced { formation.note(nil, from: targets[target].address) }
             // A link that came up and broke at once is no success: it would be dialled without a pause for ever.
             let age = now.monotonicMilliseconds - link.openedMilliseconds
             if link.peer != nil, age > settings.timing.dialMillisecondsMax { targets[target].backoff.succeeded() }
@@ -255,7 +259,6 @@ extension Replicator {
         case .probeReply(let sequence, let report):
             if let peer = link.peer { detector.learn(sequence: sequence, report, from: peer.replica, now) }
         case .refuse(let refusal):
-            if refusal.code == .notYet { acquaintance.loseLoner(on: link.number) }
             if let peer = link.peer { noteShutOut(by: refusal, from: peer.replica, now) }
             noteFork(refusal)
             if let peer = link.peer { log(.warning, "\(describe(peer)) ends the link: \(refusal.text)") }
@@ -296,9 +299,7 @@ extension Replicator {
                 takeOutOfBand(heartbeat, link, now)
         #endif
         case .acknowledgement(let acknowledgement): receive(acknowledgement, link, now)
-        case .versionsRequest:
-            if !faults.contains(.ignoresAskingPeer) { acquaintance.noteAsked() }
-            sendVersions(link)
+        case .versionsRequest: sendVersions(link)
         case .stateRequest(let request, let partition, let body):
             receiveStateRequest(link, request: request, partition: partition, body: body)
         case .digestRequest(let request): answer(request, link)

@@ -1,76 +1,288 @@
-/// A node that has peers and starts with nothing, because its data directory was lost or it never had one.
+/// A node on its way into a cluster: this file carries out the steps that `ClusterFormation` decides.
 ///
-/// Its peers may have all the data. Until it has that from them it says LOADING to clients that ask for a key, as Redis
-/// does while it reads its own: "there is no such key" would be false, and SET NX would take a lock that another holds.
-/// Where no peer can be reached it serves what it has, so that the first node of a cluster can start before the others.
-/// Should it end before it has everything, its disk remembers that, and it starts in the same way.
+/// Until the node has a member's data it answers LOADING, as Redis does while it reads its own. "There is no such key"
+/// would be false, and one PFADD would replace a value that the node has not seen.
 import Base
 import Commands
 import Engine
 import Replication
 
-enum Loading: Equatable {
-    /// The process before this one ended while it was loading.
-    case cutOff
-    /// No peer has told all it has. The node waits until then for peers that it cannot reach.
-    case untold(deadlineMilliseconds: Int64)
-    /// One peer has told all it has: the deadline moves no more.
-    case told(deadlineMilliseconds: Int64)
-    /// Clients are served. The disk has what was loaded once the log is durable up to here.
-    case syncing(endPosition: UInt64)
-    case done
-
-    mutating func noteTold() {
-        if case .untold(let deadline) = self { self = .told(deadlineMilliseconds: deadline) }
+struct Loading {
+    enum Phase: Equatable {
+        /// No member has told all it has.
+        case untold
+        /// One member has. Until the deadline the node also waits for the others that it can reach.
+        case told(deadlineMilliseconds: Int64)
+        /// The node is a member once the log is durable up to here.
+        case syncing(endPosition: UInt64)
     }
 
-    mutating func wait(until deadline: Int64) {
-        if case .untold = self { self = .untold(deadlineMilliseconds: deadline) }
-    }
+    var phase = Phase.untold
+    /// The disk may still have data of a cluster that the node gave up.
+    var hasStaleData = false
+    /// The node takes no new cluster id before the log is durable up to here.
+    var discardedPosition: UInt64 = 0
+    var nextLineMilliseconds = Int64.min
+    /// Shut while another cluster lists this node, which has no other member.
+    var claim: (cluster: ClusterID, gate: WriteGate)?
 
-    func isLate(_ now: Moment) -> Bool {
-        switch self {
-        case .untold(let deadline), .told(let deadline): now.monotonicMilliseconds >= deadline
-        case .cutOff, .syncing, .done: true
-        }
-    }
+    static let lineIntervalMilliseconds: Int64 = 10_000
 }
 
 extension Replicator {
-    func startLoading(_ now: Moment) {
-        node.isLoading =
-            loading == .cutOff || (0..<Slots.partitionCount).allSatisfy { executor.versions($0).stamps.isEmpty }
-        guard node.isLoading else { return }
-        loading = .untold(deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.ownPastMilliseconds)
-        actions.append(.noteLoading(true))
+    /// The disk has no cluster id.
+    func startWaiting(_ now: Moment) {
+        if loading.hasStaleData { return giveUpCluster(because: "it ended while it gave up a cluster", now) }
+        // Data without an id is an import, or a backup that was restored as new writes.
+        if !executor.isUnused { return found(as: replica, now) }
+        if formation.addresses.isEmpty { return found(as: Replica(node: settings.nodeNumber, generation: 0), now) }
+        node.isLoading = true
+        node.writeGate = .asksForPast
+        node.quotas.roster = shares.roster
     }
 
-    /// Ends it when every peer that can be reached has told all it has, and one did or none can.
-    func checkLoading(_ now: Moment) {
-        noteWhatWasLoaded()
-        guard node.isLoading else { return }
-        let others = targets.filter { !$0.isSelf && !isDeserted($0) }
-        let silent = others.filter { target in !(telling(target).map { hasShownAll($0) } ?? false) }
-        // A peer that is about to tell is waited for, and so is one that still takes this node for its former self.
-        let isBeingTold = silent.contains { $0.refusesAsDuplicate || telling($0) != nil }
-        if silent.count < others.count { loading.noteTold() }
-        // Should the link break off, it has time to come back.
-        if isBeingTold { loading.wait(until: now.monotonicMilliseconds + settings.timing.ownPastMilliseconds) }
-        guard silent.isEmpty || !isBeingTold && loading.isLate(now) else { return }
-        node.isLoading = false
-        loading = .syncing(endPosition: node.window.end)
-        if silent.isEmpty { return }
-        let names = silent.map { "\($0.address)" }.joined(separator: ", ")
-        log(.warning, "serves clients without having heard what these peers have: \(names)")
-    }
-
-    private func noteWhatWasLoaded() {
-        guard case .syncing(let end) = loading, node.window.log.map({ $0.durablePosition >= end }) ?? true else {
-            return
+    func advanceFormation(_ now: Moment) {
+        if formation.isJoining, isStranded { giveUpCluster(because: "no peer has the cluster's data any more", now) }
+        if formation.isWaiting, isDurable(loading.discardedPosition) {
+            switch formation.decide() {
+            case .found(let id): found(as: Replica(node: id, generation: 0), now)
+            // A client's write has overtaken the gate of an unused cluster that gave way.
+            case .join where !executor.isUnused && !faults.contains(.keepsPartialData): found(as: replica, now)
+            case .join(let cluster, let id, let promises): join(cluster, as: id, promises, now)
+            case nil: break
+            }
         }
-        loading = .done
-        actions.append(.noteLoading(false))
+        if formation.isWaiting {
+            for address in formation.addresses { addTarget(address) }
+            for index in targets.indices where formation.isDue(targets[index].address) {
+                targets[index].nextDialMilliseconds = now.monotonicMilliseconds
+            }
+        }
+        guard !formation.isMember, now.monotonicMilliseconds >= loading.nextLineMilliseconds else { return }
+        let isFirst = loading.nextLineMilliseconds == .min
+        loading.nextLineMilliseconds = now.monotonicMilliseconds + Loading.lineIntervalMilliseconds
+        log(isFirst ? .notice : .warning, "this node answers LOADING: \(obstacle)")
+    }
+
+    /// Why the node is no member yet; empty for a member.
+    var obstacle: String {
+        if formation.isMember { return "" }
+        if formation.isWaiting { return formation.obstacle }
+        let peers = targets.filter { !$0.isSelf && !isDeserted($0) }.map(\.address.description).joined(separator: ", ")
+        if formation.isDeparted { return "it has left the cluster, and joins anew when a member answers at \(peers)" }
+        if hasCompletePeer || loading.phase != .untold { return "it is loading the cluster's data" }
+        return "no member has sent the cluster's data. Start one of \(peers), or run 'a2 cluster init' on one node to "
+            + "found a new, empty cluster"
+    }
+
+    private func isDurable(_ position: UInt64) -> Bool {
+        node.window.log.map { $0.durablePosition >= position } ?? true
+    }
+
+    // MARK: Transitions
+
+    private func found(as name: Replica, _ now: Moment) {
+        let id = ClusterID(&random)
+        formation.found(id)
+        enterCluster(as: name, now)
+        settleHome()
+        node.isLoading = false
+        if node.writeGate == .asksForPast { node.writeGate = nil }
+        if !formation.addresses.isEmpty {
+            log(.notice, "founded cluster \(id) as node \(name)")
+        } else if settings.advertise != .unreachable {
+            log(
+                .warning,
+                "founded cluster \(id), because there is no --peer. This node founds another cluster if it ever starts "
+                    + "empty: give every node all initial nodes as --peer")
+        }
+    }
+
+    private func join(_ cluster: ClusterID, as id: UInt8, _ promises: [NodeIDHolder], _ now: Moment) {
+        formation.join(cluster)
+        nodeIDs = NodeIDAssignment(promises: promises)
+        // An orderly stop while it waited says nothing of what a former directory wrote.
+        past.doubtDisk()
+        enterCluster(as: Replica(node: id, generation: 0), now)
+        startAskingForPast(now)
+        log(.notice, "joins cluster \(cluster) as node \(id)")
+    }
+
+    private func enterCluster(as name: Replica, _ now: Moment) {
+        takeName(name)
+        members.admit(identity)
+        recount()
+        keepMembers()
+        keepCluster()
+        startShares(now)
+        for index in targets.indices where !targets[index].isUnreachable {
+            targets[index].finding = .nothingWrong
+            targets[index].backoff.succeeded()
+            targets[index].nextDialMilliseconds = now.monotonicMilliseconds
+        }
+        publishReport(now)
+    }
+
+    private func keepCluster() {
+        let kept = KeptCluster(id: formation.clusterID, isLoading: !formation.isMember, promises: nodeIDs.promises)
+        actions.append(.keepCluster(kept))
+    }
+
+    /// The node waits again, as a new incarnation and without data. Only a node that has no writes of its own does this.
+    func giveUpCluster(because reason: String, _ now: Moment) {
+        log(.warning, "this node starts over without data: \(reason)")
+        node.isLoading = true
+        node.writeGate = .asksForPast
+        for link in links { close(link, "the node starts over", now) }
+        let known = members.present.filter { $0.replica.node != replica.node }.map(\.address)
+        formation.wait(ticket: random.next(), peers: known)
+        for peer in peers { node.acknowledgements.forget(node: peer.identity.replica.node) }
+        (peers, members, stability, fences) = ([], MemberTable(), Stability(), Versions())
+        (standing, departures, past, onDisk) = (Standing(), Departures(), OwnPast(RecoveredPast()), OnDisk())
+        (nodeIDs, loading, incarnation) = (NodeIDAssignment(), Loading(), newNonce())
+        held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
+        for index in targets.indices { (targets[index].replica, targets[index].finding) = (nil, .nothingWrong) }
+        actions.append(.noteResumePoints([], onceSynced: false))
+        keepCluster()
+        if !executor.isSole || !executor.isUnused, !faults.contains(.keepsPartialData) {
+            startCountingPartitions()
+            for partition in 0..<Slots.partitionCount { executor.discardAll(partition) }
+            loading.discardedPosition = node.window.end
+            actions.append(.syncLog)
+        }
+        nextReportMilliseconds = 0
+    }
+
+    /// A2.INIT.
+    func initialize(_ now: Moment) {
+        if formation.isJoining, !hasCompletePeer, loading.phase == .untold { giveUpCluster(because: "A2.INIT", now) }
+        guard formation.isWaiting else { return }
+        log(.notice, "A2.INIT: this node founds a cluster unless a member answers now")
+        formation.force()
+    }
+
+    // MARK: Loading
+
+    var hasCompletePeer: Bool { links.contains { $0.isEstablished && $0.receiving.isComplete == true } }
+
+    /// A silent peer may have the data, unless another cluster has been founded meanwhile.
+    private var isStranded: Bool {
+        guard loading.phase == .untold, !hasCompletePeer else { return false }
+        let others = targets.filter { !$0.isSelf && !isDeserted($0) }
+        let hasOtherCluster = others.contains { $0.finding == .otherCluster }
+        return others.allSatisfy {
+            $0.finding == .noMember || $0.finding == .otherCluster || telling($0)?.receiving.isComplete == false
+                || hasOtherCluster && $0.isUnreachable
+        }
+    }
+
+    func checkLoading(_ now: Moment) {
+        guard formation.isJoining else { return }
+        if loading.phase == .untold,
+            links.contains(where: {
+                $0.isEstablished && hasShownAll($0)
+                    && ($0.receiving.isComplete == true || faults.contains(.trustsJoiner))
+            })
+        {
+            loading.phase = .told(deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.ownPastMilliseconds)
+        }
+        if case .told(let deadline) = loading.phase {
+            let awaited = targets.filter {
+                !$0.isSelf && !$0.isUnreachable && $0.finding != .noMember && !isDeserted($0)
+            }
+            .filter { target in !(telling(target).map { hasShownAll($0) } ?? false) }
+            let isBeingTold = awaited.contains { $0.refusesAsDuplicate || telling($0) != nil }
+            guard awaited.isEmpty || !isBeingTold && now.monotonicMilliseconds >= deadline else { return }
+            loading.phase = .syncing(endPosition: node.window.end)
+            if node.window.log != nil { actions.append(.syncLog) }
+        }
+        guard case .syncing(let end) = loading.phase, isDurable(end) else { return }
+        formation.finishJoining()
+        keepCluster()
+        node.isLoading = false
+        nextReportMilliseconds = 0
+        // Other joiners may be waiting for a complete peer.
+        for link in links where link.isEstablished && link.isUpstream { sendVersions(link) }
     }
 
     private func telling(_ target: DialTarget) -> PeerLink? { target.replica.flatMap { telling($0) } }
+
+    // MARK: Introductions
+
+    private func introduction(to address: PeerAddress?) -> Introduction {
+        if formation.isWaiting { return formation.introduce(identity, to: address) }
+        var phase: Introduction.Phase = !hasEverMet && executor.isUnused ? .unused : .member
+        if formation.isJoining { phase = .joining }
+        if formation.isDeparted || !standing.isStaying || loading.claim != nil { phase = .refused }
+        var own = Introduction(
+            identity, phase, clusterID: formation.clusterID, ticket: formation.ticket, nodeID: replica.node)
+        own.holders = nodeIDs.holders(members)
+        return own
+    }
+
+    func introduce(_ link: PeerLink) {
+        guard !exchange(&link.hasIntroduced, with: true) else { return }
+        link.send(.introduction(introduction(to: link.target.map { targets[$0].address })))
+    }
+
+    func receive(_ theirs: Introduction, _ link: PeerLink, _ now: Moment) {
+        link.isIntroduced = true
+        if !formation.isWaiting, theirs.phase == .waiting, let id = theirs.wantedNodeID ?? theirs.nodeID,
+            nodeIDs.promise(id, to: theirs.identity.name, members)
+        {
+            keepCluster()
+        }
+        introduce(link)
+        close(link, "introduced", now)
+        if !formation.isWaiting, theirs.ticket != formation.ticket { compareClusters(theirs, link, now) }
+        guard formation.isWaiting else { return }
+        if let target = link.target {
+            formation.note(theirs, from: targets[target].address)
+            targets[target].nextDialMilliseconds = now.monotonicMilliseconds + 5 * settings.timing.dialMillisecondsMin
+        } else if formation.noteDialler(theirs) {
+            dialAtOnce(theirs.identity, now)
+        }
+    }
+
+    private func compareClusters(_ theirs: Introduction, _ link: PeerLink, _ now: Moment) {
+        let (own, label) = (introduction(to: nil), theirs.identity.label)
+        let isOurs = theirs.clusterID == own.clusterID
+        if formation.isDeparted && isOurs && theirs.phase.admitsJoiners || ClusterFormation.givesWay(own, to: theirs) {
+            let reason =
+                isOurs ? "it had left, and joins anew through" : "its cluster is unused, and gives way to that of"
+            giveUpCluster(because: "\(reason) \(label)", now)
+            _ = formation.noteDialler(theirs)
+            return
+        }
+        // An answer to a question from the time of waiting.
+        if isOurs, theirs.phase != .refused { return }
+        if let target = link.target {
+            targets[target].finding = theirs.phase.admitsJoiners ? .otherCluster : .noMember
+            if theirs.phase == .waiting { targets[target].complaint = "\(label) has no data, and waits to join" }
+        }
+        guard let ours = own.clusterID, let other = theirs.clusterID, !isOurs, own.phase != .joining,
+            theirs.phase != .joining, !ClusterFormation.givesWay(theirs, to: own)
+        else { return }
+        counters.clusterConflicts &+= 1
+        let text =
+            "\(label) belongs to cluster \(other), and this node to cluster \(ours). Data never merges across clusters: "
+            + "save one with 'a2 snapshot save', copy its keys with 'a2 snapshot restore --into URI --as-new-writes', "
+            + "and start its nodes empty"
+        noteRefusal(Refusal(.otherCluster, text), isTheirs: false, isProved: true, link, now)
+        noteClaim(of: other, theirs, text)
+    }
+
+    /// A member that restarted empty without --peer has founded a cluster beside its own. Its writes would be lost there.
+    private func noteClaim(of cluster: ClusterID, _ theirs: Introduction, _ text: String) {
+        guard theirs.phase == .member, formation.isMember else { return }
+        let isAlone = members.present.allSatisfy { $0.replica.node == replica.node }
+        if isAlone, theirs.holders.contains(where: { $0.address == settings.advertise }) {
+            guard node.writeGate == nil else { return }
+            let gate = WriteGate("READONLY another cluster lists this node as its member: \(text)")
+            (loading.claim, node.writeGate) = ((cluster, gate), gate)
+        } else if let claim = loading.claim, claim.cluster == cluster {
+            if node.writeGate == claim.gate { node.writeGate = nil }
+            loading.claim = nil
+        }
+    }
 }

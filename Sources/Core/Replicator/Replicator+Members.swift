@@ -143,7 +143,7 @@ extension Replicator {
             } && hasAll(other.replica)
         }
         // A node that has met none of its peers has handed over nothing.
-        let isLast = members.present.count < 2 && (acquaintance.hasMet || settings.seeds.isEmpty)
+        let isLast = members.present.count < 2 && (!peers.isEmpty || settings.seeds.isEmpty)
         guard isTold, !others.isEmpty || isLast else { return }
         standing.goOut()
         guard members.leave(replica) else { return }
@@ -192,6 +192,7 @@ extension Replicator {
             if isDead { noteOff(number) }
             expel(number, isForced: isForced, now)
         case .leave: leave(now)
+        case .initialize: initialize(now)
         case .handOver: startHandOver(now)
         case .goodbye: goodbye(now)
         }

@@ -8,7 +8,7 @@ extension Replicator {
     /// A name that was never used, or else one that is free again: that only where a peer has told us all that was
     /// written under it.
     var nextName: Replica? {
-        let names = (0..<4).map { Replica(node: settings.nodeNumber, generation: UInt8($0)) }
+        let names = (0..<4).map { Replica(node: replica.node, generation: UInt8($0)) }
         let unused = names.first { name in
             members.current(name) == nil
                 && !(0..<Slots.partitionCount).contains { !executor.versions($0)[name].isZero }
@@ -17,6 +17,17 @@ extension Replicator {
             members.isFree(name) && targets.contains { hasTold($0) }
         }
         return faults.contains(.prefersFreedNames) ? freed ?? unused : unused ?? freed
+    }
+
+    /// The node writes under this name from now on.
+    func takeName(_ name: Replica) {
+        keepName(name)
+        if name == replica { return }
+        executor.enter(.goesOn(as: name))
+        for partition in 0..<Slots.partitionCount { executor.goOn(partition, as: name) }
+        node.goOn(as: name)
+        detector = FailureDetector(
+            own: name, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
     }
 
     /// The disk is to know it before anything is written.

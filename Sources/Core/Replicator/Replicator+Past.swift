@@ -21,7 +21,7 @@ extension Replicator {
 
     /// Whether all that was ever written under this name is here. The disk of a node that stops before that must not
     /// say that it has everything, however orderly the stop.
-    public var knowsOwnPast: Bool { !past.isAsking || past.isWhole }
+    public var knowsOwnPast: Bool { formation.isMember && (!past.isAsking || past.isWhole) }
 
     func startAskingForPast(_ now: Moment) {
         past.ask(until: now.monotonicMilliseconds + settings.timing.ownPastMilliseconds)
@@ -36,7 +36,9 @@ extension Replicator {
 
     /// What we write a peer cannot take beside what it has under our name, and will not: clients have to know.
     func noteFork(_ refusal: Refusal) {
-        guard refusal.code == .otherHistory, !standing.isOut else { return }
+        guard refusal.code == .otherHistory || refusal.code == .nameUsed, !standing.isOut,
+            node.writeGate?.text.hasSuffix(refusal.text) != true
+        else { return }
         barWrites(refusal.text)
         log(.error, refusal.text)
     }
@@ -48,7 +50,8 @@ extension Replicator {
 
     func checkPast(_ now: Moment) {
         if past.open() { node.writeGate = nil }
-        guard past.isAsking, !standing.isDoubted else { return }
+        guard past.isAsking, !standing.isDoubted, formation.isMember else { return }
+        if faults.contains(.noGate) { return openGate(isSure: true, now) }
         // Peers may have got writes of a departed replica since they answered: this node asks them once more.
         let isSure = departures.isEmpty && targets.allSatisfy { $0.isSelf || isDeserted($0) || hasTold($0) }
         // The process that holds this node's id may be its own former run, which the peers will miss soon. If not, it
@@ -137,7 +140,7 @@ extension Replicator {
         let former = replica
         let hasPast = (0..<Slots.partitionCount).contains { !executor.versions($0)[replica].isZero }
         // A former run may have sent writes to a peer, and lost them with the log's tail.
-        let mayHavePast = hasPast || acquaintance.origin == .cluster
+        let mayHavePast = hasPast || past.hadPeers
         let wasUnsure = past.isUnsure
         past.noteAnswers(areComplete: isSure)
         if !isSure, past.isWhole {
@@ -147,8 +150,6 @@ extension Replicator {
                 // Once all who know its past have come back it needs no new name.
                 return past.wait(until: .max)
             }
-        } else if !isSure, !targets.contains(where: { hasTold($0) }) {
-            goOnAlone(now)
         } else if !isSure {
             log(.warning, "not all peers have answered; this node is new to the peers that did, and takes writes now")
         } else {
@@ -171,35 +172,18 @@ extension Replicator {
         members.entries.contains { $0.replica == replica && $0.incarnation != incarnation }
     }
 
-    /// No peer has said which generations there have been. The node takes any but the first, which is the likeliest to
-    /// be used. Should it have been used, peers refuse this node when they meet it.
-    private func goOnAlone(_ now: Moment) {
-        let generation = UInt8(1 + random.below(3))
-        log(.warning, "no peer has answered: this node takes writes alone, as generation \(generation) of itself")
-        meetAnewWhereNothingCame()
-        goOn(as: Replica(node: settings.nodeNumber, generation: generation), now)
-    }
-
-    /// Links there may have been, but nothing came over them: the next peer counts as the first. What is written until
-    /// then has seen nothing of what the others have settled, and must not pass for what removes it.
-    private func meetAnewWhereNothingCame() {
-        if faults.contains(.countsSilentMeeting) { return }
-        if acquaintance.origin == .alone { acquaintance.forgetMeeting() }
-    }
-
     private func goOnAsNextGeneration(_ now: Moment) -> Bool {
         let former = replica
         guard let next = nextName else {
             node.writeGate = WriteGate(
-                "READONLY a2 has lost its past too often as node \(settings.nodeNumber): bring back the peers that know "
+                "READONLY a2 has lost its past too often as node \(replica.node): bring back the peers that know "
                     + "what it wrote or expel them (A2.EXPEL), or start it with another --node-id")
             log(
                 .error,
-                "all generations of node \(settings.nodeNumber) are used up: it takes no writes before it has reached all "
+                "all generations of node \(replica.node) are used up: it takes no writes before it has reached all "
                     + "peers")
             return false
         }
-        if !targets.contains(where: { hasTold($0) }) { meetAnewWhereNothingCame() }
         let kind = members.current(next) == nil ? "" : ", a name that is free again"
         log(
             .warning,
@@ -211,15 +195,10 @@ extension Replicator {
     private func goOn(as free: Replica, _ now: Moment) {
         let former = replica
         if members.isFree(free) { incarnation = Incarnation.next(incarnation) }
-        keepName(free)
-        executor.enter(.goesOn(as: free))
-        for partition in 0..<Slots.partitionCount { executor.goOn(partition, as: free) }
-        node.goOn(as: free)
+        takeName(free)
         past.doubtDisk()
         members.leave(former)
         members.admit(identity)
-        detector = FailureDetector(
-            own: free, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
         // Every peer has to learn the new name.
         for link in links where !link.isClosing { close(link, "goes on as \(free)", now) }
         // What others have of the former is what this one is missing.

@@ -13,6 +13,7 @@ extension Replicator {
     func receive(_ report: VersionsReport, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         link.receiving.awaitsVersions = false
+        link.receiving.isComplete = report.isComplete
         keepFormerPromise(in: report.applied)
         link.receiving.comparison = Versions(report.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
         for entry in report.partitions {

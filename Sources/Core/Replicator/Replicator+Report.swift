@@ -39,6 +39,12 @@ extension Replicator {
         report.keysRepaired = counters.keysRepaired
         report.divergedKeys = counters.divergedKeys
         report.digestRounds = surveys.roundsStarted
+        report.name = Self.shown(name: settings.name, of: replica, at: settings.advertise)
+        report.clusterID = formation.clusterID
+        report.isMember = formation.isMember
+        report.obstacle = obstacle
+        report.reachesMember = formation.isWaiting ? formation.sponsor != nil : hasCompletePeer || formation.isDeparted
+        report.clusterConflicts = counters.clusterConflicts
         report.refusals = counters.refusals
         report.evictionWarning = watchEvictions(now)
         for other in members.replicas where other != replica {
@@ -49,9 +55,14 @@ extension Replicator {
         executor.publishCounters()
     }
 
+    /// A node without --name is known to its cluster by its peer address, which a user would take for the client address.
+    private static func shown(name: String, of replica: Replica, at address: PeerAddress) -> String {
+        name == address.description ? "node-\(replica.node)" : name
+    }
+
     private func status(_ entry: MemberEntry, _ now: Moment) -> ClusterReport.Peer {
         var status = ClusterReport.Peer(replica: entry.replica)
-        status.name = entry.name
+        status.name = Self.shown(name: entry.name, of: entry.replica, at: entry.address)
         status.region = entry.region
         status.address = "\(entry.address)"
         status.clientAddress = entry.clientAddress.map { "\($0)" } ?? ""

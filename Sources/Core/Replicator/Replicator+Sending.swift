@@ -177,7 +177,9 @@ extension Replicator {
             }
         }
         let mark = link.output.pointee.count
-        link.output.pointee.append(.versions(VersionsReport(applied: applied, partitions: partitions)))
+        let isComplete = formation.isMember && !standing.isOut
+        link.output.pointee.append(
+            .versions(VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete)))
         link.stream.tellsUpTo = node.window.end
         link.keepInOrder(from: mark, hasToWait: link.stream.tellsUpTo > tellableEnd)
     }

@@ -6,7 +6,7 @@ import Replication
 import Synchronization
 
 extension Replicator {
-    /// A node with peers configured counts them from the start: what only it has is not stable.
+    /// From the first peer on, what only this node has is not stable.
     func startCountingPartitions() {
         guard !isCounting else { return }
         isCounting = true
@@ -30,7 +30,7 @@ extension Replicator {
         onDisk.fences.note(fences, at: position)
         onDisk.cut.note(stability.cut, at: position)
         // Members that a former run met are in the table and counted: nothing is stable without them.
-        guard acquaintance.hasEverMet else { return }
+        guard hasEverMet || formation.hasFounded else { return }
         let announced = announcedFences
         stability.note(applied: announced, cut: announcedCut, by: replica)
         adoptsCuts = true
@@ -120,7 +120,9 @@ extension Replicator {
     /// What a peer has applied of ours, on its disk or not; under whatever name, because we may go on under one that has
     /// been used before.
     func keepFormerPromise(in applied: [AppliedFence]) {
-        let former = applied.filter { $0.replica.node == replica.node }.map(\.tick).max() ?? 0
+        // Members that do not count a joiner yet may settle up to any fence of the peer that has let it in.
+        let isNew = past.isAsking && (formation.isJoining || !past.hadPeers)
+        let former = applied.filter { isNew || $0.replica.node == replica.node }.map(\.tick).max() ?? 0
         if former > max(fences[replica].tick, past.promisedTick) { writeLater(than: former) }
     }
 

@@ -36,11 +36,12 @@ public final class Replicator<Lending: PartitionLending> {
     /// Cuts or fences have moved, and the partitions have not heard of it.
     var adoptsCuts = false
 
-    var acquaintance = Acquaintance(.alone)
+    var formation: ClusterFormation
+    var nodeIDs: NodeIDAssignment
     var standing = Standing()
     var departures = Departures()
     var past: OwnPast
-    var loading: Loading
+    var loading = Loading()
     var clock = ClockWatch()
     var health = HealthWatch()
     var pace = HeartbeatPace()
@@ -83,7 +84,8 @@ public final class Replicator<Lending: PartitionLending> {
         held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
         past = OwnPast(recovered)
         shares = Shares(roster: QuotaRoster(alone: node.replica.node, isAdmitted: false), meters: recovered.meters)
-        loading = recovered.wasLoading ? .cutOff : .done
+        formation = ClusterFormation(.waiting, settings, ticket: random.next())
+        nodeIDs = NodeIDAssignment(promises: recovered.cluster.promises)
         self.random = random
         resume(recovered)
     }
@@ -91,43 +93,56 @@ public final class Replicator<Lending: PartitionLending> {
     /// The replica this node writes as: the next generation once it could not be sure of its past.
     var replica: Replica { node.replica }
 
-    public var hasEverMet: Bool { acquaintance.hasEverMet }
+    public var hasEverMet: Bool { members.replicas.contains { $0.node != replica.node } }
 
     /// To be called once, before anything else.
     public func start(_ now: Moment) {
         setClock(now)
         startClockGuard(now)
+        for address in settings.seeds { addTarget(address) }
+        if formation.isWaiting { startWaiting(now) } else { resumeMembership(now) }
+        pace.start(now)
+        publishReport(now)
+    }
+
+    /// The disk has a cluster.
+    private func resumeMembership(_ now: Moment) {
+        // A restored directory has no member table.
+        let wasSole = !members.replicas.isEmpty && !past.isCopy && !past.isUnsure && executor.isSole
         members.admit(identity)
         // The process may have ended between taking a name and giving up the one before.
         for former in members.present where isOurs(former) && former.replica != replica {
             members.leave(former.replica)
         }
         recount()
-        for address in settings.seeds { addTarget(address) }
         for entry in members.present where entry.replica.node != replica.node { addTarget(entry.address) }
-        if !targets.isEmpty || acquaintance.hasEverMet { startCountingPartitions() }
+        let asks = formation.isJoining || !targets.isEmpty && (hasEverMet || !wasSole)
+        if asks || hasEverMet { startCountingPartitions() }
         resumeDepartures()
-        if !targets.isEmpty, !faults.contains(.noGate) {
+        node.isLoading = !formation.isMember
+        if formation.isDeparted {
+            barWrites("this node has left the cluster: it joins anew when a member answers")
+        } else if asks, formation.isJoining || !faults.contains(.noGate) {
             startAskingForPast(now)
-            startLoading(now)
         } else {
-            // The node never had peers, or all that the disk remembers are gone.
             settleHome()
             if node.writeGate == .asksForPast { node.writeGate = nil }
-            node.isLoading = false
         }
-        noteOwnEntry(now)
+        if !formation.isDeparted { noteOwnEntry(now) }
         startShares(now)
-        pace.start(now)
-        publishReport(now)
     }
 
     /// Time has passed, or frames were written: does what is due and fills the links' outputs. Returns when it wants
     /// to be called again at the latest, in monotonic milliseconds.
     public func turn(_ now: Moment) -> Int64 {
         setClock(now)
+        advanceFormation(now)
         dialWhatIsDue(now)
         dropSilent(now)
+        if formation.isWaiting || formation.isDeparted {
+            if now.monotonicMilliseconds >= nextReportMilliseconds { publishReport(now) }
+            return max(min(nextDialMilliseconds, nextReportMilliseconds), now.monotonicMilliseconds)
+        }
         runDetector(now)
         if isClockSetBack(now) { reviewShares(now) }
         // Before any fence: what a wrong clock has promised cannot be taken back.
@@ -137,9 +152,9 @@ public final class Replicator<Lending: PartitionLending> {
         compareWhatIsDue(now)
         advanceSurveys(now)
         askForStates(now)
+        checkLoading(now)
         checkPast(now)
         checkStanding(now)
-        checkLoading(now)
         leaveWhenTold()
         acknowledgeWhatIsDurable()
         shareQuotas(now)
@@ -170,13 +185,15 @@ public final class Replicator<Lending: PartitionLending> {
         return actions
     }
 
+    private var nextDialMilliseconds: Int64 {
+        targets.lazy.filter { $0.state == .waiting && self.isWorthDialling($0) }.map(\.nextDialMilliseconds).min()
+            ?? .max
+    }
+
     private func nextDeadline(_ now: Moment) -> Int64 {
         if past.phase == .opening { return now.monotonicMilliseconds }
-        var next = min(pace.nextMilliseconds, nextReportMilliseconds)
+        var next = min(pace.nextMilliseconds, nextReportMilliseconds, nextDialMilliseconds)
         if node.quotas.isUsed.load(ordering: .relaxed) { next = min(next, gifts.nextTickMilliseconds) }
-        for target in targets where target.state == .waiting && isWorthDialling(target) {
-            next = min(next, target.nextDialMilliseconds)
-        }
         if links.contains(where: { $0.sending.owesPosition && $0.stream.isEmpty }) {
             next = min(next, now.monotonicMilliseconds + 1)
         }
@@ -224,6 +241,7 @@ struct ReplicationCounters {
     /// Keys that differed although both sides had applied the same.
     var divergedKeys: UInt64 = 0
     var refusals: UInt64 = 0
+    var clusterConflicts: UInt64 = 0
     var heldAhead: UInt64 = 0
 }
 

@@ -7,16 +7,14 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
     // Bits 48 and up switch off the fixes of faults that the soak has found.
-    /// A newcomer waits for a peer that is a listening newcomer too.
-    public static let waitsForListeningPeers = ReplicatorFaults(rawValue: 1 << 48)
-    /// A newcomer takes the empty state of one member for the cluster's.
-    public static let trustsEmptyMember = ReplicatorFaults(rawValue: 1 << 49)
-    /// A node that takes writes without having heard its peers does not listen when it meets them again.
-    public static let countsSilentMeeting = ReplicatorFaults(rawValue: 1 << 50)
-    /// A node that members count, but that has heard nothing of them, joins another cluster.
-    public static let joinsSecondCluster = ReplicatorFaults(rawValue: 1 << 51)
-    /// A node still passes for a newcomer after a peer has relied on its versions.
-    public static let ignoresAskingPeer = ReplicatorFaults(rawValue: 1 << 52)
+    /// A waiting node founds a cluster without the answers of the nodes that it cannot reach.
+    public static let foundsWithoutSilentNodes = ReplicatorFaults(rawValue: 1 << 48)
+    /// A joiner takes a free node id without the promises of the members.
+    public static let skipsPromises = ReplicatorFaults(rawValue: 1 << 49)
+    /// A joiner takes the data of another joiner for the cluster's.
+    public static let trustsJoiner = ReplicatorFaults(rawValue: 1 << 50)
+    /// A joiner that gives up its cluster keeps the data that it has loaded.
+    public static let keepsPartialData = ReplicatorFaults(rawValue: 1 << 51)
     /// A node names the members of a table as its companions although it has heard none of them.
     public static let namesUnheardMembers = ReplicatorFaults(rawValue: 1 << 53)
     /// The handshake of a dead process completes after its successor has joined.
@@ -42,8 +40,6 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let countsReachableOnly = ReplicatorFaults(rawValue: 64)
     /// What has been applied is announced before it is on the disk.
     public static let announcesUnsynced = ReplicatorFaults(rawValue: 128)
-    /// A node that comes new to a cluster says what it has before it has heard what the others have.
-    public static let speaksAtOnce = ReplicatorFaults(rawValue: 256)
     /// A joiner is counted by those members alone that it has met.
     public static let countsMetOnly = ReplicatorFaults(rawValue: 512)
     /// What is announced to have been applied is on the disk, but not that it was announced.
@@ -61,7 +57,11 @@ public struct ReplicatorFaults: OptionSet, Sendable {
 
 extension Replicator {
     #if DEBUG
-        public func leaveOut(_ rules: ReplicatorFaults) { faults = rules }
+        public func leaveOut(_ rules: ReplicatorFaults) {
+            faults = rules
+            formation.ignoresSilentNodes = rules.contains(.foundsWithoutSilentNodes)
+            formation.skipsPromises = rules.contains(.skipsPromises)
+        }
 
         /// A heartbeat on a connection where the peer is downstream.
         func takeOutOfBand(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {

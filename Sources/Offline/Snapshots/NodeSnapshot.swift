@@ -6,6 +6,7 @@ import Engine
 import OS
 import Options
 import RESP
+import Replication
 import Storage
 
 final class NodeSnapshot: SnapshotSource {
@@ -31,7 +32,8 @@ final class NodeSnapshot: SnapshotSource {
         let replica = info["a2_replica"].flatMap { StampText.replica($0) } ?? Replica(node: UInt8(id), generation: 0)
         let incarnation = info["a2_incarnation"].flatMap { UInt128($0, radix: 16) } ?? 0
         let peers = try connection.ask("A2.PEERS").elements ?? []
-        origin = SnapshotOrigin(replica: replica, countsOthers: !peers.isEmpty)
+        let clusterID = info["a2_cluster_id"].flatMap { UInt128($0, radix: 16) }.flatMap { ClusterID(rawValue: $0) }
+        origin = SnapshotOrigin(replica: replica, countsOthers: !peers.isEmpty, clusterID: clusterID)
         header = SnapshotHeader(
             createdUnixMilliseconds: SystemClock.wallMilliseconds,
             owner: LogOwner(

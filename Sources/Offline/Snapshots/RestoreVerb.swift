@@ -206,7 +206,7 @@ struct RestorePlan {
         // Another node writes under a name of its own and never had a past.
         origin = SnapshotOrigin(
             replica: node == written.replica.node ? written.replica : Replica(node: node, generation: generation),
-            countsOthers: written.countsOthers)
+            countsOthers: written.countsOthers, clusterID: written.clusterID)
     }
 
     /// The last generation of a node that the snapshot knows of; nil where it knows of none.
@@ -220,6 +220,7 @@ struct RestorePlan {
 
     private var identity: Identity {
         var identity = Identity(owner: owner, clusterName: survey.header.clusterName)
+        identity.members = KeptReplication(cluster: KeptCluster(id: origin.clusterID)).encoded
         // No stamp in it is later, and none may be given out again.
         let newest = max(survey.newest.unixMilliseconds, survey.header.createdUnixMilliseconds)
         identity.leaseUnixMilliseconds = UInt64(max(newest, 0))

@@ -34,9 +34,11 @@ final class ScratchNode {
         }
         self.snapshot = snapshot
         cluster = identity.clusterName
-        origin =
+        var origin =
             snapshot.flatMap { SnapshotDescription.origin($0.footer) }
             ?? SnapshotOrigin(replica: Replica(node: node, generation: 0), countsOthers: false)
+        origin.clusterID = KeptReplication(identity.members)?.cluster.id
+        self.origin = origin
         memory = .allocate(byteCount: Self.strideBytes * Slots.partitionCount, alignment: 64)
         windowMemory = .allocate(byteCount: Self.windowBytes, alignment: 64)
         windowMemory.initializeMemory(as: UInt8.self, repeating: 0, count: Self.windowBytes)

@@ -65,7 +65,7 @@ public enum ContainerFiles {
                   A2_NODE_ID: "\(index + 1)"
                   A2_REGION: \(region)
                   A2_ADVERTISE: \(region):16379
-                  A2_PEER: \(regions[(index + 1) % regions.count]):16379
+                  A2_PEER: \(regions.map { "\($0):16379" }.joined(separator: " "))
                   A2_PEER_SECRET_FILE: /run/secrets/peers
                   A2_PASSWORD_FILE: /run/secrets/password
                   A2_HTTP_COMMANDS: "no"
@@ -94,9 +94,10 @@ public enum ContainerFiles {
         metadata: {name: a2}
         spec:
           serviceName: a2-peers
-          # Before this is lowered, run A2.LEAVE on the last node.
+          # Before this is lowered, run A2.LEAVE on the last node. If it returns with its old volume, it joins anew.
           replicas: 3
           ordinals: {start: 1}
+          # No pod of a new cluster is ready before all of them run.
           podManagementPolicy: Parallel
           selector: {matchLabels: {app: a2}}
           template:
@@ -119,7 +120,8 @@ public enum ContainerFiles {
                     - {name: A2_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
                     - {name: A2_NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
                     - {name: A2_ADVERTISE, value: "$(A2_NAME).a2-peers.$(NAMESPACE).svc:16379"}
-                    - {name: A2_PEER, value: "a2-1.a2-peers.$(NAMESPACE).svc:16379 a2-2.a2-peers.$(NAMESPACE).svc:16379"}
+                    # All initial pods. They found the cluster once all of them run; pods that are added later join it.
+                    - {name: A2_PEER, value: "a2-1.a2-peers.$(NAMESPACE).svc:16379 a2-2.a2-peers.$(NAMESPACE).svc:16379 a2-3.a2-peers.$(NAMESPACE).svc:16379"}
                     - {name: A2_PEER_SECRET_FILE, value: /secrets/peers}
                     - {name: A2_PASSWORD_FILE, value: /secrets/password}
                     - {name: A2_HTTP_COMMANDS, value: "no"}

@@ -6,6 +6,14 @@ public enum MonitoringFiles {
             "NodeDown", "up == 0 and on (job, instance) last_over_time(a2_build_info[1d])", 1, "critical",
             "does not answer."
         ),
+        (
+            "TwoClusters", "increase(a2_cluster_conflicts_total[5m]) > 0", 0, "critical",
+            "meets a node of another cluster id. Its log names both, and how to copy the keys."
+        ),
+        (
+            "NotJoined", "a2_cluster_member == 0", 10, "critical",
+            "waits for a cluster or for its data. Its log says why."
+        ),
         ("PeerDown", "a2_peer_up == 0", 2, "warning", "has no link with node {{ $labels.peer }}. A2.PEERS says why."),
         ("Lag", "a2_replication_lag_seconds > 10", 1, "warning", "is more than 10 s behind node {{ $labels.peer }}."),
         (

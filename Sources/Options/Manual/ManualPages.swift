@@ -8,7 +8,7 @@ public enum ManualPages {
     public static let rendered =
         ["a2.1"] + tools.filter { !$0.isHidden }.map { "a2-\($0.name).1" } + ["a2-serve.8", "a2.toml.5"]
 
-    private static let tools = [Subcommand.console, .bench, .snapshot, .inspect, .certificates, .generate]
+    private static let tools = [Subcommand.console, .bench, .snapshot, .inspect, .cluster, .certificates, .generate]
 
     /// Nil for a page that does not exist.
     public static func page(_ name: String) -> String? {

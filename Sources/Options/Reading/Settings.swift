@@ -70,7 +70,7 @@ public struct Settings: Sendable {
     /// The name option, or one made from the node's number.
     public var nodeName: String {
         let name = text(.name)
-        return name.isEmpty ? "node-\(integer(.nodeID))" : name
+        return name.isEmpty ? "node-\(max(integer(.nodeID), 1))" : name
     }
 
     public var percentiles: [Double] { list(.latencyPercentiles).compactMap(Double.init) }

@@ -76,9 +76,12 @@ public enum OptionTable {
             .config, section: "identity", .path, "", commandLineOnly: true,
             "Configuration file: TOML, or JSON by extension. Also A2_CONFIG."),
         OptionRow(
-            .nodeID, section: "identity", .integer(1...255), "1",
-            "Number of this node, unique in its cluster."),
-        OptionRow(.name, section: "identity", .text, "", "Name of this node, for people; node-1 and so on when empty."),
+            .nodeID, section: "identity", .integer(0...255), "0",
+            "Number of this node, unique in its cluster; 0 lets the cluster assign one."),
+        OptionRow(
+            .name, section: "identity", .text, "",
+            "Name of this node; an assigned id belongs to it. When empty: node-N with a node-id, else the advertised address."
+        ),
         OptionRow(.region, section: "identity", .text, "", "Where this node stands, for people."),
         OptionRow(
             .cluster, section: "identity", .text, "a2", "Name of the cluster. Nodes of different clusters never link."),

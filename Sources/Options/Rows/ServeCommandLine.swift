@@ -16,10 +16,13 @@ extension Subcommand {
             ("a2 serve --ephemeral", "serve on 127.0.0.1:6379, data in memory only"),
             ("a2 serve --bind '*' --password-file /etc/a2/password", "serve the network, with a password"),
             ("A2_MAXMEMORY=1gb a2 serve --maxmemory-policy allkeys-lru", "a cache of one gigabyte"),
-            ("a2 serve --peer-port 16379", "a node that others of this machine may link with"),
             (
-                "a2 serve --node-id 2 --port 6380 --peer-port 16380 --peer 127.0.0.1",
-                "a second node on this machine, linked with the first"
+                "a2 serve --peer 127.0.0.1:16379,127.0.0.1:16380",
+                "the first of two nodes on this machine; it waits for the second"
+            ),
+            (
+                "a2 serve --port 6380 --peer-port 16380 --data-dir second --peer 127.0.0.1:16379,127.0.0.1:16380",
+                "the second, with the same peers"
             ),
             ("a2 serve --check-config", "show what would be used, and from where"),
             ("a2 serve --generate-unit > /etc/systemd/system/a2.service", "let systemd run it"),

@@ -83,7 +83,7 @@ extension Subcommand {
             CommandFlag(
                 "as-new-writes",
                 "With --into: yes, as writes of now, over what the cluster has. With --data-dir: the directory begins a "
-                    + "cluster of its own, without the stamps of the old one.")
+                    + "cluster of its own, with a new id and without the stamps of the old one.")
         ] + SharedFlags.credentials,
         description: "The node starts as a new incarnation in a new generation, so that nothing it writes is taken for "
             + "something it wrote before; it asks its peers for what it has missed. With --into and --as-new-writes the "

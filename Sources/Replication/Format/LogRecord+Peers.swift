@@ -6,8 +6,8 @@ public enum FramesOfEntry {
     case none
     /// One behind the other.
     case frames(ByteView)
-    /// What was written before has other stamps since: no peer can go on from there.
-    case renamed
+    /// A state has replaced all that was written before: no peer can go on from there.
+    case replaced
     /// Some of what this node had written came back as a state: as frames no peer has it from here.
     case recovered
 
@@ -27,7 +27,7 @@ public enum FramesOfEntry {
             return try FrameCodec.origin(of: content) == origin ? .frames(content.slice(0, byteCount)) : .none
         case .state:
             guard case .state(_, let flags, _) = LogRecord(kind: kind, content) else { throw .malformed }
-            if flags.contains(.replaces) { return .renamed }
+            if flags.contains(.replaces) { return .replaced }
             return flags.contains(.adoptsOwnPast) ? .recovered : .none
         case .keyStates, .event, nil: return .none
         }

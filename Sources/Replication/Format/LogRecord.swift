@@ -36,7 +36,7 @@ public struct LogStateFlags: OptionSet, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// What the partition held before is gone: it was renamed.
+    /// What the partition held before is gone.
     public static let replaces = LogStateFlags(rawValue: 1)
     /// The sender's word for this replica's own past was taken.
     public static let adoptsOwnPast = LogStateFlags(rawValue: 2)

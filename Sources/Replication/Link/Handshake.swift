@@ -7,7 +7,8 @@
 ///                                  ←     welcome: where to resume
 ///
 /// Where the cluster has a secret, both have proved that they know it before the first of these: see `LinkOpening`. Either
-/// side may refuse; the text names both sides, because it ends up in both logs.
+/// side may refuse; the text names both sides, because it ends up in both logs. Nodes that do not share a cluster id
+/// exchange an `Introduction` instead.
 import Base
 
 /// The peer, once both ends are content.
@@ -16,7 +17,7 @@ public struct EstablishedPeer: Equatable, Sendable {
     public var protocolVersion: UInt8
     /// How far the acceptor has applied the dialler's window; nil: it does not know.
     public var resume: UInt64?
-    /// No cut in the peer's cluster was later than this; zero for one that had no cluster.
+    /// No cut in the peer's cluster was later than this; zero for one that never had a peer.
     public var horizon = Stamp.zero
 }
 
@@ -27,6 +28,9 @@ public enum HandshakeStep: Equatable {
     case established(EstablishedPeer, send: LinkMessage?)
     /// The link is to be closed, once what is to be sent has gone. `isTheirs`: the other side refused.
     case refused(Refusal, isTheirs: Bool, send: LinkMessage?)
+    /// The dialler is of another cluster, or this node has none: it is to introduce itself.
+    case unrelated
+    case introduced(Introduction)
 }
 
 public enum HandshakeRole: Sendable {
@@ -34,8 +38,8 @@ public enum HandshakeRole: Sendable {
 }
 
 public struct Handshake: Sendable {
-    public static let lowestProtocol: UInt8 = 9
-    public static let highestProtocol: UInt8 = 9
+    public static let lowestProtocol: UInt8 = 10
+    public static let highestProtocol: UInt8 = 10
 
     private enum State: Sendable {
         case start
@@ -47,23 +51,21 @@ public struct Handshake: Sendable {
 
     public let role: HandshakeRole
     private let own: PeerIdentity
-    /// As it was when the handshake began.
-    public let horizon: Stamp
-    private let isUnsure: Bool
+    private let standing: HandshakeStanding
     /// New for each handshake.
     public let nonce: UInt128
     private let protocols: ClosedRange<UInt8>
     private var state = State.start
 
     public init(
-        _ role: HandshakeRole, identity: PeerIdentity, nonce: UInt128, horizon: Stamp = .zero, isUnsure: Bool = false,
+        _ role: HandshakeRole, identity: PeerIdentity, nonce: UInt128,
+        standing: HandshakeStanding = HandshakeStanding(),
         protocols: ClosedRange<UInt8> = Handshake.lowestProtocol...Handshake.highestProtocol
     ) {
         self.role = role
         own = identity
         self.nonce = nonce
-        self.horizon = horizon
-        self.isUnsure = isUnsure
+        self.standing = standing
         self.protocols = protocols
     }
 
@@ -71,14 +73,8 @@ public struct Handshake: Sendable {
         if case .over = state { true } else { false }
     }
 
-    /// This node has dialled a peer that may have a cluster. The peer has not said yet, or counts this node already, or
-    /// has its welcome on the way.
-    public var mayLetIn: Bool {
-        switch state {
-        case .challengeAwaited: true
-        case .welcomeAwaited(_, _, let horizon): !horizon.isZero
-        default: false
-        }
+    public var awaitsHello: Bool {
+        if case .start = state { role == .acceptor } else { false }
     }
 
     /// The node that we have dialled, once it has said its name: what it says now is a member's word.
@@ -86,17 +82,12 @@ public struct Handshake: Sendable {
         if case .welcomeAwaited(let identity, _, _) = state { identity } else { nil }
     }
 
-    /// The peer has a cluster, and has this node's proof.
-    public var isBeingLetIn: Bool {
-        if case .welcomeAwaited = state { mayLetIn } else { false }
-    }
-
     /// What the dialler says first; the acceptor says nothing.
-    public mutating func start(companions: [UInt128] = []) -> LinkMessage? {
+    public mutating func start() -> LinkMessage? {
         guard role == .dialler, case .start = state else { return nil }
         let hello = Hello(
             lowestProtocol: protocols.lowerBound, highestProtocol: protocols.upperBound, identity: own, nonce: nonce,
-            horizon: horizon, isUnsure: isUnsure, companions: companions)
+            standing: standing)
         state = .challengeAwaited
         return .hello(hello)
     }
@@ -108,7 +99,11 @@ public struct Handshake: Sendable {
         }
         do throws(Refusal) {
             switch (role, state, message) {
-            case (.acceptor, .start, .hello(let hello)): return .send(try answer(hello, facts))
+            case (.acceptor, .start, .hello(let hello)): return try answer(hello, facts)
+            case (_, .start, .introduction(let theirs)), (_, .challengeAwaited, .introduction(let theirs)):
+                try check(theirs.protocols, of: theirs.identity)
+                state = .over
+                return .introduced(theirs)
             case (.dialler, .challengeAwaited, .challenge(let challenge)):
                 return .send(try answer(challenge, facts))
             case (.acceptor, .consentAwaited(let hello, let challenge), .consent):
@@ -145,23 +140,25 @@ public struct Handshake: Sendable {
 
     // MARK: Acceptor
 
-    private mutating func answer(_ hello: Hello, _ facts: HandshakeFacts) throws(Refusal) -> LinkMessage {
-        let theirs = hello.identity
-        guard hello.lowestProtocol <= protocols.upperBound, hello.highestProtocol >= protocols.lowerBound else {
+    private func check(_ spoken: ClosedRange<UInt8>, of theirs: PeerIdentity) throws(Refusal) {
+        guard spoken.overlaps(protocols) else {
             throw Refusal(
                 .protocolVersion,
-                "\(theirs.label) speaks peer protocol \(Self.text(hello.lowestProtocol, hello.highestProtocol)), "
+                "\(theirs.label) speaks peer protocol \(Self.text(spoken.lowerBound, spoken.upperBound)), "
                     + "\(own.label) speaks \(Self.text(protocols.lowerBound, protocols.upperBound)): upgrade the older one"
             )
         }
         try HandshakeFacts.checkCluster(theirs, own)
-        try HandshakeFacts.checkOneself(theirs, own)
+    }
+
+    private mutating func answer(_ hello: Hello, _ facts: HandshakeFacts) throws(Refusal) -> HandshakeStep {
+        try check(hello.lowestProtocol...hello.highestProtocol, of: hello.identity)
+        try HandshakeFacts.checkOneself(hello.identity, own)
+        guard facts.linksWithPeers, hello.standing.clusterID == standing.clusterID else { return .unrelated }
         let version = min(hello.highestProtocol, protocols.upperBound)
-        let challenge = Challenge(
-            protocolVersion: version, identity: own, horizon: horizon, isUnsure: isUnsure,
-            knowsDialler: facts.sharesCluster(with: theirs, companions: hello.companions), companions: facts.companions)
+        let challenge = Challenge(protocolVersion: version, identity: own, standing: standing)
         state = .consentAwaited(hello, challenge)
-        return .challenge(challenge)
+        return .send(.challenge(challenge))
     }
 
     private mutating func welcome(
@@ -169,19 +166,13 @@ public struct Handshake: Sendable {
     ) throws(Refusal) -> HandshakeStep {
         let theirs = hello.identity
         try HandshakeFacts.checkDuplicate(theirs, own)
-        try facts.check(theirs)
-        try facts.checkPast(theirs, isUnsure: hello.isUnsure)
-        try facts.checkCompanions(hello.companions, of: theirs)
-        // The dialler took this node for a newcomer.
-        if facts.isCountedElsewhere, !hello.horizon.isZero, !facts.knows(theirs),
-            !hello.companions.contains(where: { Incarnation.isOfOneDirectory($0, own.incarnation) })
-        {
-            throw facts.twoClusters(theirs, own)
-        }
+        try facts.check(theirs, hello.standing)
+        if !standing.isJoining { try facts.checkHistory(theirs, hello.standing, own) }
         state = .over
         let resume = facts.resumePoint(of: theirs)
         let peer = EstablishedPeer(
-            identity: theirs, protocolVersion: challenge.protocolVersion, resume: resume, horizon: hello.horizon)
+            identity: theirs, protocolVersion: challenge.protocolVersion, resume: resume,
+            horizon: hello.standing.horizon)
         return .established(peer, send: .welcome(resume: resume))
     }
 
@@ -199,20 +190,12 @@ public struct Handshake: Sendable {
         }
         try HandshakeFacts.checkCluster(theirs, own)
         try HandshakeFacts.checkOneself(theirs, own)
-        // Which of two that claim one name must go the acceptor says, once we have said that this is the one we mean.
-        try facts.check(theirs)
-        if !challenge.horizon.isZero, !challenge.knowsDialler,
-            !facts.sharesCluster(with: theirs, companions: challenge.companions)
-        {
-            if !horizon.isZero || facts.isCountedElsewhere { throw facts.twoClusters(theirs, own) }
-            if !facts.horizon.isZero { throw .notYet(own) }
+        guard challenge.standing.clusterID == standing.clusterID else {
+            throw Refusal(.unexpectedMessage, "\(theirs.label) has answered for another cluster")
         }
-        // One at a time: of two who let us in, each would take the other's cluster for its own.
-        let mustWait = challenge.horizon.isZero ? facts.mayBeLetIn : facts.isBeingLetIn
-        if mustWait, !facts.knows(theirs) { throw .notYet(own) }
-        try facts.checkPast(theirs, isUnsure: challenge.isUnsure)
-        try facts.checkCompanions(challenge.companions, of: theirs)
-        state = .welcomeAwaited(theirs, version: challenge.protocolVersion, horizon: challenge.horizon)
+        // Which of two that claim one name must go the acceptor says, once we have said that this is the one we mean.
+        try facts.check(theirs, challenge.standing)
+        state = .welcomeAwaited(theirs, version: challenge.protocolVersion, horizon: challenge.standing.horizon)
         return .consent
     }
 

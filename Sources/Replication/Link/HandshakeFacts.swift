@@ -19,17 +19,9 @@ public struct HandshakeFacts: Sendable {
     /// Every peer that has an established link with this node now, in either direction.
     public var connected: [PeerIdentity]
     public var resumePoints: [ResumePoint]
-    /// No cut in our cluster is later than this now; zero where we have none.
-    public var horizon = Stamp.zero
-    /// This node has no cluster, and another peer that it has dialled may be letting it in. A peer without a cluster
-    /// waits, or this node would bring it into a cluster that never heard it.
-    public var mayBeLetIn = false
-    /// This node has no cluster, and another peer, which has one, has this node's proof.
-    public var isBeingLetIn = false
-    /// Members count this node although it has no horizon. If another cluster let it in, it would join the two.
-    public var isCountedElsewhere = false
-    /// The incarnations of the nodes that this node counts as members, or has linked with.
-    public var companions: [UInt128] = []
+    public var holders: [NodeIDHolder] = []
+    /// False while the node waits for a cluster, and after it has left one in a former run.
+    public var linksWithPeers = true
 
     public init(
         table: MemberTable = MemberTable(), connected: [PeerIdentity] = [], resumePoints: [ResumePoint] = []
@@ -45,14 +37,25 @@ public struct HandshakeFacts: Sendable {
     }
 
     /// Everything that is checked once the other has proved that it belongs to the cluster.
-    func check(_ theirs: PeerIdentity) throws(Refusal) {
+    func check(_ theirs: PeerIdentity, _ standing: HandshakeStanding) throws(Refusal) {
         try checkGone(theirs)
+        if standing.isJoining, standing.hasAssignedID { try checkHolder(theirs) }
         for other in connected { try Self.checkDuplicate(theirs, other) }
+        try checkPast(theirs, isUnsure: standing.isUnsure)
+        try checkCompanions(standing.companions, of: theirs)
+    }
+
+    /// Every member may have forgotten its promise since the joiner collected it.
+    private func checkHolder(_ theirs: PeerIdentity) throws(Refusal) {
+        guard !knows(theirs), let holder = holders.first(where: { $0.nodeID == theirs.replica.node }),
+            holder.name != theirs.name, holder.claim != .former
+        else { return }
+        throw Refusal(.idTaken, "the node id of \(theirs.label) belongs to \(holder.name): the node asks for another")
     }
 
     /// A node that only an expelled node has let in holds writes that the cut here has passed without them. If a member has
     /// let it in too, that member's table names it soon.
-    func checkCompanions(_ companions: [UInt128], of theirs: PeerIdentity) throws(Refusal) {
+    private func checkCompanions(_ companions: [UInt128], of theirs: PeerIdentity) throws(Refusal) {
         if knows(theirs) { return }
         for entry in table.entries where entry.status == .expelled {
             guard companions.contains(where: { Incarnation.isOfOneDirectory($0, entry.incarnation) }) else { continue }
@@ -64,45 +67,40 @@ public struct HandshakeFacts: Sendable {
     }
 
     /// It has written under a name that another incarnation has used: its stamps would pass for the other's.
-    func checkPast(_ theirs: PeerIdentity, isUnsure: Bool) throws(Refusal) {
+    private func checkPast(_ theirs: PeerIdentity, isUnsure: Bool) throws(Refusal) {
         guard isUnsure,
             table.entries.contains(where: {
                 $0.replica == theirs.replica && $0.incarnation != theirs.incarnation && !$0.isClosed
             })
         else { return }
         throw Refusal(
-            .otherHistory,
-            "\(theirs.label) took writes alone, under a name that it had used before it lost its memory: start it "
-                + "empty where it reaches a peer")
+            .nameUsed,
+            "\(theirs.label) took writes under a name that it had used before it lost its data: start it empty "
+                + "where it reaches all members")
     }
 
     /// Whether it is in the table, or its former self is: it may have gone on as its next generation where no member
     /// heard of it.
-    func knows(_ theirs: PeerIdentity) -> Bool {
+    private func knows(_ theirs: PeerIdentity) -> Bool {
         table.entries.contains {
             $0.replica.node == theirs.replica.node
                 && Incarnation.isOfOneDirectory($0.incarnation, theirs.incarnation)
         }
     }
 
-    /// Whether the table names the peer, and the peer has not joined another cluster since. It may have, if it ended before its
-    /// disk had its first member table.
-    func sharesCluster(with theirs: PeerIdentity, companions: [UInt128]) -> Bool {
-        guard knows(theirs) else { return false }
-        return companions.isEmpty
-            || table.entries.contains { entry in
-                companions.contains { Incarnation.isOfOneDirectory($0, entry.incarnation) }
-            }
-    }
-
-    /// Both have a cluster, and neither has heard of the other. Two clusters that have each gone their own way cannot
-    /// become one: the cut of neither speaks of what the other wrote. The dialler looks, who is told what the
-    /// acceptor knows: of a joiner one side may have heard before the other.
-    func twoClusters(_ theirs: PeerIdentity, _ own: PeerIdentity) -> Refusal {
-        Refusal(
+    /// Two groups that were restored from one backup have the same cluster id. Once each has settled writes without the
+    /// other, they cannot merge.
+    func checkHistory(_ theirs: PeerIdentity, _ standing: HandshakeStanding, _ own: PeerIdentity) throws(Refusal) {
+        guard !standing.isJoining, !standing.companions.isEmpty, !knows(theirs),
+            table.replicas.contains(where: { $0.node != own.replica.node }),
+            !table.entries.contains(where: { entry in
+                standing.companions.contains { Incarnation.isOfOneDirectory($0, entry.incarnation) }
+            })
+        else { return }
+        throw Refusal(
             .otherHistory,
-            "\(theirs.label) and \(own.label) belong to two clusters that have each gone their own way: keep the one, "
-                + "start the nodes of the other empty and they join it")
+            "\(theirs.label) and \(own.label) have one cluster id and no member in common, as after two restores of one "
+                + "backup: keep one group, and start the nodes of the other empty")
     }
 
     private func checkGone(_ theirs: PeerIdentity) throws(Refusal) {
@@ -153,7 +151,7 @@ public struct HandshakeFacts: Sendable {
         guard isSameNode else { return }
         throw Refusal(
             .duplicateNode,
-            "\(theirs.label) has the node id of \(other.label), which is connected: give one of them another --node-id, "
-                + "or stop the old one first")
+            "\(theirs.label) has the node id of \(other.label), which is connected: give one of them another --node-id or "
+                + "--name, or stop the old one first")
     }
 }

@@ -18,6 +18,8 @@ public enum LinkMessage: Equatable {
     /// How far the acceptor has applied the dialler's window; nil: it does not know this incarnation's.
     case welcome(resume: UInt64?)
     case refuse(Refusal)
+    /// In place of the handshake, between nodes that do not share a cluster.
+    case introduction(Introduction)
 
     // From the upstream.
     /// Frames as the window holds them, one behind the other, and the window's position after the last.
@@ -55,7 +57,7 @@ public enum LinkMessage: Equatable {
 
 public enum MessageKind: UInt8, Sendable, CaseIterable {
     case hello = 1
-    case challenge, consent, welcome, refuse, greeting, proof
+    case challenge, consent, welcome, refuse, greeting, proof, introduction
     case frames = 16
     case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance, quotas
     case members = 32
@@ -102,24 +104,17 @@ public struct Hello: Equatable, Sendable {
     public var identity: PeerIdentity
     /// New for each handshake: by it a node knows that it has dialled itself.
     public var nonce: UInt128
-    /// No cut in the dialler's cluster is later than this; zero for one that has no cluster.
-    public var horizon: Stamp
-    /// The dialler has taken writes without having heard of its own past from all peers.
-    public var isUnsure: Bool
-    /// See `HandshakeFacts.companions`.
-    public var companions: [UInt128]
+    public var standing: HandshakeStanding
 
     public init(
         lowestProtocol: UInt8, highestProtocol: UInt8, identity: PeerIdentity, nonce: UInt128,
-        horizon: Stamp = .zero, isUnsure: Bool = false, companions: [UInt128] = []
+        standing: HandshakeStanding = HandshakeStanding()
     ) {
-        self.companions = companions
-        self.horizon = horizon
-        self.isUnsure = isUnsure
         self.lowestProtocol = lowestProtocol
         self.highestProtocol = highestProtocol
         self.identity = identity
         self.nonce = nonce
+        self.standing = standing
     }
 }
 
@@ -127,23 +122,32 @@ public struct Challenge: Equatable, Sendable {
     /// The version both will speak from here on.
     public var protocolVersion: UInt8
     public var identity: PeerIdentity
-    /// No cut in the acceptor's cluster is later than this; zero for one that has no cluster.
-    public var horizon: Stamp
-    public var isUnsure: Bool
-    /// The acceptor's cluster has heard of the dialler, under this incarnation.
-    public var knowsDialler: Bool
-    public var companions: [UInt128]
+    public var standing: HandshakeStanding
 
-    public init(
-        protocolVersion: UInt8, identity: PeerIdentity, horizon: Stamp = .zero, isUnsure: Bool = false,
-        knowsDialler: Bool = false, companions: [UInt128] = []
-    ) {
-        self.companions = companions
-        self.horizon = horizon
-        self.isUnsure = isUnsure
-        self.knowsDialler = knowsDialler
+    public init(protocolVersion: UInt8, identity: PeerIdentity, standing: HandshakeStanding = HandshakeStanding()) {
         self.protocolVersion = protocolVersion
         self.identity = identity
+        self.standing = standing
+    }
+}
+
+/// A node's place in its cluster, as both ends of a handshake state it.
+public struct HandshakeStanding: Equatable, Sendable {
+    public var clusterID: ClusterID?
+    /// No cut in the cluster is later than this; zero for a node that has never had a peer.
+    public var horizon: Stamp
+    /// The node has taken writes without having heard of its own past from all peers.
+    public var isUnsure = false
+    /// It has not loaded the cluster's data yet.
+    public var isJoining = false
+    /// Its id comes from the cluster, and not from --node-id.
+    public var hasAssignedID = false
+    /// The incarnations of the nodes that it counts as members, or has linked with.
+    public var companions: [UInt128] = []
+
+    public init(clusterID: ClusterID? = nil, horizon: Stamp = .zero) {
+        self.clusterID = clusterID
+        self.horizon = horizon
     }
 }
 
@@ -154,10 +158,12 @@ public enum RefusalCode: UInt8, Sendable, CaseIterable {
     /// A node has dialled itself: nothing to report.
     case oneself
     case duplicateNode, expelled, unexpectedMessage, malformedMessage, busy, otherHistory
-    /// Only one side has heard so far that both belong together: nothing to report, and soon to be tried again.
-    case notYet
     /// Another node has answered than the one that was dialled.
     case elsewhere
+    /// The node has written under the name of one of its former runs.
+    case nameUsed
+    /// The joiner's assigned id belongs to another name.
+    case idTaken
 }
 
 public struct Refusal: Error, Equatable, Sendable {
@@ -167,10 +173,6 @@ public struct Refusal: Error, Equatable, Sendable {
     public init(_ code: RefusalCode, _ text: String) {
         self.code = code
         self.text = text
-    }
-
-    public static func notYet(_ own: PeerIdentity) -> Refusal {
-        Refusal(.notYet, "\(own.label) is joining a cluster and does not know all of it yet")
     }
 }
 
@@ -189,8 +191,6 @@ public struct Heartbeat: Equatable, Sendable {
     public var counted: [Replica]
     /// A member has told the sender that it is none any more.
     public var isShutOut: Bool
-    /// The sender is a newcomer that tells nothing before it has heard a member.
-    public var isListening = false
     /// Raised by the sender to refute that it is suspect or dead.
     public var detectorIncarnation: UInt64
     /// What the sender hears of the others.
@@ -289,8 +289,11 @@ public struct VersionsReport: Equatable, Sendable {
     /// Taken before the versions: for each replica the fence behind which the sender has everything.
     public var applied: [AppliedFence]
     public var partitions: [PartitionVersions]
+    /// The sender has loaded its cluster's data, so a joiner that has all of this is complete.
+    public var isComplete: Bool
 
-    public init(applied: [AppliedFence], partitions: [PartitionVersions]) {
+    public init(applied: [AppliedFence], partitions: [PartitionVersions], isComplete: Bool = true) {
+        self.isComplete = isComplete
         self.applied = applied
         self.partitions = partitions
     }

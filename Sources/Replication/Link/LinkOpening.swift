@@ -107,7 +107,7 @@ public struct LinkOpening: Sendable {
                 try check(proof, code("acceptor proves", places, nonce, theirNonce))
                 state = .over
                 return .opened(seal(places, nonce, theirNonce), send: nil)
-            case (.acceptor, .start, .hello):
+            case (.acceptor, .start, .hello), (.acceptor, .start, .introduction):
                 throw Refusal(
                     .secretMissing,
                     "the node that dials has no peer secret, and the one that is dialled has one: start both with the "

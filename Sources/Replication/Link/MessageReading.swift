@@ -51,6 +51,7 @@ extension LinkMessage {
     private static func body(_ kind: MessageKind, _ reader: inout ByteReader) -> LinkMessage? {
         switch kind {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: return handshake(kind, &reader)
+        case .introduction: return reader.introduction().map { .introduction($0) }
         case .frames:
             let position = reader.littleEndian(UInt64.self)
             return .frames(position: position, frames: reader.rest())
@@ -80,10 +81,10 @@ extension LinkMessage {
         case .entrance: return reader.entrance().map { .entrance($0) }
         case .versionsRequest: return .versionsRequest
         case .versions:
-            guard let applied = reader.appliedFences(),
+            guard let isComplete = reader.flag(), let applied = reader.appliedFences(),
                 let partitions = reader.list(atMost: Slots.partitionCount, { $0.partitionVersions() })
             else { return nil }
-            return .versions(VersionsReport(applied: applied, partitions: partitions))
+            return .versions(VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete))
         case .probe:
             let sequence = reader.varint()
             return reader.replica().map { .probe(sequence: sequence, about: $0) }
@@ -94,12 +95,6 @@ extension LinkMessage {
         }
     }
 
-    private static func companions(_ reader: inout ByteReader, version: UInt8) -> [UInt128] {
-        // The message of version 6 ends here. The handshake refuses it by its number.
-        if version == 6, reader.isAtEnd { return [] }
-        return (0..<reader.count()).map { _ in reader.littleEndian(UInt128.self) }
-    }
-
     private static func handshake(_ kind: MessageKind, _ reader: inout ByteReader) -> LinkMessage? {
         switch kind {
         case .hello:
@@ -107,21 +102,17 @@ extension LinkMessage {
             let highest = reader.byte()
             guard lowest <= highest, let identity = reader.identity() else { return nil }
             let nonce = reader.littleEndian(UInt128.self)
-            let horizon = reader.stamp()
-            guard let isUnsure = reader.flag() else { return nil }
+            guard let standing = reader.standing(protocolVersion: highest) else { return nil }
             return .hello(
                 Hello(
                     lowestProtocol: lowest, highestProtocol: highest, identity: identity, nonce: nonce,
-                    horizon: horizon, isUnsure: isUnsure, companions: companions(&reader, version: highest)))
+                    standing: standing))
         case .challenge:
             let version = reader.byte()
-            guard let identity = reader.identity() else { return nil }
-            let horizon = reader.stamp()
-            guard let isUnsure = reader.flag(), let knowsDialler = reader.flag() else { return nil }
-            return .challenge(
-                Challenge(
-                    protocolVersion: version, identity: identity, horizon: horizon, isUnsure: isUnsure,
-                    knowsDialler: knowsDialler, companions: companions(&reader, version: version)))
+            guard let identity = reader.identity(), let standing = reader.standing(protocolVersion: version) else {
+                return nil
+            }
+            return .challenge(Challenge(protocolVersion: version, identity: identity, standing: standing))
         case .consent: return .consent
         case .greeting:
             let version = reader.byte()
@@ -237,6 +228,57 @@ extension ByteReader {
             clientPort: littleEndian(UInt16.self))
     }
 
+    fileprivate mutating func standing(protocolVersion: UInt8) -> HandshakeStanding? {
+        // Older versions have other fields here. The handshake refuses them by their number.
+        if protocolVersion < Handshake.lowestProtocol {
+            _ = rest()
+            return HandshakeStanding()
+        }
+        var standing = HandshakeStanding(clusterID: ClusterID(rawValue: littleEndian(UInt128.self)), horizon: stamp())
+        guard let isUnsure = flag(), let isJoining = flag(), let hasAssignedID = flag(),
+            let companions = list(atMost: .max, { $0.littleEndian(UInt128.self) })
+        else { return nil }
+        (standing.isUnsure, standing.isJoining, standing.hasAssignedID) = (isUnsure, isJoining, hasAssignedID)
+        standing.companions = companions
+        return standing
+    }
+
+    fileprivate mutating func introduction() -> Introduction? {
+        let (lowest, highest) = (byte(), byte())
+        guard lowest <= highest, let identity = identity(), let phase = Introduction.Phase(rawValue: byte()) else {
+            return nil
+        }
+        var introduction = Introduction(
+            identity, phase, clusterID: ClusterID(rawValue: littleEndian(UInt128.self)),
+            ticket: littleEndian(UInt64.self), nodeID: nodeID())
+        introduction.protocols = lowest...highest
+        introduction.wantedNodeID = nodeID()
+        guard (phase == .waiting) == (introduction.clusterID == nil),
+            let peers = list(atMost: Introduction.peersMax, { $0.address() }), let holders = holders()
+        else { return nil }
+        (introduction.peers, introduction.holders) = (peers, holders)
+        return introduction
+    }
+
+    private mutating func nodeID() -> UInt8? {
+        let number = byte()
+        return number == 0 ? nil : number
+    }
+
+    public mutating func holders() -> [NodeIDHolder]? {
+        list(atMost: 255) { reader -> NodeIDHolder? in
+            guard let id = reader.nodeID(), let name = reader.text(bytesMax: MessageEnvelope.nameBytesMax) else {
+                return nil
+            }
+            switch reader.byte() {
+            case 0: return NodeIDHolder(id, name: name, .promised)
+            case 1: return NodeIDHolder(id, name: name, .former)
+            case 2: return reader.address().map { NodeIDHolder(id, name: name, .member($0)) }
+            default: return nil
+            }
+        }
+    }
+
     fileprivate mutating func entrance() -> Entrance? {
         guard let host = text(bytesMax: MessageEnvelope.nameBytesMax) else { return nil }
         return Entrance(host: host, port: littleEndian(UInt16.self), tlsPort: littleEndian(UInt16.self))
@@ -300,11 +342,10 @@ extension ByteReader {
         heartbeat.position = varint()
         let applied = appliedFences()
         heartbeat.cut = stamp()
-        guard let applied, let counted = list({ $0.replica() }), case let flags = byte(), flags < 4 else { return nil }
+        guard let applied, let counted = list({ $0.replica() }), case let flags = byte(), flags < 2 else { return nil }
         heartbeat.applied = applied
         heartbeat.counted = counted
         heartbeat.isShutOut = flags & 1 != 0
-        heartbeat.isListening = flags & 2 != 0
         heartbeat.detectorIncarnation = varint()
         guard let reports = list({ $0.peerReport() }) else { return nil }
         heartbeat.reports = reports

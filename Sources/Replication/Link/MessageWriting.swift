@@ -98,6 +98,7 @@ extension ByteBuffer {
         let mark = beginMessage(message.kind)
         switch message {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: appendHandshake(message)
+        case .introduction(let introduction): append(introduction)
         case .frames(let position, let frames):
             append(littleEndian: position)
             append(frames)
@@ -124,6 +125,7 @@ extension ByteBuffer {
             for entry in entries { append(entry) }
         case .versionsRequest: break
         case .versions(let report):
+            append(UInt8(report.isComplete ? 1 : 0))
             append(report.applied)
             append(varint: report.partitions.count)
             for entry in report.partitions {
@@ -165,18 +167,11 @@ extension ByteBuffer {
             append(hello.highestProtocol)
             append(hello.identity)
             append(littleEndian: hello.nonce)
-            append(littleEndian: hello.horizon.rawValue)
-            append(UInt8(hello.isUnsure ? 1 : 0))
-            append(varint: hello.companions.count)
-            for incarnation in hello.companions { append(littleEndian: incarnation) }
+            append(hello.standing)
         case .challenge(let challenge):
             append(challenge.protocolVersion)
             append(challenge.identity)
-            append(littleEndian: challenge.horizon.rawValue)
-            append(UInt8(challenge.isUnsure ? 1 : 0))
-            append(UInt8(challenge.knowsDialler ? 1 : 0))
-            append(varint: challenge.companions.count)
-            for incarnation in challenge.companions { append(littleEndian: incarnation) }
+            append(challenge.standing)
         case .consent: break
         case .welcome(let resume):
             append(UInt8(resume == nil ? 0 : 1))
@@ -218,12 +213,44 @@ extension ByteBuffer {
         append(heartbeat.applied)
         append(littleEndian: heartbeat.cut.rawValue)
         append(heartbeat.counted)
-        append((heartbeat.isShutOut ? 1 : 0) | (heartbeat.isListening ? 2 : 0) as UInt8)
+        append(UInt8(heartbeat.isShutOut ? 1 : 0))
         append(varint: heartbeat.detectorIncarnation)
         append(varint: heartbeat.reports.count)
         for report in heartbeat.reports { append(report) }
         append(varint: heartbeat.memoryLimitBytes)
         heartbeat.shares.encode(to: &self)
+    }
+
+    private mutating func append(_ standing: HandshakeStanding) {
+        append(littleEndian: standing.clusterID?.rawValue ?? 0)
+        append(littleEndian: standing.horizon.rawValue)
+        for flag in [standing.isUnsure, standing.isJoining, standing.hasAssignedID] { append(UInt8(flag ? 1 : 0)) }
+        append(varint: standing.companions.count)
+        for incarnation in standing.companions { append(littleEndian: incarnation) }
+    }
+
+    private mutating func append(_ introduction: Introduction) {
+        append(introduction.protocols.lowerBound)
+        append(introduction.protocols.upperBound)
+        append(introduction.identity)
+        append(introduction.phase.rawValue)
+        append(littleEndian: introduction.clusterID?.rawValue ?? 0)
+        append(littleEndian: introduction.ticket)
+        append(introduction.nodeID ?? 0)
+        append(introduction.wantedNodeID ?? 0)
+        append(varint: introduction.peers.count)
+        for peer in introduction.peers { append(peer) }
+        append(holders: introduction.holders)
+    }
+
+    public mutating func append(holders: [NodeIDHolder]) {
+        append(varint: holders.count)
+        for holder in holders {
+            append(holder.nodeID)
+            append(text: holder.name, bytesMax: MessageEnvelope.nameBytesMax)
+            append(UInt8(holder.claim == .promised ? 0 : holder.claim == .former ? 1 : 2))
+            if let address = holder.address { append(address) }
+        }
     }
 
     private mutating func append(_ entrance: Entrance) {
@@ -300,6 +327,7 @@ extension LinkMessage {
         case .proof: .proof
         case .welcome: .welcome
         case .refuse: .refuse
+        case .introduction: .introduction
         case .frames: .frames
         case .jumped: .jumped
         case .piece: .piece

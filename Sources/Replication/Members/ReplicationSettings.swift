@@ -3,6 +3,8 @@ import Base
 
 public struct ReplicationSettings: Sendable {
     public var nodeNumber: UInt8
+    /// False without --node-id: the number is a placeholder until the cluster assigns one.
+    public var isNodeNumberGiven = true
     public var generation: UInt8
     public var name: String
     public var region: String

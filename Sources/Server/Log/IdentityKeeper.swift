@@ -71,12 +71,18 @@ final class IdentityKeeper: @unchecked Sendable {
 
     func noteMetersBooked() { lock.withLock { _ in kept.hasBookedMeters = true } }
 
-    func note(isLoading: Bool) { lock.withLock { _ in kept.isLoading = isLoading } }
+    func keep(_ cluster: KeptCluster) throws(StorageError) {
+        try change {
+            kept.cluster = cluster
+            if cluster.isLoading { $0.ending = .mayHaveLost }
+        }
+    }
 
     func keep(_ replica: Replica, incarnation: UInt128, isUnsure: Bool) throws(StorageError) {
         try change {
             kept.isUnsure = isUnsure
             kept.incarnation = incarnation
+            $0.owner.node = UInt32(replica.node)
             $0.owner.generation = UInt32(replica.generation)
         }
     }

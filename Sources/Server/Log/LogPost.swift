@@ -1,6 +1,7 @@
 /// The log thread as other threads see it: its bell, what it is asked for, and whether clients' writes must wait.
 import Base
 import Commands
+import Core
 import Engine
 import OS
 import Options
@@ -96,6 +97,10 @@ final class LogPost: Sendable {
         } catch {
             die(error)
         }
+    }
+
+    func keep(_ cluster: KeptCluster) {
+        do throws(StorageError) { try keeper.keep(cluster) } catch { die(error) }
     }
 
     func keepHome() {

@@ -67,7 +67,7 @@ final class Store: Sendable {
                 let incarnation = Entropy.bytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }
                 let fresh = Identity(
                     owner: LogOwner(
-                        node: UInt32(settings.integer(.nodeID)), generation: 0, incarnation: incarnation),
+                        node: UInt32(max(settings.integer(.nodeID), 1)), generation: 0, incarnation: incarnation),
                     clusterName: settings.text(.cluster))
                 var manifest = try Manifest.read(from: directory)
                 manifest.beganEmptyUnixMilliseconds = SystemClock.wallMilliseconds
@@ -76,7 +76,8 @@ final class Store: Sendable {
                 return try Store(directory, identity, settings, logger)
             }
             let identity = try IdentityFile(opening: directory)
-            if let objection = objection(to: identity.identity, path, settings) { refusal = objection }
+            let hasSnapshot = try Manifest.read(from: directory).snapshots.contains { $0.keys > 0 }
+            refusal = objection(to: identity.identity, path, settings, hasSnapshot: hasSnapshot)
             if refusal == nil { return try Store(directory, identity, settings, logger) }
         } catch {
             throw .storage(error)
@@ -84,11 +85,15 @@ final class Store: Sendable {
         throw .otherNode(refusal ?? "")
     }
 
-    private static func objection(to identity: Identity, _ path: String, _ settings: Settings) -> String? {
+    private static func objection(to identity: Identity, _ path: String, _ settings: Settings, hasSnapshot: Bool)
+        -> String?
+    {
         let (node, cluster) = (settings.integer(.nodeID), settings.text(.cluster))
-        if Int(identity.owner.node) != node {
-            return
-                "\(path) is the data directory of node \(identity.owner.node), but this is node \(node): start it with "
+        // A node that is still waiting for its cluster has written nothing under any id.
+        let kept = KeptReplication(identity.members)?.cluster
+        let isNamed = kept?.id != nil || kept?.isLoading == false && hasSnapshot
+        if node > 0, Int(identity.owner.node) != node, isNamed {
+            return "\(path) is the data directory of node \(identity.owner.node), but this is node \(node): start it with "
                 + "--node-id \(identity.owner.node), or another --data-dir"
         }
         if identity.clusterName != cluster {
@@ -218,7 +223,7 @@ final class Store: Sendable {
             members: kept.members, cut: load.cut, settleCut: load.settleCut,
             isWhole: identity.ending != .mayHaveLost && !keeper.isCopy && log.repair == nil,
             resumePoints: log.repair == nil ? kept.resumePoints : [], isUnsure: kept.isUnsure,
-            wasLoading: kept.isLoading, incarnation: kept.incarnation, isCopy: keeper.isCopy,
+            cluster: kept.cluster, incarnation: kept.incarnation, isCopy: keeper.isCopy,
             meters: keeper.isCopy || log.repair != nil
                 ? .lostWithLog
                 : directory.value.isNew || identity.ending == .clean && kept.hasBookedMeters ? .known : .lost)
@@ -302,6 +307,7 @@ final class Store: Sendable {
         _ number: UInt64, start: UInt64, databases: Int, replica: Replica, _ now: Int64
     ) throws(StorageError) -> SnapshotWriter<SystemDisk> {
         var owner = identity.owner
+        owner.node = UInt32(replica.node)
         owner.generation = UInt32(replica.generation)
         let header = SnapshotHeader(
             createdUnixMilliseconds: now, owner: owner, clusterName: identity.clusterName,

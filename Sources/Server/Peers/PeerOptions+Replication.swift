@@ -7,11 +7,15 @@ extension PeerOptions {
     /// `advertise` is where others reach this node; see `advertised(listeners:)`.
     func replicationSettings(_ settings: Settings, advertise: PeerAddress) -> ReplicationSettings {
         let words = Entropy.bytes(16)
+        let isNumberGiven = settings.integer(.nodeID) > 0
+        let isNamedByAddress = !isNumberGiven && settings.text(.name).isEmpty && advertise != .unreachable
         var result = ReplicationSettings(
-            nodeNumber: UInt8(settings.integer(.nodeID)), name: settings.nodeName, region: settings.text(.region),
+            nodeNumber: UInt8(max(settings.integer(.nodeID), 1)),
+            name: isNamedByAddress ? advertise.description : settings.nodeName, region: settings.text(.region),
             cluster: settings.text(.cluster), incarnation: words.reduce(UInt128(0)) { $0 << 8 | UInt128($1) },
             advertise: advertise, seeds: seeds,
             linkKey: PeerSecret.key(secret, cluster: settings.text(.cluster)))
+        result.isNodeNumberGiven = isNumberGiven
         result.otherLinkKeys = otherSecrets.map { PeerSecret.key($0, cluster: settings.text(.cluster)) }
         result.demandsEncryption = encrypts
         result.timing.antiEntropyMilliseconds = Int64(repairIntervalSeconds) * 1000

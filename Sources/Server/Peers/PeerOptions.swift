@@ -59,6 +59,13 @@ public struct PeerOptions: Sendable {
         for text in settings.list(.peer) { seeds.append(try Self.address(text, .peer, settings)) }
         let advertised = settings.text(.advertise)
         if !advertised.isEmpty { advertise = try Self.address(advertised, .advertise, settings) }
+        // Members assign node ids by the name as a message carries it.
+        let name = settings.text(.name).utf8
+        if name.count > MessageEnvelope.nameBytesMax || name.contains(where: { $0 < 0x20 || $0 == 0x7F }) {
+            throw SettingsError(
+                place: settings.source(of: .name).description,
+                message: "name: at most \(MessageEnvelope.nameBytesMax) bytes, and no control characters")
+        }
         let secretPath = settings.text(.peerSecretFile)
         if !secretPath.isEmpty { try readSecret(secretPath) }
         allowsOutside = !secret.isEmpty

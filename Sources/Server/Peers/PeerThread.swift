@@ -200,7 +200,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .keepMembers(let members): shared.log?.keep(members)
                 case .noteResumePoints(let points, let onceSynced):
                     shared.log?.keeper.note(points, onceSynced: onceSynced)
-                case .noteLoading(let isLoading): shared.log?.keeper.note(isLoading: isLoading)
+                case .keepCluster(let cluster): shared.log?.keep(cluster)
                 case .keepReplica(let replica, let incarnation, let isUnsure):
                     shared.log?.keep(replica, incarnation: incarnation, isUnsure: isUnsure)
                 case .keepHome: shared.log?.keepHome()

@@ -174,7 +174,8 @@ final class Runtime {
         // The peers' thread opens the gate, and knows whether anything has to be loaded. Until that runs, clients are
         // served already, and must not write either, nor be told that there are no keys.
         let hasPeers =
-            !peerOptions.seeds.isEmpty || recovered.members.contains { $0.replica.node != shared.node.replica.node }
+            !peerOptions.seeds.isEmpty || recovered.cluster.isLoading
+            || recovered.members.contains { $0.replica.node != shared.node.replica.node }
         if hasPeers {
             shared.node.writeGate = .asksForPast
             shared.node.isLoading = true

@@ -42,7 +42,7 @@ public enum ServerMain {
         chosen.addresses = settings.list(.bind)
         chosen.port = UInt16(settings.integer(.port))
         chosen.backlog = settings.integer(.tcpBacklog)
-        chosen.nodeNumber = UInt8(settings.integer(.nodeID))
+        chosen.nodeNumber = UInt8(max(settings.integer(.nodeID), 1))
         chosen.threads = loopCount
         // Positions in it are cut out of numbers that only grow.
         chosen.windowBytes = 1 << (Int.bitWidth - (settings.integer(.windowBytes) - 1).leadingZeroBitCount)

@@ -12,7 +12,7 @@ public enum LogReadFailure: Error, Equatable, CustomStringConvertible {
     case gap(expected: UInt64, found: UInt64)
     case ended(at: UInt64, wanted: UInt64)
     case unreadable(position: UInt64, String)
-    case renamed
+    case replaced
     case recovered
 
     public var description: String {
@@ -21,7 +21,7 @@ public enum LogReadFailure: Error, Equatable, CustomStringConvertible {
         case .gap(let expected, let found): "the log no longer contains positions \(expected) to \(found)"
         case .ended(let position, let wanted): "the log ends at position \(position), before the requested \(wanted)"
         case .unreadable(let position, let what): "the batch at position \(position) of the log contains \(what)"
-        case .renamed: "earlier writes have since been given new timestamps"
+        case .replaced: "a state transfer has replaced the earlier writes"
         case .recovered: "some of this node's writes were recovered by state transfer and are not in its log"
         }
     }
@@ -80,7 +80,7 @@ public final class LogFrameReader<D: Disk> {
             switch found {
             case .none: continue
             case .frames(let bytes): frames.append(bytes)
-            case .renamed: throw .renamed
+            case .replaced: throw .replaced
             case .recovered: throw .recovered
             }
         }

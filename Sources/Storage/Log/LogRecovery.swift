@@ -176,7 +176,8 @@ private struct LogJoining {
 
     private func misfit(_ segment: LogSegment) -> StorageError? {
         let header = segment.header
-        if let owner, owner.node != header.owner.node || owner.incarnation != header.owner.incarnation {
+        // The node id may differ: the log begins before the cluster assigns one.
+        if let owner, owner.incarnation != header.owner.incarnation {
             return StorageError(
                 .foreign, segment.path,
                 "written by node \(header.owner.node), incarnation \(String(header.owner.incarnation, radix: 16)); this "

@@ -396,9 +396,9 @@ class Run:
     def run(self):
         try:
             if self.has_peer:
-                self.peer = Node(self.folder, 2, [
-                    "--ephemeral", "--peer-port", str(self.peer_port), "--threads", "1", "--peer",
-                    "127.0.0.1:%d" % self.own_peer_port])
+                # It founds the cluster, because the node may crash before the two have met.
+                self.peer = Node(self.folder, 2, ["--ephemeral", "--peer-port", str(self.peer_port), "--threads", "1"])
+                self.peer.connect().set("peer", 0)
             self.at_peer = {}
             for life in range(LIVES):
                 try:

@@ -29,6 +29,8 @@ struct OwnPast {
     private(set) var isUnsure = false
     /// The directory was copied from another, or is an older state of itself.
     private(set) var isCopy = false
+    /// The member table on the disk names other nodes.
+    var hadPeers = false
     /// The node writes nothing with a tick at or below this: a former run has promised that.
     private(set) var promisedTick: UInt64 = 0
     /// A peer cannot resume this node's stream before this position: writes came back that the stream does not have.

@@ -1,0 +1,27 @@
+/// Dropping all that a partition has of a cluster which the node gives up.
+import Base
+import CRDT
+
+extension Partition {
+    /// The tables stay where they are, because loops prefetch from them. The clock does not go back.
+    public mutating func discardAll(_ context: inout ExecutionContext) {
+        precondition(draftStamp.isZero, "discarded in the middle of a frame")
+        for database in 0..<databaseCount {
+            for key in cells(of: database) {
+                withHandle(key, &context) { handle in
+                    guard let position = handle.slot else { return }
+                    handle.partition.pointee.forget(position, handle.table, handle.hash)
+                }
+            }
+        }
+        settleTouched(.zero)
+        receiver.versions = Versions()
+        receiver.deferred = Deferred()
+        receiver.pendingClears = PendingClears()
+        (ahead, fences, ownTold) = (Versions(), Versions(), Versions())
+        (cut, announcedByAll, settlesAfter) = (.zero, .zero, .zero)
+        (latestOwnStamp, ownPast, formerOwnPast) = (.zero, .zero, .zero)
+        dependencyChain = Dependencies()
+        digestCache.invalidate()
+    }
+}

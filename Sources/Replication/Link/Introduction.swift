@@ -1,0 +1,68 @@
+/// The message that two nodes exchange in place of a handshake when they do not share a cluster.
+///
+/// Each sends one, and then the connection ends. No data and no member table passes that way.
+///
+///     protocols(2) identity phase(1) cluster(16) ticket(8) node(1) wanted(1) peers holders
+import Base
+
+/// Random, and made by the founder. Nodes with different ids never link.
+public struct ClusterID: Comparable, Hashable, Sendable, CustomStringConvertible {
+    public let rawValue: UInt128
+
+    /// Zero stands for no cluster in every format.
+    public init?(rawValue: UInt128) {
+        if rawValue == 0 { return nil }
+        self.rawValue = rawValue
+    }
+
+    public init(_ random: inout SeededRandom) {
+        rawValue = max(UInt128(random.next()) << 64 | UInt128(random.next()), 1)
+    }
+
+    public static func < (left: ClusterID, right: ClusterID) -> Bool { left.rawValue < right.rawValue }
+
+    public var description: String {
+        let digits = String(rawValue, radix: 16)
+        return String(repeating: "0", count: 32 - digits.count) + digits
+    }
+}
+
+public struct Introduction: Equatable, Sendable {
+    public enum Phase: UInt8, Sendable {
+        /// The node has no cluster and no data.
+        case waiting
+        /// It has chosen a cluster, and is loading its data.
+        case joining
+        case member
+        /// The only member of a cluster that has never had a write.
+        case unused
+        /// It has left, was expelled, or is listed by another cluster. No node may join through it.
+        case refused
+
+        public var admitsJoiners: Bool { self == .member || self == .unused }
+    }
+
+    public static let peersMax = 512
+
+    public var protocols = Handshake.lowestProtocol...Handshake.highestProtocol
+    public var identity: PeerIdentity
+    public var phase: Phase
+    public var clusterID: ClusterID?
+    /// Random, and new for each process and each wait. Incarnations would tie between copies of an empty directory.
+    public var ticket: UInt64
+    /// Nil while the node waits for one. The replica in `identity` means nothing then.
+    public var nodeID: UInt8?
+    /// The id that the receiver is asked to promise to the sender's name.
+    public var wantedNodeID: UInt8?
+    /// Of a waiting node: its configured peers, and the nodes that have dialled it.
+    public var peers: [PeerAddress] = []
+    public var holders: [NodeIDHolder] = []
+
+    public init(_ identity: PeerIdentity, _ phase: Phase, clusterID: ClusterID?, ticket: UInt64, nodeID: UInt8?) {
+        self.identity = identity
+        self.phase = phase
+        self.clusterID = clusterID
+        self.ticket = ticket
+        self.nodeID = nodeID
+    }
+}

@@ -1,0 +1,233 @@
+/// How a node without a cluster comes to have one. No step depends on a timeout.
+///
+///     waiting → member             it founds a cluster
+///     waiting → joining → member   a member has answered, and then the node has loaded its data
+///     joining → waiting            no node has that data any more
+///     member  → waiting            an unused cluster of one gives way
+///     departed → waiting           a node that had left is started again
+///
+/// A waiting node keeps asking its set: its configured peers, the nodes that dial it, their peers, and so on. It founds
+/// when all of them are waiting with a higher ticket, and have confirmed that after the last change it saw. So there was
+/// a moment when the whole set was waiting. A process that starts later has to ask this node before it founds, which is
+/// a change here.
+import Base
+
+public struct ClusterFormation: Sendable {
+    public enum Phase: Equatable, Sendable {
+        case waiting
+        case joining(ClusterID)
+        case member(ClusterID)
+        /// The node left by A2.LEAVE in a former run, and still has its old data.
+        case departed(ClusterID)
+    }
+
+    public enum Decision: Equatable, Sendable {
+        case found(nodeID: UInt8)
+        /// The joiner keeps the member's promises too: members without a disk forget theirs one after the other.
+        case join(ClusterID, nodeID: UInt8, promises: [NodeIDHolder])
+    }
+
+    private struct Contact {
+        var answer: Introduction?
+        /// The step at which the open question was sent, and the same of the last one that has ended.
+        var askedStep: UInt64 = 0
+        var confirmedStep: UInt64 = 0
+    }
+
+    public private(set) var phase: Phase
+    public private(set) var ticket: UInt64
+    /// The node's set, without itself.
+    public private(set) var addresses: [PeerAddress] = []
+    /// The node has founded its cluster in this run, or has joined it.
+    public private(set) var hasFounded = false
+    public private(set) var hasJoined = false
+    /// For mutation tests: see `ReplicatorFaults`.
+    public var ignoresSilentNodes = false
+    public var skipsPromises = false
+
+    private let own: PeerAddress
+    private let name: String
+    private let givenNodeID: UInt8?
+    private var directPeers: [PeerAddress] = []
+    /// Looked up, never iterated.
+    private var contacts: [PeerAddress: Contact] = [:]
+    /// A logical clock that orders questions and changes.
+    private var step: UInt64 = 0
+    private var changedStep: UInt64 = 0
+    /// Of A2.INIT.
+    private var forcedStep: UInt64?
+
+    public init(_ phase: Phase, _ settings: ReplicationSettings, ticket: UInt64) {
+        self.phase = phase
+        self.ticket = ticket
+        own = settings.advertise
+        name = settings.name
+        givenNodeID = settings.isNodeNumberGiven ? settings.nodeNumber : nil
+        add(settings.seeds)
+    }
+
+    public var isWaiting: Bool { phase == .waiting }
+    public var isJoining: Bool { if case .joining = phase { true } else { false } }
+    public var isMember: Bool { if case .member = phase { true } else { false } }
+    public var isDeparted: Bool { if case .departed = phase { true } else { false } }
+
+    public var clusterID: ClusterID? {
+        switch phase {
+        case .waiting: nil
+        case .joining(let id), .member(let id), .departed(let id): id
+        }
+    }
+
+    // MARK: Transitions
+
+    public mutating func found(_ id: ClusterID) {
+        assert(isWaiting, "only a waiting node founds")
+        (phase, hasFounded, forcedStep) = (.member(id), true, nil)
+    }
+
+    public mutating func join(_ id: ClusterID) {
+        assert(isWaiting, "only a waiting node joins")
+        (phase, hasJoined, forcedStep) = (.joining(id), true, nil)
+    }
+
+    public mutating func finishJoining() {
+        guard case .joining(let id) = phase else { preconditionFailure("the node is not joining") }
+        phase = .member(id)
+    }
+
+    /// `peers` join the set, because they may have the data of the cluster that the node gives up.
+    public mutating func wait(ticket: UInt64, peers: [PeerAddress]) {
+        (phase, self.ticket, contacts, hasFounded, hasJoined) = (.waiting, ticket, [:], false, false)
+        add(peers)
+    }
+
+    /// A2.INIT. The node asks its set once more, and founds unless a member answers.
+    public mutating func force() {
+        noteChange()
+        forcedStep = step
+    }
+
+    // MARK: Questions and answers
+
+    /// The waiting node's introduction. `address` is nil for the answer to a node that has dialled.
+    public mutating func introduce(_ identity: PeerIdentity, to address: PeerAddress?) -> Introduction {
+        var introduction = Introduction(identity, .waiting, clusterID: nil, ticket: ticket, nodeID: givenNodeID)
+        introduction.peers = directPeers
+        guard let address else { return introduction }
+        step += 1
+        contacts[address, default: Contact()].askedStep = step
+        if case .asking(let wanted, let members) = choice,
+            members.contains(where: { $0.nodeID == contacts[address]?.answer?.nodeID })
+        {
+            introduction.wantedNodeID = wanted
+        }
+        return introduction
+    }
+
+    /// `answer` is nil where the attempt has failed.
+    public mutating func note(_ answer: Introduction?, from address: PeerAddress) {
+        var contact = contacts[address] ?? Contact()
+        let isNews = contact.answer != answer
+        step += 1
+        contact.confirmedStep = answer == nil ? step : contact.askedStep
+        contact.answer = answer
+        contacts[address] = contact
+        if isNews { noteChange() }
+    }
+
+    /// Returns whether the node that has dialled differs from its last answer.
+    public mutating func noteDialler(_ theirs: Introduction) -> Bool {
+        let address = theirs.identity.address
+        if theirs.ticket == ticket { return false }
+        let known = contacts[address]?.answer
+        if directPeers.contains(address), known?.ticket == theirs.ticket, known?.phase == theirs.phase { return false }
+        add([address])
+        return true
+    }
+
+    /// Whether the decision waits for another question to this address.
+    public func isDue(_ address: PeerAddress) -> Bool {
+        guard let contact = contacts[address] else { return true }
+        return contact.confirmedStep <= (contact.answer == nil ? forcedStep ?? 0 : changedStep)
+    }
+
+    private mutating func add(_ peers: [PeerAddress]) {
+        for peer in peers where peer != own && !directPeers.contains(peer) {
+            if directPeers.count < Introduction.peersMax { directPeers.append(peer) }
+        }
+        noteChange()
+    }
+
+    /// Addresses are not passed on at second hand, so a node that is gone drops out once its peers have restarted.
+    private mutating func noteChange() {
+        step += 1
+        changedStep = step
+        addresses = directPeers
+        var seen = Set(directPeers + [own])
+        var next = 0
+        while next < addresses.count, addresses.count < 2 * Introduction.peersMax {
+            if let answer = contacts[addresses[next]]?.answer {
+                addresses += (answer.peers + answer.holders.compactMap(\.address)).filter { seen.insert($0).inserted }
+            }
+            next += 1
+        }
+    }
+
+    // MARK: Deciding
+
+    private var answers: [Introduction] { addresses.compactMap { contacts[$0]?.answer } }
+    private var silentAddresses: [PeerAddress] { addresses.filter { contacts[$0]?.answer == nil } }
+    private var reservedNodeIDs: [UInt8] { answers.filter { $0.phase == .waiting }.compactMap(\.nodeID) }
+
+    /// The member whose cluster this node is to join. An unused cluster is about to give way to any other.
+    public var sponsor: Introduction? { answers.first { $0.phase == .member } ?? answers.first { $0.phase == .unused } }
+
+    private var choice: NodeIDChoice? {
+        guard let sponsor else { return nil }
+        if let givenNodeID { return .granted(givenNodeID) }
+        let cluster = answers.filter { $0.clusterID == sponsor.clusterID && $0.phase != .refused }
+        let choice = NodeIDChoice(name: name, answers: cluster, reserved: reservedNodeIDs)
+        if skipsPromises, case .asking(let nodeID, _) = choice { return .granted(nodeID) }
+        return choice
+    }
+
+    /// Nil while the wait goes on.
+    public mutating func decide() -> Decision? {
+        if let sponsor, let id = sponsor.clusterID {
+            forcedStep = nil
+            guard case .granted(let nodeID) = choice else { return nil }
+            return .join(id, nodeID: nodeID, promises: sponsor.holders.filter { $0.claim == .promised })
+        }
+        guard !addresses.contains(where: isDue) else { return nil }
+        let isLowest = answers.allSatisfy { $0.phase == .waiting && $0.ticket >= ticket }
+        guard forcedStep != nil || isLowest && (silentAddresses.isEmpty || ignoresSilentNodes) else { return nil }
+        let reserved = reservedNodeIDs
+        return .found(nodeID: givenNodeID ?? (1...255).first { !reserved.contains($0) } ?? 1)
+    }
+
+    /// For the log and INFO: why the node waits, and what the operator can do.
+    public var obstacle: String {
+        switch choice {
+        case .asking(_, let members):
+            let names = members.map { "node \($0.nodeID) (\($0.name))" }.joined(separator: ", ")
+            return "a new node id needs the promise of every member, and these have not given it: \(names). "
+                + "Start them, expel them (A2.EXPEL), or give this node a --node-id"
+        case .exhausted: return "all 255 node ids have been used. Give this node the --node-id of one that is gone"
+        case .granted: return "it is about to join"
+        case nil:
+            let missing = addresses.filter { contacts[$0]?.answer?.phase != .waiting }
+            if missing.isEmpty { return "all peers are waiting, and one of them is about to found the cluster" }
+            return "no member has answered, and these peers are not known to be empty: "
+                + missing.map(\.description).joined(separator: ", ")
+                + ". Start them, or run 'a2 cluster init' on one node to found a new, empty cluster"
+        }
+    }
+
+    /// Whether this node gives up its cluster for the other's.
+    public static func givesWay(_ own: Introduction, to other: Introduction) -> Bool {
+        guard own.phase == .unused, let ours = own.clusterID, let theirs = other.clusterID, ours != theirs else {
+            return false
+        }
+        return other.phase == .member || other.phase == .unused && ours > theirs
+    }
+}

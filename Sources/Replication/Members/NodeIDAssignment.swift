@@ -1,0 +1,88 @@
+/// Node ids for joiners that have no --node-id.
+///
+/// A member promises an id to one name only, and a new id needs the promise of every member. The joiner asks the member
+/// with the lowest id first, so that two joiners do not each collect half of the promises. A name that is in the member
+/// table gets its id back without a promise.
+import Base
+
+public struct NodeIDHolder: Equatable, Sendable {
+    public enum Claim: Equatable, Sendable {
+        case promised
+        case member(PeerAddress)
+        /// The node has left or was expelled. Its id stays reserved for its name.
+        case former
+    }
+
+    public var nodeID: UInt8
+    public var name: String
+    public var claim: Claim
+
+    public init(_ nodeID: UInt8, name: String, _ claim: Claim) {
+        self.nodeID = nodeID
+        self.name = name
+        self.claim = claim
+    }
+
+    public var address: PeerAddress? { if case .member(let address) = claim { address } else { nil } }
+}
+
+/// The member's side: its promises. They are on its disk before the joiner hears of them.
+public struct NodeIDAssignment: Sendable {
+    public private(set) var promises: [NodeIDHolder]
+
+    public init(promises: [NodeIDHolder] = []) { self.promises = promises }
+
+    /// One holder for each id in use, ascending. A row of the table overrides a promise.
+    public func holders(_ table: MemberTable) -> [NodeIDHolder] {
+        let rows = table.present + table.currents.filter(\.status.isGone).reversed()
+        let claims = rows.map {
+            NodeIDHolder($0.replica.node, name: $0.name, $0.status.isGone ? .former : .member($0.address))
+        }
+        var seen: Set<UInt8> = []
+        return (claims + promises).filter { seen.insert($0.nodeID).inserted }.sorted { $0.nodeID < $1.nodeID }
+    }
+
+    /// Returns whether the promise is new.
+    public mutating func promise(_ nodeID: UInt8, to name: String, _ table: MemberTable) -> Bool {
+        let holders = holders(table)
+        if holders.contains(where: { $0.nodeID == nodeID }) { return false }
+        promises = holders.filter { $0.claim == .promised } + [NodeIDHolder(nodeID, name: name, .promised)]
+        return true
+    }
+}
+
+/// The joiner's side: the next step that follows from the latest answers.
+public enum NodeIDChoice: Equatable, Sendable {
+    case granted(UInt8)
+    /// `members` have not promised it yet, and are the next to be asked.
+    case asking(UInt8, members: [NodeIDHolder])
+    case exhausted
+
+    /// `answers` are those of one cluster. `reserved` are the ids that waiting nodes have in their configuration.
+    public init(name: String, answers: [Introduction], reserved: [UInt8]) {
+        let holders = answers.flatMap(\.holders)
+        let others = holders.filter { $0.name != name }
+        let own = holders.filter { $0.name == name }
+        let rows = own.filter { $0.address != nil } + own.filter { $0.claim == .former }
+        if let row = rows.first(where: { row in !others.contains { $0.nodeID == row.nodeID && $0.address != nil } }) {
+            self = .granted(row.nodeID)
+            return
+        }
+        let taken = Set(others.map(\.nodeID) + reserved)
+        guard let wanted = (own.map(\.nodeID).sorted() + Array(1...255)).first(where: { !taken.contains($0) }) else {
+            self = .exhausted
+            return
+        }
+        var seen: Set<UInt8> = []
+        let members = others.filter { $0.address != nil && seen.insert($0.nodeID).inserted }
+            .sorted { $0.nodeID < $1.nodeID }
+        let missing = members.filter { member in
+            !answers.contains { $0.nodeID == member.nodeID && $0.holders.contains { $0.nodeID == wanted } }
+        }
+        guard let next = missing.first else {
+            self = .granted(wanted)
+            return
+        }
+        self = .asking(wanted, members: next == members.first ? [next] : missing)
+    }
+}
