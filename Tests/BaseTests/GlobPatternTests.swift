@@ -1,5 +1,6 @@
 /// Glob patterns: Redis' rules, agreement with the definition, and a bound on what they cost.
 import Base
+import CIntrinsics
 import Testing
 
 @Suite struct GlobPatternTests {
@@ -43,13 +44,59 @@ import Testing
         #expect(!matches(Array("MaxMem*".utf8), Array("maxmemory".utf8)))
     }
 
-    @Test("A pattern made to explode costs the product of the lengths at most")
+    @Test("A pattern matches with a thousand runs of stars, and not with more")
     func hostile() {
         let pattern = Array(String(repeating: "a*", count: 200).utf8) + [98]
         let text = [UInt8](repeating: 97, count: 3000)
         #expect(!matches(pattern, text))
         #expect(matches(Array(String(repeating: "*a", count: 1000).utf8), text))
         #expect(!matches(Array(String(repeating: "*a", count: 1001).utf8), text))
+    }
+
+    #if DEBUG
+        @Test(
+            "A long segment is not compared at every position of the text",
+            arguments: ["a", "?", "[ab]", "\\a", "[^b]"], ["", "*"])
+        func longSegment(element: String, end: String) {
+            let pattern = Array("*\(String(repeating: element, count: 300))b\(end)".utf8)
+            let text = [UInt8](repeating: 97, count: 10_000)
+            let before = a2_visits().pointee
+            #expect(!matches(pattern, text))
+            #expect(matches(pattern, text + [98]))
+            #expect(matches(pattern, text + [98, 97]) == (end == "*"))
+            #expect(Int(a2_visits().pointee - before) < text.count)
+        }
+    #endif
+
+    @Test("Long segments are found at their leftmost position, across the words of the search")
+    func randomSegments() {
+        var random = SeededRandom(seed: 12)
+        var hits = 0
+        for round in 0..<100 {
+            let text: [UInt8] = (0..<600).map { _ in random.below(60) == 0 ? 98 : 97 }
+            let segments: [[UInt8]] = (0..<2).map { _ in
+                let count = 40 + random.below(160)
+                return text[random.below(400)...].prefix(count).map { random.below(5) == 0 ? 63 : $0 }
+            }
+            var end: Int? = 0
+            for segment in segments {
+                let starts = stride(from: end ?? text.count, through: text.count - segment.count, by: 1)
+                let start = starts.first { start in zip(segment, text[start...]).allSatisfy { $0 == 63 || $0 == $1 } }
+                end = start.map { $0 + segment.count }
+            }
+            if end != nil { hits += 1 }
+            #expect(matches([42] + segments.flatMap { $0 + [42] }, text) == (end != nil), "seed 12, round \(round)")
+        }
+        #expect(hits > 10 && hits < 90)
+    }
+
+    @Test("Only a segment between two stars can be too long")
+    func complexity() {
+        let long = String(repeating: "?", count: GlobPattern.innerSegmentElementsMax)
+        let cases = [("*\(long)*", false), ("*\(long)a*", true), ("a\(long)*a\(long)", false), ("*[a\(long)]*", false)]
+        for (pattern, expected) in cases {
+            #expect(Array(pattern.utf8).withView { GlobPattern($0).isTooComplex } == expected)
+        }
     }
 
     /// The definition, with all the time in the world.

@@ -37,6 +37,20 @@ import Testing
         #expect(harness("EVAL", "return 1", "0") == ":1")
     }
 
+    @Test("The time limit holds inside KEYS") func keys() {
+        #expect(harness(limitMilliseconds: 100)("EVAL", "return redis.call('KEYS', 'a*')", "0").contains("time-limit"))
+    }
+
+    @Test("A pattern that cannot be matched in linear time is refused") func complexPattern() {
+        let (harness, pattern) = (NodeHarness(), "*\(Self.repeated("?", 40_000))*")
+        _ = harness("SADD", "set", "a")
+        let commands = [
+            ["KEYS"], ["SCAN", "0", "MATCH"], ["SSCAN", "set", "0", "MATCH"], ["PSUBSCRIBE"], ["PUBSUB", "CHANNELS"],
+            ["FUNCTION", "LIST", "LIBRARYNAME"],
+        ]
+        for command in commands { #expect(harness(command + [pattern]).contains("between two '*'"), "\(command)") }
+    }
+
     @Test("Nested coroutines cannot overrun the thread's stack") func nestedCoroutines() {
         let harness = harness(limitMilliseconds: 3000)
         let catching = "local function f() while true do coroutine.resume(coroutine.create(f)) end end f()"

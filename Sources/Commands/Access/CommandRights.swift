@@ -96,6 +96,7 @@ enum RuleFailure: String, Error {
         "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns"
     case channelAfterAll =
         "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels"
+    case complexPattern = "The pattern has too many characters between two '*'"
     case noSuchPassword = "The password you are trying to remove from the user does not exist"
     case badHash = "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
     case writeOnce = "WORM is not supported: two regions can write a key before they hear of each other"

@@ -38,7 +38,7 @@ struct Selector: Equatable, Sendable {
         switch rule.first.map(Unicode.Scalar.init) {
         case "~", "%": try addKeys(rule)
         case "&":
-            let pattern = Array(rule.dropFirst())
+            let pattern = try Self.checked(pattern: rule.dropFirst())
             if pattern == Self.everything { channels = [] }
             if channels == [Self.everything] { throw .channelAfterAll }
             if !channels.contains(pattern) { channels.append(pattern) }
@@ -54,7 +54,7 @@ struct Selector: Equatable, Sendable {
         guard let tilde = rule.firstIndex(of: UInt8(ascii: "~")), let use = uses[Array(rule[..<tilde]).folded] else {
             throw rule.folded.hasPrefix("%worm") ? .writeOnce : .syntax
         }
-        let new = KeyRule(pattern: Array(rule[(tilde + 1)...]), use: use)
+        let new = KeyRule(pattern: try Self.checked(pattern: rule[(tilde + 1)...]), use: use)
         if keys == [.all], new != .all { throw .keyAfterAll }
         if let known = keys.firstIndex(where: { $0.pattern == new.pattern }) {
             keys[known].use.formUnion(use)
@@ -62,6 +62,12 @@ struct Selector: Equatable, Sendable {
             keys.append(new)
         }
         if keys.contains(.all) { keys = [.all] }
+    }
+
+    private static func checked(pattern: ArraySlice<UInt8>) throws(RuleFailure) -> [UInt8] {
+        let pattern = Array(pattern)
+        if pattern.withView({ GlobPattern($0).isTooComplex }) { throw .complexPattern }
+        return pattern
     }
 
     // MARK: checking

@@ -61,7 +61,7 @@ struct ScanOptions {
                 count = try arguments.integer(index + 1)
                 guard count >= 1 else { throw .syntax }
             } else if arguments.isWord(index, "match") {
-                pattern = arguments[index + 1].array
+                pattern = try arguments.pattern(index + 1).array
             } else if scanned == nil, arguments.isWord(index, "type") {
                 type = arguments[index + 1].array
             } else {

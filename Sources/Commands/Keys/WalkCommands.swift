@@ -60,8 +60,8 @@ private func swapDatabases(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func keys(_ call: inout Invocation) throws(CommandError) {
-    call.effect = .walk(
-        KeysWalk(database: call.session.database, pattern: call.arguments[1].array, access: call.session.access))
+    let pattern = try call.arguments.pattern(1).array
+    call.effect = .walk(KeysWalk(database: call.session.database, pattern: pattern, access: call.session.access))
 }
 
 private final class KeysWalk: Walk {

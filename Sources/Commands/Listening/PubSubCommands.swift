@@ -74,7 +74,8 @@ private func subscription(
         summary: summary, since: kind == .shardChannel ? "7.0.0" : "2.0.0", group: "pubsub",
         complexity: "O(1) per channel or pattern.",
         conflict: begins ? "hears all regions; what another publishes within one lag of this call may be missed" : ""
-    ) { call in
+    ) { (call) throws(CommandError) in
+        for index in 1..<call.arguments.count where kind == .pattern && begins { _ = try call.arguments.pattern(index) }
         call.effect = .host(
             .subscribe(
                 SubscriptionRequest(
@@ -108,7 +109,7 @@ private func listing(_ name: StaticString, _ kind: Topic.Kind, _ summary: Static
         complexity: "O(N log N) for N channels with subscribers.", conflict: "covers only this node"
     ) { (call) throws(CommandError) in
         guard call.arguments.count <= 3 else { throw .badSubcommand(call) }
-        let pattern = GlobPattern(call.arguments.count == 3 ? call.arguments[2] : ByteView("*"))
+        let pattern = GlobPattern(call.arguments.count == 3 ? try call.arguments.pattern(2) : ByteView("*"))
         let found = call.node.channels.topics(kind).filter { $0.name.withView { pattern.matchesName($0) } }.sorted()
         call.reply.array(found.count)
         for channel in found { call.reply.bulk(bytes: channel.name) }

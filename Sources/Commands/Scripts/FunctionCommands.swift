@@ -174,7 +174,7 @@ private func list(_ call: inout Invocation) throws(CommandError) {
         } else if pattern == nil, call.arguments.isWord(index, "libraryname") {
             index += 1
             guard index < call.arguments.count else { throw .fixed("ERR library name argument was not given") }
-            pattern = GlobPattern(call.arguments[index], ignoresCase: true)
+            pattern = GlobPattern(try call.arguments.pattern(index), ignoresCase: true)
         } else {
             throw .quoting("ERR Unknown argument ", call.arguments[index], "")
         }

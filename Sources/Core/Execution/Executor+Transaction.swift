@@ -53,7 +53,7 @@ extension Executor {
     /// does so at once. Returns what only the server can answer.
     mutating func call(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
-        session: UnsafeMutablePointer<Session>
+        session: UnsafeMutablePointer<Session>, scriptTicksAtStart: UInt64? = nil
     ) -> HostRequest? {
         var call = Invocation(
             arguments: arguments, command: command, reply: reply, session: session, context: context,
@@ -78,9 +78,16 @@ extension Executor {
         }
         switch call.effect {
         case .walk(let walk):
+            // A script's time limit also holds inside KEYS. Only a walk that changes nothing can be abandoned.
+            let start = command.pointee.flags.contains(.readOnly) ? scriptTicksAtStart : nil
             while let at = walk.partition {
-                var visit = PartitionVisit(partition: partitions[at], context: context, bucketsMax: .max)
+                var visit = PartitionVisit(
+                    partition: partitions[at], context: context, bucketsMax: start == nil ? .max : Self.walkBucketsMax)
                 walk.visit(&visit)
+                if let start, let reason = longScripts.interruption(afterTicks: lending.ticks() &- start, on: node) {
+                    interruption = reason
+                    return nil
+                }
             }
             walk.finish(&call)
             return nil

@@ -15,7 +15,7 @@ public enum LongScriptPolicy {
 
     /// Nil while a script that has run for so long may go on.
     @inline(__always)
-    fileprivate func interruption(afterTicks ticks: UInt64, on node: Node) -> Interruption? {
+    func interruption(afterTicks ticks: UInt64, on node: Node) -> Interruption? {
         if ticks > node.scriptTicksMax.load(ordering: .relaxed) {
             return .failed(.fixed("ERR The script took longer than script-time-limit allows, and was taken back"))
         }
@@ -168,7 +168,9 @@ extension Executor {
             return false
         }
         monitoredCalls?.append((caller.session.pointee.database, arguments.words))
-        if call(command, arguments, reply: reply, session: caller.session) != nil {
+        if call(command, arguments, reply: reply, session: caller.session, scriptTicksAtStart: caller.ticksAtStart)
+            != nil
+        {
             reply.pointee.truncate(to: reply.pointee.start)
             refuse(Self.notFromScript, reply)
         }
