@@ -152,19 +152,19 @@ extension EndToEnd {
             restored.end(SIGKILL)
         }
 
-        @Test("A node that got part of a flush by repair names the node that knows what it removed")
+        @Test("A node that got a flush by repair names the node that knows what it removed")
         func flushByRepair() throws {
-            let mesh = try DurableMesh(2, extra: keepsPast)
+            let mesh = try DurableMesh(3, extra: keepsPast)
             let client = try mesh.connect(0)
-            try client.run(all: ["SET {a}lost 1", "SET {b}lost 1"])
+            try client.run(all: ["SET {b}lost 1", "FLUSHALL", "SET {b}kept 1"])
             try mesh.waitUntilEqual()
-            // The frame of one partition is too large for the window, and follows another in the same millisecond.
-            let script = "redis.call('flushall');redis.call('set','{a}large',string.rep('x',1100000))"
-            try client.run(all: ["SET {a}lost 2", "EVAL \(script) 0"])
+            // The second node gets the next writes from the third, as states.
+            try client.run(all: ["A2.LINK 2 DOWN", "SET {a}lost 1", "FLUSHALL", "SET {a}after 1"])
             try mesh.waitUntilEqual()
+            try client.run(all: ["A2.LINK 2 UP"])
             try tool("snapshot restore --until flush --into \(mesh.address(1))", status: 1)
             try tool("snapshot restore --until flush --into \(mesh.address(0))")
-            #expect(try client.call("EXISTS", "{a}lost", "{b}lost") == .integer(2))
+            #expect(try client.call("EXISTS", "{a}lost", "{b}kept") == .integer(2))
         }
 
         @Test("What cannot be undone is said, and nothing changes")

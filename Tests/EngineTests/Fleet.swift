@@ -95,7 +95,7 @@ final class FleetNode {
         return frame.records.withView {
             partition.pointee.receive(
                 stamp: frame.stamp, prev: frame.prev, cut: frame.cut, dependencies: dependencies,
-                hasAllDependencies: frame.hasAllDependencies, isElided: false, records: $0, &bench.context.pointee)
+                hasAllDependencies: frame.hasAllDependencies, records: $0, &bench.context.pointee)
         }
     }
 

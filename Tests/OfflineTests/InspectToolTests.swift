@@ -67,7 +67,7 @@ private struct LogFixture {
         var header = ByteBuffer()
         FrameCodec.encodeHeader(
             partition: partition, stamp: now, prev: prev, cut: prev, dependencies: FewStamps(),
-            hasAllDependencies: true, isElided: false, isGrouped: false, records: records.view, into: &header)
+            hasAllDependencies: true, isGrouped: false, records: records.view, into: &header)
         return header.array + records.array
     }
 

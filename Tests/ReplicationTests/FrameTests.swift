@@ -29,7 +29,7 @@ private struct FrameMaker {
             partition: random.below(256), stamp: stamp, prev: prev < stamp ? prev : .zero,
             cut: cut < stamp ? cut : .zero, dependencies: FewStamps(dependencies),
             hasAllDependencies: random.below(2) == 0,
-            isElided: random.below(2) == 0, isGrouped: random.below(2) == 0)
+            isGrouped: random.below(2) == 0)
     }
 
     mutating func records() -> [UInt8] {
@@ -37,13 +37,13 @@ private struct FrameMaker {
     }
 }
 
-private func encode(_ header: FrameHeader, _ records: [UInt8]) -> [UInt8] {
+private func encode(_ header: FrameHeader, _ records: [UInt8], isLarge: Bool = false) -> [UInt8] {
     var buffer = ByteBuffer()
     records.withView { records in
         FrameCodec.encodeHeader(
             partition: header.partition, stamp: header.stamp, prev: header.prev, cut: header.cut,
             dependencies: header.dependencies, hasAllDependencies: header.hasAllDependencies,
-            isElided: header.isElided, isGrouped: header.isGrouped, records: records, into: &buffer)
+            isLarge: isLarge, isGrouped: header.isGrouped, records: records, into: &buffer)
     }
     return buffer.array + records
 }
@@ -79,7 +79,7 @@ private func sealed(_ bytes: [UInt8]) -> [UInt8] {
         for _ in 0..<3000 {
             let header = maker.header()
             let records = maker.records()
-            let bytes = encode(header, records)
+            let bytes = encode(header, records, isLarge: maker.random.below(2) == 0)
             let expected = Decoded.frame(header, records: records, byteCount: bytes.count)
             #expect(decode(bytes) == expected)
             #expect(decode(bytes + maker.records()) == expected)
@@ -110,7 +110,7 @@ private func sealed(_ bytes: [UInt8]) -> [UInt8] {
     func truncation() {
         var maker = FrameMaker(random: SeededRandom(seed: 3))
         for _ in 0..<200 {
-            let bytes = encode(maker.header(), maker.records())
+            let bytes = encode(maker.header(), maker.records(), isLarge: maker.random.below(2) == 0)
             for length in bytes.indices { #expect(decode(Array(bytes[..<length])) == .failure(.incomplete)) }
         }
     }

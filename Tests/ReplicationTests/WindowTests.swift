@@ -155,7 +155,7 @@ private final class Tally: Sendable {
                 case .end:
                     if isOver { return }
                     sched_yield()
-                case .skipped(let next): position = next
+                case .skipped(let next), .largeFrame(_, let next): position = next
                 case .lost:
                     position = ring.window.end
                 case .frame(let next):

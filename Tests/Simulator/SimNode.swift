@@ -268,7 +268,6 @@ public final class SimNode {
 
     private func noteOwn(_ kind: Int, _ content: ByteView) {
         switch LogRecord(kind: kind, content) {
-        case .largeFrame(let header, let records): note(header, records.array, number: 0)
         case .frames(var rest):
             var number = 0
             while !rest.isEmpty {
@@ -318,21 +317,32 @@ public final class SimNode {
         while true {
             switch node.window.read(at: position, into: &bytes) {
             case .end: return nil
-            case .lost: preconditionFailure("the simulator's window is too small")
-            case .skipped(let next): position = next
-            case .frame(let next):
-                var frames: [(header: FrameHeader, records: [UInt8])] = []
-                var rest = bytes.view
-                while !rest.isEmpty {
-                    guard let frame = try? FrameCodec.decode(rest) else {
-                        preconditionFailure("node \(replica) wrote a frame that nobody can read")
-                    }
-                    frames.append((frame.header, frame.records.array))
-                    rest = rest.dropFirst(frame.byteCount)
+            case .lost:
+                // A node that is alone keeps no large frames.
+                guard let entry = node.window.entryForLog(at: position), entry.kind == .ownLarge else {
+                    preconditionFailure("the simulator's window is too small")
                 }
-                return (frames, next)
+                position = entry.next
+            case .skipped(let next): position = next
+            case .frame(let next): return (decodeFrames(bytes.view), next)
+            case .largeFrame(let records, let next):
+                bytes.append(records.view)
+                return (decodeFrames(bytes.view), next)
             }
         }
+    }
+
+    private func decodeFrames(_ bytes: ByteView) -> [(header: FrameHeader, records: [UInt8])] {
+        var frames: [(header: FrameHeader, records: [UInt8])] = []
+        var rest = bytes
+        while !rest.isEmpty {
+            guard let frame = try? FrameCodec.decode(rest) else {
+                preconditionFailure("node \(replica) wrote a frame that nobody can read")
+            }
+            frames.append((frame.header, frame.records.array))
+            rest = rest.dropFirst(frame.byteCount)
+        }
+        return frames
     }
 
     public func receive(_ header: FrameHeader, _ records: [UInt8]) -> MergeOutcome {

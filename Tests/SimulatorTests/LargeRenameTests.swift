@@ -1,6 +1,8 @@
-/// A peer never has neither name of a RENAME, also when the destination arrives later, by state transfer.
+/// A peer never has neither name of a RENAME, whatever the size of the value.
 import Base
+import Commands
 import RESP
+import Replication
 import Testing
 
 @testable import Simulator
@@ -36,32 +38,68 @@ import Testing
         scenario.run(0, fill.replacing("#", with: names[0]).replacing("$", with: Self.large))
         scenario.pass(1000)
         scenario.run(0, "RENAME \(names[0]) \(names[1])")
+        expectOneName(names, scenario)
+    }
+
+    @Test("Renamed and renamed back, also with a value larger than the whole backlog", arguments: [40_000, 100_000])
+    func thereAndBack(valueBytes: Int) {
+        let (scenario, names) = (slowMesh(), Self.names[0])
+        let statesBefore = scenario.sum(\.statesJoined)
+        scenario.run(0, "SET \(names[1]) \(String(repeating: "v", count: valueBytes))")
+        scenario.pass(1000)
+        for round in 0..<3 { scenario.run(0, "RENAME \(names[1 - round % 2]) \(names[round % 2])", later: 0) }
+        scenario.run(0, "RENAME \(names[0]) \(names[1])", later: 0)
+        expectOneName(names, scenario)
+        #expect(scenario.sum(\.statesJoined) == statesBefore)
+        #expect(scenario.node(0).core.node.window.largeFrameBytes == 0)
+    }
+
+    @Test("Large frames for a peer that is away take bounded memory, and it catches up", arguments: [false, true])
+    func bounded(hasLog: Bool) {
+        let scenario = Scenario([[1], [0]], hasLog ? .disks : .calm) { $0.startsApart = false }
+        scenario.pass(1500)
+        scenario.runUntilTaken(0, "SET k v")
+        scenario.pass(3000)
+        #expect(scenario.run(1, "EXISTS k") == .integer(1))
+        scenario.part(0, 1)
+        for round in 0..<8 {
+            scenario.run(0, "SET k\(round) \(Self.large)")
+            #expect(scenario.node(0).core.node.window.largeFrameBytes < 5 * Self.large.count)
+        }
+        scenario.breakConnections()
+        scenario.pass(100)
+        #expect(scenario.node(0).core.node.window.largeFrameBytes <= 1 << 16)
+        scenario.join(0, 1)
+        #expect(scenario.rest() == [])
+        #expect(scenario.run(1, "STRLEN k0") == .integer(40_000))
+        #expect((scenario.report(0).framesServedFromLog > 0) == hasLog)
+    }
+
+    @Test("The value is small, but its destination's partition waits for a state", arguments: names)
+    func behindLargeValue(names: [String]) {
+        let scenario = slowMesh()
+        scenario.run(0, "SET \(names[0]) small")
+        scenario.pass(1000)
+        scenario.runAndDropLargeFrame(0, "SET \(names[1])other \(Self.large)")
+        scenario.run(0, "RENAME \(names[0]) \(names[1])", later: 10)
         // This one waits behind the removal, and must not make a peer fetch the state of the source's partition.
         scenario.run(0, "SET \(names[0])other v", later: 0)
         expectOneName(names, scenario)
         #expect(scenario.run(2, "EXISTS \(names[0])other") == .integer(1))
     }
 
-    @Test("The value is small, but its destination's partition waits for a large one", arguments: names)
-    func behindLargeValue(names: [String]) {
+    @Test("The peers keep a name whenever the author is cut off, and finish when it returns", arguments: [20, 70])
+    func authorLost(afterMilliseconds: Int64) {
+        let names = Self.names[0]
         let scenario = slowMesh()
-        scenario.run(0, "SET \(names[0]) small")
+        scenario.run(0, "SET \(names[1]) \(Self.large)")
         scenario.pass(1000)
-        scenario.run(0, "SET \(names[1])other \(Self.large)")
-        scenario.run(0, "RENAME \(names[0]) \(names[1])")
-        expectOneName(names, scenario)
-    }
-
-    @Test("The peers keep the source if the author is cut off first, and finish when it returns", arguments: names)
-    func authorLost(names: [String]) {
-        let scenario = slowMesh()
-        scenario.run(0, "SET \(names[0]) \(Self.large)")
-        scenario.pass(1000)
-        scenario.run(0, "RENAME \(names[0]) \(names[1])")
-        scenario.pass(70)
+        scenario.run(0, "RENAME \(names[1]) \(names[0])")
+        scenario.run(0, "RENAME \(names[0]) \(names[1])", later: 0)
+        scenario.pass(afterMilliseconds)
         for node in 1...2 { scenario.part(0, node) }
         scenario.pass(5000)
-        for node in 1...2 { #expect(scenario.run(node, "EXISTS \(names[0])") == .integer(1)) }
+        for node in 1...2 { #expect(scenario.run(node, "EXISTS \(names[0]) \(names[1])") != .integer(0)) }
         for node in 1...2 { scenario.join(0, node) }
         scenario.pass(3000)
         expectOneName(names, scenario)

@@ -32,8 +32,8 @@ import Testing
         let scenario = Scenario.mesh(2, windowBytes: 1 << 15)
         scenario.run(0, "SET {a}k 1")
         scenario.pass(500)
-        // Too large for the window: the peer asks for the partition, and holds the next frame until it has come.
-        scenario.run(0, "SET {a}big \(String(repeating: "x", count: 30_000))")
+        // The peer asks for the partition, and holds the next frame until it has come.
+        scenario.runAndDropLargeFrame(0, "SET {a}big \(String(repeating: "x", count: 30_000))")
         scenario.run(0, "SET {a}k 2")
         scenario.pass(5000)
         #expect(scenario.sum(\.gaps) > 0 && scenario.shown("{a}k") == ["'2'"])

@@ -109,7 +109,8 @@ import Testing
             #expect(sender.call("PUBLISH", "changes", "unheard") == .integer(0))
             listener.subscribe("changes")
             scenario.pass(200)
-            sender.call("SET", "k", String(repeating: "x", count: 100_000))
+            scenario.runAndDropLargeFrame(0, "SET k \(String(repeating: "x", count: 100_000))")
+            scenario.pass(2)
             #expect(sender.call("PUBLISH", "changes", "k") == .integer(1))
             for _ in 0..<5000 where listener.messages.isEmpty {
                 scenario.pass(1)
@@ -123,10 +124,10 @@ import Testing
     @Test("A write in another region invalidates, as a frame and as a state", arguments: [1, 100_000])
     func invalidation(bytes: Int) {
         let scenario = Scenario.mesh(2)
-        let (writer, reader) = (SimulatedLoop(scenario, 0), SimulatedLoop(scenario, 1))
+        let reader = SimulatedLoop(scenario, 1)
         reader.call("CLIENT", "TRACKING", "ON")
         reader.call("MGET", "k", "other")
-        writer.call("SET", "k", String(repeating: "x", count: bytes))
+        scenario.runAndDropLargeFrame(0, "SET k \(String(repeating: "x", count: bytes))")
         scenario.pass(2000)
         reader.readLetters()
         #expect(reader.invalidated == ["k"])

@@ -169,7 +169,7 @@ import Testing
         let entries = node.takeEntries()
         #expect(entries.count >= 3 && entries.dropLast().allSatisfy(\.continues), "\(entries.map(\.continues))")
         #expect(entries.last?.continues == false)
-        #expect(entries.count { $0.kind == LogRecordKind.largeFrame.rawValue } == largeValues)
+        #expect(entries.count { $0.content.count > 40_000 } == largeValues)
         // Peers pass over the marks.
         var position: UInt64 = 0
         var frames = 0

@@ -341,7 +341,7 @@ final class Desk {
             var header = ByteBuffer()
             FrameCodec.encodeHeader(
                 partition: 0, stamp: stamp, prev: .zero, cut: .zero, dependencies: [], hasAllDependencies: true,
-                isElided: false, isGrouped: false, records: ByteView(""), into: &header)
+                isGrouped: false, records: ByteView(""), into: &header)
             desk.say(.frames(position: 100, frames: header.view), from)
         default:
             for request in 0..<100 {
@@ -362,7 +362,7 @@ final class Desk {
         FrameCodec.encodeHeader(
             partition: 0, stamp: Stamp(tick: 9 << 40, replica: desk.peer.replica),
             prev: Stamp(tick: 8 << 40, replica: desk.peer.replica), cut: .zero, dependencies: [],
-            hasAllDependencies: true, isElided: false, isGrouped: false, records: ByteView(""), into: &frame)
+            hasAllDependencies: true, isGrouped: false, records: ByteView(""), into: &frame)
         desk.say(.frames(position: 100, frames: frame.view), from)
         desk.pass(200)
         #expect(desk.node.report.framesHeldBytes > 0)
@@ -383,7 +383,7 @@ final class Desk {
         var frame = ByteBuffer()
         FrameCodec.encodeHeader(
             partition: 0, stamp: Self.stamp(9 << 40), prev: Self.stamp(8 << 40), cut: .zero, dependencies: [],
-            hasAllDependencies: true, isElided: false, isGrouped: false, records: ByteView(""), into: &frame)
+            hasAllDependencies: true, isGrouped: false, records: ByteView(""), into: &frame)
         desk.say(.frames(position: 100, frames: frame.view), from)
         desk.pass(200)
         #expect(desk.node.report.framesHeldBytes > 0)

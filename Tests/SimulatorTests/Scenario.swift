@@ -58,6 +58,13 @@ struct Scenario {
         return reply
     }
 
+    /// Runs a command whose frame, if it is a large one, is dropped before it is sent: peers get the write by state transfer.
+    func runAndDropLargeFrame(_ index: Int, _ command: String) {
+        run(index, command)
+        let window = node(index).core.node.window
+        window.releaseLargeFrames(acknowledged: window.end, isPeerAway: false)
+    }
+
     /// The same again and again while it is refused, for a minute at most.
     func runUntilTaken(_ index: Int, _ command: String) {
         var reply = run(index, command)

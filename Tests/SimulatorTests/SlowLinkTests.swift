@@ -1,4 +1,4 @@
-/// A value that needs longer on a link than silence is allowed to last: it arrives, and what is small does not wait for it.
+/// A value that needs longer on a link than silence is allowed to last: it arrives, and the link stays up.
 import Commands
 import Core
 import RESP
@@ -33,12 +33,30 @@ import Testing
         return scenario.cluster.now - start
     }
 
-    @Test("A value that takes twice as long as silence may arrives in about that, and small ones pass it")
-    func largeValue() {
+    @Test("A large frame does not hold up signs of life or the other direction, and later frames follow it")
+    func largeFrame() {
         let scenario = slowPair()
         let size = 200_000
         let ideal = Int64(size / Self.bytesPerMillisecond)
         scenario.run(0, "SET {a}large \(String(repeating: "x", count: size))")
+        scenario.pass(500)
+        scenario.run(0, "SET {b}small 1")
+        scenario.run(1, "SET {c}back 1")
+        #expect(millisecondsUntil("{c}back", has: 1, scenario) < ideal / 3)
+        #expect(millisecondsUntil("{b}small", has: 1, scenario) < ideal * 3 / 2)
+        #expect(scenario.run(1, "STRLEN {a}large", later: 0) == .integer(Int64(size)))
+        for index in 0..<2 {
+            #expect(!scenario.node(index).lines.contains { $0.text.contains("dropping the link") })
+        }
+        #expect(scenario.rest() == [])
+    }
+
+    @Test("A state that takes twice as long as silence may arrives in about that, and small frames pass it")
+    func largeState() {
+        let scenario = slowPair()
+        let size = 200_000
+        let ideal = Int64(size / Self.bytesPerMillisecond)
+        scenario.runAndDropLargeFrame(0, "SET {a}large \(String(repeating: "x", count: size))")
         // Its state is asked for, and under way.
         scenario.pass(500)
         scenario.run(0, "SET {b}small 1")

@@ -8,13 +8,13 @@ import Testing
 private let own = Replica(node: 3, generation: 1)
 private let other = Replica(node: 4, generation: 0)
 
-private func frame(_ tick: UInt64, _ replica: Replica, records: Int = 20, isElided: Bool = false) -> [UInt8] {
+private func frame(_ tick: UInt64, _ replica: Replica, records: Int = 20, isLarge: Bool = false) -> [UInt8] {
     var head = ByteBuffer()
     let bytes = [UInt8](repeating: UInt8(truncatingIfNeeded: tick), count: records)
     bytes.withView { view in
         FrameCodec.encodeHeader(
             partition: Int(tick % 256), stamp: Stamp(tick: tick, replica: replica), prev: .zero, cut: .zero,
-            dependencies: FewStamps(), hasAllDependencies: false, isElided: isElided, isGrouped: false, records: view,
+            dependencies: FewStamps(), hasAllDependencies: false, isLarge: isLarge, isGrouped: false, records: view,
             into: &head)
     }
     return head.array + bytes
@@ -60,10 +60,13 @@ private final class Writing {
         // Whoever writes the log ends a batch behind what is large.
         enter(.state, [1, 0, 0] + [UInt8](repeating: 7, count: largeBytes))
         try flush()
-        let head = frame(tick + 3, own, records: 0, isElided: true)
-        enter(.largeFrame, head + [UInt8](repeating: 9, count: largeBytes), forPeer: head)
+        // A RENAME: the removal shares the batch of the large frame.
+        let (large, removal) = (frame(tick + 3, own, records: largeBytes, isLarge: true), frame(tick + 4, own))
+        enter(.frames, large, forPeer: large)
+        enter(.frames, removal, forPeer: removal)
         try flush()
-        enter(.largeFrame, frame(tick + 3, other, records: 0, isElided: true) + [9, 9])
+        enter(.frames, frame(tick + 3, other, records: largeBytes, isLarge: true))
+        try flush()
         enter(.keyStates, [1, 0, 2, 3])
         try flush()
     }
@@ -102,18 +105,18 @@ private func read(
         }
     }
 
-    @Test("Of what is larger than any frame a peer can want only the front is held, and all of it is checked")
+    @Test("Large frames of this node are read whole. Of other large entries only the front is held, and all is checked")
     func large() throws {
         try inTemporaryDirectory { path in
             let log = try Writing(path, segmentBytes: 64 << 20)
-            for round in 0..<3 { try log.mixture(UInt64(1 + round * 10), largeBytes: 5 << 20) }
+            for round in 0..<2 { try log.mixture(UInt64(1 + round * 10), largeBytes: 5 << 20) }
             let end = log.writer.endPosition
             let reader = try LogFrameReader(log.directory, from: 0, entryBytesMax: 4096)
             #expect(try read(reader, upTo: end) == log.expected)
-            // The last byte of a batch that is not held whole.
+            // In the part of the first state that is not held.
             let segment = path + "/log/00000001.a2l"
             var bytes = try Files.read(segment)
-            bytes[bytes.firstIndex(of: 9).map { $0 + (4 << 20) } ?? 0] ^= 1
+            bytes[4 << 20] ^= 1
             try Files.replace(segment, with: bytes)
             let broken = try LogFrameReader(log.directory, from: 0, entryBytesMax: 4096)
             #expect(throws: LogReadFailure.self) { _ = try read(broken, upTo: end) }

@@ -62,7 +62,7 @@ import Testing
             "Sources/Engine/Partition/Partition.swift": "addresses of partitions, which are lent under locks",
             "Sources/OS/HugePages.swift": "guarded by its lock",
             "Sources/OS/Lock.swift": "a pthread mutex behind a pointer that never changes",
-            "Sources/Replication/Window/LogBuffer.swift": "bytes that nobody changes any more",
+            "Sources/Replication/Window/LargeFrames.swift": "bytes that nobody changes any more",
             "Sources/Replication/Window/Window.swift": "positions are atomic, bytes belong to who reserved them",
             "Sources/TLS/TLSContext.swift": "nothing changes it once it is made",
             "Sources/Server/Log/IdentityKeeper.swift": "guarded by its lock",

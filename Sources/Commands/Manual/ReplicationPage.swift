@@ -66,7 +66,8 @@ public enum ReplicationPage {
             "frame",
             "What one command, or the commands of one MULTI in one partition, changed. Frames of a node leave in the "
                 + "order they were written and are kept in its window, a memory of window-bytes, until newer ones "
-                + "need the room."
+                + "need the room. Frames above 1 MB are kept beside the window until the peers have acknowledged them, "
+                + "up to another window-bytes or four times the largest of them."
         ),
         (
             "fence",
@@ -89,7 +90,8 @@ public enum ReplicationPage {
                 + "up; this works over restarts of both, but for a node that has lost some of its past in a crash. "
                 + "Else the versions of "
                 + "all 256 partitions are compared, and of those that lead only keys changed since are sent, with "
-                + "hashes of names so that deletions show. Where versions are equal, every repair-interval seconds "
+                + "hashes of names so that deletions show. Partitions arrive one by one, so until the last has arrived a "
+                + "renamed key may show under both names or neither. Where versions are equal, every repair-interval seconds "
                 + "and at A2.SYNC, fingerprints of the data are compared, down to single keys. Only partitions that have "
                 + "changed are fingerprinted again. The periodic comparison uses about 1% of a core, so with millions of keys "
                 + "it takes minutes; A2.SYNC runs at full speed. Neither delays replication."

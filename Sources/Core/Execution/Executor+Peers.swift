@@ -22,16 +22,14 @@ extension Executor {
         lending.release(partition)
     }
 
-    /// Takes in a peer's frame. A frame whose records were too large for the window, or that builds on one
-    /// which never came here, is a gap like a missing one.
-    /// `bytes` is the frame as it came, for the log.
+    /// Takes in a peer's frame. `bytes` is the frame as it came, for the log.
     public mutating func receive(_ header: FrameHeader, records: ByteView, bytes: ByteView) -> MergeOutcome {
         node.window.log?.reserve(header.stamp)
         lending.acquire(header.partition)
         defer { lending.release(header.partition) }
         let outcome = partitions[header.partition].pointee.receive(
             stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
-            hasAllDependencies: header.hasAllDependencies, isElided: header.isElided, records: records,
+            hasAllDependencies: header.hasAllDependencies, records: records,
             &context.pointee)
         if outcome == .applied, node.window.log != nil { enter(.foreign, .empty, bytes) }
         tellListeners()

@@ -16,7 +16,7 @@ struct FrameWriter: ~Copyable {
 
     init(window: Window) {
         self.window = window
-        recordBytesMax = min(window.frameBytesMax, FrameCodec.contentBytesMax) - 4096
+        recordBytesMax = min(window.frameBytesMax - 4096, Limits.windowFrameBytesMax)
     }
 
     @inline(__always)
@@ -34,48 +34,43 @@ struct FrameWriter: ~Copyable {
         _ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>,
         _ isGrouped: Bool
     ) {
-        // What does not fit the window stays out of it: peers see the gap in the chain and repair the keys.
-        let isElided = context.pointee.hasElidedRecord || context.pointee.records.count > recordBytesMax
-        var large: ByteBuffer?
-        if isElided { large = takeRecords(context) }
+        let isLarge = context.pointee.hasOmittedRecord || context.pointee.records.count > recordBytesMax
         let hasNews = partition.pointee.hasDependenciesToTell
         let tellsAll = hasNews && partition.pointee.tellsAllDependencies
         let dependencies = hasNews ? partition.pointee.takeDependencies() : FewStamps()
-        if isElided { partition.pointee.startDependenciesOver() }
         FrameCodec.encodeHeader(
             partition: partition.pointee.index, stamp: partition.pointee.draftStamp,
             prev: partition.pointee.latestOwnStamp, cut: partition.pointee.announcedCut,
-            dependencies: dependencies, hasAllDependencies: tellsAll, isElided: isElided,
+            dependencies: dependencies, hasAllDependencies: tellsAll, isLarge: isLarge,
             isGrouped: isGrouped, records: context.pointee.records.view, into: &header)
-        if let large = large.take() {
-            if isGrouped {
-                beginLargeGroup()
-                // The frames of a group keep their order: see `commitHeld`.
-                appendPiece()
-            }
-            window.append(header.view, beside: large, .ownLarge)
+        context.pointee.framesWritten &+= 1
+        context.pointee.frameBytes &+= UInt64(header.count + context.pointee.records.count)
+        if isLarge {
+            appendLarge(context, isGrouped: isGrouped, isForPeers: !partition.pointee.isSole)
         } else if isGrouped {
             appendToGroup(context.pointee.records.view)
         } else {
             window.append(header.view, context.pointee.records.view)
         }
-        context.pointee.framesWritten &+= 1
-        context.pointee.frameBytes &+= UInt64(header.count + context.pointee.records.count)
         context.pointee.records.removeAll()
-        context.pointee.hasElidedRecord = false
         partition.pointee.closeDraft(at: context.pointee.nowMilliseconds)
     }
 
-    /// The records of a frame that goes out without them; nil where nobody keeps them.
+    /// Hands the buffer of records over to the window, without a copy.
     @inline(never)
-    private mutating func takeRecords(_ context: UnsafeMutablePointer<ExecutionContext>) -> ByteBuffer? {
-        guard window.log != nil else {
-            context.pointee.records.removeAll()
-            return nil
+    private mutating func appendLarge(
+        _ context: UnsafeMutablePointer<ExecutionContext>, isGrouped: Bool, isForPeers: Bool
+    ) {
+        assert(!context.pointee.hasOmittedRecord || !isForPeers && window.log == nil, "a needed record was omitted")
+        context.pointee.hasOmittedRecord = false
+        if isGrouped {
+            beginLargeGroup()
+            // The frames of a group keep their order: see `commitHeld`.
+            appendPiece()
         }
         var records = ByteBuffer(capacity: 4096)
         swap(&records, &context.pointee.records)
-        return records
+        window.append(header.view, largeRecords: LargeBody(records), isForPeers: isForPeers)
     }
 
     // MARK: groups

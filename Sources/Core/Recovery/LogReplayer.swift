@@ -102,7 +102,6 @@ public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
     public mutating func replay(_ record: LogRecord) throws(ReplayFailure) {
         switch record {
         case .frames(let frames): try replayFrames(frames)
-        case .largeFrame(let header, let records): try replay(header, records)
         case .state(let partition, let flags, let state): try replayState(partition, flags, state)
         case .keyStates(let partition, let states):
             guard isOwn(partition) else { return }

@@ -5,16 +5,11 @@ import Replication
 
 public struct LoggedFrames {
     private var rest = ByteView.empty
-    private var large: (header: FrameHeader, records: ByteView)?
 
     /// States and events have no frames.
     @inline(__always)
     public init(_ record: LogRecord) {
-        switch record {
-        case .frames(let frames): rest = frames
-        case .largeFrame(let header, let records): large = (header, records)
-        case .state, .keyStates, .event: break
-        }
+        if case .frames(let frames) = record { rest = frames }
     }
 
     /// Frames of other partitions are not even checked.
@@ -34,8 +29,7 @@ public struct LoggedFrames {
             guard case .version(let found) = error else { throw .malformed("a frame") }
             throw .version("a frame", found: Int(found), spoken: Int(FrameCodec.version))
         }
-        guard let frame = large.take(), isWanted(frame.header.partition) else { return nil }
-        return frame
+        return nil
     }
 }
 

@@ -90,7 +90,7 @@ public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
             for partition in range where courses[partition].phase == .beforeTime { pass(partition) }
         }
         switch record {
-        case .frames, .largeFrame: try replayFrames(record, leftOut)
+        case .frames: try replayFrames(record, leftOut)
         case .state(let partition, let flags, let state):
             guard range.contains(partition) else { return }
             if courses[partition].isBefore { return try replayer.replay(record) }
@@ -151,7 +151,7 @@ public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
         let lastFrame = end.frames.values.max()
         // All that the node's own write has removed stands before it in the log.
         if lastFrame?.replica.node == replayer.replica.node { return }
-        // A peer's frame that is too large for its window comes as a state, and the log does not say what it has removed.
+        // Part of a peer's flush may have come as a state, and the log does not say what it has removed.
         let unseenFlush = end.frames[partition] == nil ? lastFrame : nil
         guard cut < course.end || unseenFlush != nil else { return }
         let past = partitions[partition].pointee.versions

@@ -3,7 +3,7 @@
 /// of an origin cannot be applied, none behind it can, so only that one is looked at.
 ///
 /// The frames of a transaction that spans partitions are ordered too. One that removes something waits for the held frames
-/// of earlier transactions and of its own, so a RENAME loses its source only when its destination is here.
+/// of earlier transactions and of its own, so a RENAME keeps its source while its destination's partition is being repaired.
 ///
 /// Bounded: what does not fit is let go, and its partition is repaired from its origin's state instead.
 import Base

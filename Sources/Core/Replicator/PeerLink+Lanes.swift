@@ -70,8 +70,8 @@ extension PeerLink {
         }
     }
 
-    /// Something waits in a lane: the output is kept short, so that what is small is soon sent.
-    var hasPieces: Bool { !stream.isEmpty || !bulk.isEmpty }
+    /// Something is sent in pieces: the output is kept short, so that what is small is soon sent.
+    var hasPieces: Bool { !stream.isEmpty || !bulk.isEmpty || sending.largeFrame != nil }
 
     func send(_ message: LinkMessage) {
         let mark = output.pointee.count

@@ -89,6 +89,8 @@ final class PeerLink {
     struct Sending {
         /// The next frame to be sent stands here in our window.
         var cursor: UInt64 = 0
+        /// The frame at the cursor, while it is sent in pieces.
+        var largeFrame: OutgoingFrame?
         /// The peer has applied everything before this.
         var acknowledged: UInt64 = 0
         var framesAcknowledged: UInt64 = 0
@@ -148,10 +150,11 @@ final class PeerLink {
         var durable = DurableProgress<UInt64>(0)
         var acknowledgedDurable: UInt64 = 0
         var owesAcknowledgement = false
+        var incomingFrame = IncomingFrame()
         var framesReceived: UInt64 = 0
         /// Those that came by repair instead are counted once nothing of the peer's own is missing.
         var framesApplied: UInt64 = 0
-        /// Monotonic: when that was last more.
+        /// Monotonic: when that was last more, or a piece of a large frame arrived.
         var appliedMilliseconds = Int64.min
         var echoUnixMilliseconds: Int64 = 0
         /// The stream goes on where it broke off, or we have compared with the peer since it began: nothing of the peer's

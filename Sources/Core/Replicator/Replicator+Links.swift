@@ -274,6 +274,7 @@ extension Replicator {
         case .jumped(let position):
             link.receiving.isResumed = false
             link.receiving.awaitsVersions = true
+            link.receiving.incomingFrame = IncomingFrame()
             // Of a life that a crash has ended, perhaps, and lost with it; the versions that follow say what there is.
             if let peer = link.peer { held.removeAll(origin: peer.replica) }
             link.receiving.receivedPosition = position

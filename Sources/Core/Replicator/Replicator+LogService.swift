@@ -10,7 +10,7 @@ import Replication
 
 /// So much is read at a time, and put into one message.
 private let chunkBytesWanted = 1024 * 1024
-private let logMessageBytesMax = 256 * 1024
+private let logMessageBytesMax = 64 * 1024
 
 extension Replicator {
     /// Lets the stream go on from a position of our window, also where that is only in the log. False where neither has
@@ -46,11 +46,10 @@ extension Replicator {
         }
         chunk.frames.withView { frames in
             let start = link.sending.fromLog?.taken ?? 0
-            let length = wholeFrames(frames.dropFirst(start))
-            precondition(length > 0, "what was read of the log is no frame at \(start)")
+            let length = min(frames.count - start, logMessageBytesMax)
             let mark = link.output.pointee.beginFrames()
             link.output.pointee.append(frames.slice(start, length))
-            let count = UInt64(FrameCodec.count(frames.slice(start, length)))
+            let count = start == 0 ? UInt64(FrameCodec.count(frames)) : 0
             link.sending.framesSent &+= count
             link.sending.fromLog?.frames &+= count
             link.sending.fromLog?.bytes &+= UInt64(length)
@@ -62,17 +61,6 @@ extension Replicator {
             link.keepInOrder(from: mark)
         }
         return true
-    }
-
-    /// How many bytes of the frames at the front of `bytes` make a message.
-    private func wholeFrames(_ bytes: ByteView) -> Int {
-        var length = 0
-        while length < bytes.count, length < logMessageBytesMax,
-            let place = try? FrameCodec.place(of: bytes.dropFirst(length))
-        {
-            length += place.byteCount
-        }
-        return length
     }
 
     /// All of it is on its way: so the stream has come to where the log was read up to.
@@ -91,7 +79,9 @@ extension Replicator {
         let lead = node.window.end - link.sending.cursor
         let end = log.servedEnd
         let isAtEnd = end.map { $0.log <= service.next } ?? true
-        if lead <= UInt64(node.window.capacity / (isAtEnd ? 1 : 2)) {
+        if lead <= UInt64(node.window.capacity / (isAtEnd ? 1 : 2)),
+            node.window.readableRange.contains(link.sending.cursor)
+        {
             returnToWindow(link, service, now)
             return true
         }

@@ -30,21 +30,33 @@ extension Replicator {
     }
 
     func receiveFrames(_ link: PeerLink, position: UInt64, _ bytes: ByteView, _ now: Moment) {
-        var rest = bytes
-        while !rest.isEmpty {
-            do {
-                let frame = try FrameCodec.decode(rest)
-                guard accept(frame.header, frame.records, rest.slice(0, frame.byteCount), link, now) else { return }
-                rest = rest.dropFirst(frame.byteCount)
-            } catch {
-                return fail(link, "a frame that cannot be read: \(error)")
-            }
-        }
+        guard link.receiving.incomingFrame.receive(bytes, { acceptWholeFrames($0, link, now) }) else { return }
         executor.writeStreamReceipts()
         guard position >= link.receiving.receivedPosition else { return fail(link, "a window that runs backwards") }
         link.receiving.receivedPosition = position
         link.receiving.owesAcknowledgement = true
         noteProgress(link, now)
+    }
+
+    /// Returns how many bytes they were; nil if the link cannot go on.
+    private func acceptWholeFrames(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
+        var rest = bytes
+        while !rest.isEmpty {
+            do throws(FrameCodec.Failure) {
+                let frame = try FrameCodec.decode(rest)
+                guard accept(frame.header, frame.records, rest.slice(0, frame.byteCount), link, now) else { return nil }
+                rest = rest.dropFirst(frame.byteCount)
+            } catch {
+                guard error == .incomplete else {
+                    fail(link, "a frame that cannot be read: \(error)")
+                    return nil
+                }
+                // The stream is making progress, so the frame need not be fetched from another peer: see `isCatchingUp`.
+                link.receiving.appliedMilliseconds = now.monotonicMilliseconds
+                break
+            }
+        }
+        return bytes.count - rest.count
     }
 
     /// Applies a frame, or holds it. False where the link cannot go on.

@@ -162,7 +162,7 @@ extension Replicator {
         where !held.isBehindBarrier(partition: partition, origin: head.origin) {
             let isGap = head.bytes.withView { bytes in
                 guard let header = try? FrameCodec.decode(bytes).header else { return false }
-                return header.isElided || executor.versions(partition)[header.origin] < header.prev
+                return executor.versions(partition)[header.origin] < header.prev
             }
             let source = links.first { $0.isEstablished && !$0.isUpstream && $0.peer?.replica == head.origin }
             guard isGap, let source else { continue }

@@ -62,7 +62,22 @@ extension Replicator {
     }
 
     private func sendNextFrames(_ link: PeerLink, _ now: Moment) -> Bool {
-        link.sending.fromLog == nil ? sendFrames(link, now) : sendFromLog(link, now)
+        guard var frame = link.sending.largeFrame.take() else {
+            return link.sending.fromLog == nil ? sendFrames(link, now) : sendFromLog(link, now)
+        }
+        let piece = frame.takePiece()
+        if frame.isSent { link.sending.cursor = frame.next } else { link.sending.largeFrame = frame }
+        withExtendedLifetime(frame) { link.send(.frames(position: link.sending.cursor, frames: piece)) }
+        return true
+    }
+
+    /// Frees the large frames that no link needs any more.
+    func releaseLargeFrames() {
+        guard node.window.largeFrameBytes > 0 else { return }
+        let linked = links.filter { $0.isEstablished && $0.isUpstream }
+        node.window.releaseLargeFrames(
+            acknowledged: linked.map(\.sending.acknowledged).min() ?? node.window.end,
+            isPeerAway: members.present.count { $0.replica.node != replica.node } > linked.count)
     }
 
     /// The heartbeat that waits goes out behind all that was written before it, and behind the states that were.
@@ -108,6 +123,9 @@ extension Replicator {
                 let bytes = link.output.pointee.view.dropFirst(before)
                 link.sending.framesSent &+= UInt64(FrameCodec.count(bytes))
                 continue
+            case .largeFrame(let records, let next):
+                link.sending.largeFrame = OutgoingFrame(records: records, next: next)
+                link.sending.framesSent &+= 1
             case .skipped(let next):
                 link.sending.cursor = next
                 link.sending.owesPosition = true
@@ -149,6 +167,7 @@ extension Replicator {
     /// The peer is too slow for the window: it goes on from the window's end and repairs what lies between.
     func jump(_ link: PeerLink) {
         endLogService(link)
+        link.sending.largeFrame = nil
         link.sending.cursor = node.window.end
         link.sending.heartbeat = nil
         link.send(.jumped(position: link.sending.cursor))

@@ -164,6 +164,7 @@ public final class Replicator<Lending: PartitionLending> {
             if !link.isUpstream { acknowledge(link) }
             hasMore = (link.isUpstream ? fill(link, now) : fillWithPieces(link)) || hasMore
         }
+        releaseLargeFrames()
         keepMembers()
         keepResumePoints(now)
         if now.monotonicMilliseconds >= nextReportMilliseconds { publishReport(now) }

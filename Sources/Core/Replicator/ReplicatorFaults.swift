@@ -78,7 +78,7 @@ extension Replicator {
                     let latest = executor.versions(need.partition)[stamp.replica]
                     let header = FrameHeader(
                         partition: need.partition, stamp: stamp, prev: latest, cut: .zero, dependencies: [],
-                        hasAllDependencies: true, isElided: false, isGrouped: false)
+                        hasAllDependencies: true, isGrouped: false)
                     _ = [UInt8]().withView { executor.receive(header, records: $0, bytes: .empty) }
                 }
             }

@@ -7,9 +7,9 @@ public struct ExecutionContext: ~Copyable {
     public var nowMilliseconds: Int64 = 0
     /// The records of the frame being drafted.
     public var records = ByteBuffer(capacity: 4096)
-    /// A record of this frame was too large for the window; peers will fetch its key by repair.
-    public var hasElidedRecord = false
-    /// The log wants what the window does not.
+    /// A large record of this frame was not written, because the node has neither peers nor a log.
+    public var hasOmittedRecord = false
+    /// The node has a log.
     public var keepsLargeRecords = false
     /// Several commands or keys share a frame: what they write goes into the draft.
     public var drafts = false

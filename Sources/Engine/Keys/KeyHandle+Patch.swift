@@ -143,10 +143,7 @@ extension KeyHandle {
         _ kind: PatchKind, on position: SlotPosition, at offset: Int, _ bytes: ByteView, isAnnounced: Bool = true
     ) {
         if isAnnounced { announce() }
-        if bytes.count > Limits.windowFrameBytesMax {
-            context.pointee.hasElidedRecord = true
-            if !context.pointee.keepsLargeRecords { return }
-        }
+        if omitsRecord(valueBytes: bytes.count) { return }
         RecordCodec.appendPatch(
             place, target: .settled(position.entry.stamp), kind, at: offset, bytes,
             to: &context.pointee.records)

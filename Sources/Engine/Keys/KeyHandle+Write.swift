@@ -80,11 +80,17 @@ extension KeyHandle {
 
     @inline(__always)
     func append(_ record: PlainRecord) {
-        if record.value.count > Limits.windowFrameBytesMax {
-            context.pointee.hasElidedRecord = true
-            if !context.pointee.keepsLargeRecords { return }
-        }
+        if omitsRecord(valueBytes: record.value.count) { return }
         record.append(to: &context.pointee.records)
+    }
+
+    /// Spares the copy of a large value that no log and no peer would read.
+    @inline(__always)
+    func omitsRecord(valueBytes: Int) -> Bool {
+        guard valueBytes > Limits.windowFrameBytesMax, !context.pointee.keepsLargeRecords, partition.pointee.isSole
+        else { return false }
+        context.pointee.hasOmittedRecord = true
+        return true
     }
 
     /// Names what this node has seen of the increments that a clear takes away: of each replica the latest run. False

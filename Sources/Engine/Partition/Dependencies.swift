@@ -99,7 +99,4 @@ extension Partition {
     /// What the frame being drafted tells of its dependencies.
     @inline(__always)
     public mutating func takeDependencies() -> FewStamps { dependencyChain.take(receiver.versions, author: replica) }
-
-    /// The frame being drafted goes out without its records: a peer that repairs what they did must not need it.
-    public mutating func startDependenciesOver() { dependencyChain.startOver() }
 }

@@ -64,11 +64,10 @@ extension Partition {
     @inline(__always)
     public mutating func receive(
         stamp: Stamp, prev: Stamp, cut: Stamp, dependencies: borrowing FewStamps, hasAllDependencies: Bool,
-        isElided: Bool, records: ByteView, _ context: inout ExecutionContext
+        records: ByteView, _ context: inout ExecutionContext
     ) -> MergeOutcome {
         let place = place(stamp, after: prev)
         guard place == .next else { return refusal(place, of: stamp.replica) }
-        if isElided { return .gap(after: prev) }
         guard let index = dependencyChain.last(of: stamp.replica) else {
             guard hasAllDependencies else { return .gap(after: prev) }
             let whole = Versions(dependencies.array)

@@ -160,9 +160,6 @@ struct LogPrinter {
             case .frames(let frames):
                 statistics.noteEntry("frames", entry.content.count)
                 try print(frames, place)
-            case .largeFrame(let header, let records):
-                statistics.noteEntry("large-frame", entry.content.count)
-                try print(header, records, place)
             case .state(let partition, let flags, let state):
                 statistics.noteEntry("state", entry.content.count)
                 let how = flags.contains(.replaces) ? "replaces" : "joined"

@@ -143,7 +143,7 @@ private final class KeyHistory {
 
     private func replay(_ record: LogRecord, loggedAt time: Int64) throws(ReplayFailure) {
         switch record {
-        case .frames, .largeFrame:
+        case .frames:
             var frames = LoggedFrames(record)
             while let (header, records) = try frames.next(where: { $0 == partition }) {
                 try replay(header, records, at: PastEnd.unixMilliseconds(of: header.stamp, loggedAt: time))

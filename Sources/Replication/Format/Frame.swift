@@ -1,8 +1,8 @@
 /// The frame: one partition, one origin, `prev → stamp`, the records one command wrote there.
 ///
 ///     length        u24   bytes after the checksum
-///     version       u8    3
-///     crc32c        u32   of everything after it
+///     version       u8    4
+///     crc32c        u32   of those bytes
 ///     flags         u8    below; its top two bits count the dependencies, 3 for a varint count in front of them
 ///     partition     u16
 ///     stamp         u64   its low bits name the origin
@@ -11,7 +11,10 @@
 ///                   from it to the stamp; else varint stamp − S
 ///     dependencies  varint stamp − dependency each: entries of the version vector that changed since the
 ///                   origin's previous frame here, or all of them with flag `absolute`
-///     records       to the end
+///     records       to the end; with flag `large` a u64 in their place, and that many bytes of records after the end
+///
+/// The records of a large frame are covered only by the checksum of the link message or log batch that carries them, so the
+/// writer does not read them again while it holds the partition.
 ///
 /// A cut is nearly always a fence: the last stamp of some replica's whole millisecond. No stamp in a frame, its records
 /// included, is later than its own: a clock that follows that follows them all.
@@ -27,14 +30,12 @@ public struct FrameHeader: Equatable, Sendable {
     public var cut: Stamp
     public var dependencies: FewStamps
     public var hasAllDependencies: Bool
-    /// A record was too large for the window: what follows is not all the frame wrote.
-    public var isElided: Bool
     /// Part of a MULTI or a script that wrote other partitions too.
     public var isGrouped: Bool
 
     public init(
         partition: Int, stamp: Stamp, prev: Stamp, cut: Stamp, dependencies: FewStamps = FewStamps(),
-        hasAllDependencies: Bool = false, isElided: Bool = false, isGrouped: Bool = false
+        hasAllDependencies: Bool = false, isGrouped: Bool = false
     ) {
         self.partition = partition
         self.stamp = stamp
@@ -42,7 +43,6 @@ public struct FrameHeader: Equatable, Sendable {
         self.cut = cut
         self.dependencies = dependencies
         self.hasAllDependencies = hasAllDependencies
-        self.isElided = isElided
         self.isGrouped = isGrouped
     }
 
@@ -50,14 +50,14 @@ public struct FrameHeader: Equatable, Sendable {
 }
 
 public enum FrameCodec {
-    public static let version: UInt8 = 3
+    public static let version: UInt8 = 4
     public static let prefixBytes = 8
     private static let stampOffset = prefixBytes + 3
 
     private static let flagFirst: UInt8 = 1
     private static let flagCutIsPrev: UInt8 = 2
     private static let flagAbsolute: UInt8 = 4
-    private static let flagElided: UInt8 = 8
+    private static let flagLarge: UInt8 = 8
     private static let flagGrouped: UInt8 = 16
     private static let flagCutIsFence: UInt8 = 32
 
@@ -71,7 +71,7 @@ public enum FrameCodec {
     public static func encodeHeader(
         partition: Int, stamp: Stamp, prev: Stamp, cut: Stamp, dependencies: borrowing FewStamps,
         hasAllDependencies: Bool,
-        isElided: Bool, isGrouped: Bool, records: ByteView, into buffer: inout ByteBuffer
+        isLarge: Bool = false, isGrouped: Bool, records: ByteView, into buffer: inout ByteBuffer
     ) {
         buffer.removeAll()
         buffer.reserve(64)
@@ -80,7 +80,7 @@ public enum FrameCodec {
         let isFence = cut.isZero || cut.rawValue & fenceMask == 1023 && cut < stamp
         if cut == prev { flags |= flagCutIsPrev } else if isFence { flags |= flagCutIsFence }
         if hasAllDependencies { flags |= flagAbsolute }
-        if isElided { flags |= flagElided }
+        if isLarge { flags |= flagLarge }
         if isGrouped { flags |= flagGrouped }
         flags |= UInt8(truncatingIfNeeded: min(dependencies.count, 3)) << 6
         buffer.append(flags)
@@ -100,6 +100,8 @@ public enum FrameCodec {
             assert(dependencies[index] < stamp, "a frame \(stamp) that depends on \(dependencies[index])")
             buffer.append(varint: stamp.rawValue &- dependencies[index].rawValue)
         }
+        if isLarge { buffer.append(littleEndian: UInt64(records.count)) }
+        let records = isLarge ? ByteView.empty : records
         let headerBytes = buffer.view.dropFirst(prefixBytes)
         let crc = crc32c(records, continuing: crc32c(headerBytes))
         let length = headerBytes.count + records.count
@@ -108,35 +110,45 @@ public enum FrameCodec {
         buffer.patch(littleEndian: UInt64(front) | UInt64(crc) << 32, at: 0)
     }
 
+    /// Where the checksummed part of the frame at the front of `bytes` ends, and where the frame does.
+    @inline(__always)
+    private static func lengths(of bytes: ByteView) throws(Failure) -> (checked: Int, whole: Int) {
+        guard bytes.count >= prefixBytes else { throw .incomplete }
+        let front = bytes.word32(at: 0).littleEndian
+        guard front >> 24 == version else { throw .version(UInt8(truncatingIfNeeded: front >> 24)) }
+        let checked = prefixBytes + Int(front & 0xFF_FFFF)
+        guard bytes.count >= checked else { throw .incomplete }
+        guard checked >= stampOffset + 8 else { throw .malformed }
+        guard bytes[prefixBytes] & flagLarge != 0 else { return (checked, checked) }
+        let recordBytes = bytes.word64(at: checked - 8).littleEndian
+        guard recordBytes <= UInt64(bytes.count - checked) else { throw .incomplete }
+        return (checked, checked + Int(recordBytes))
+    }
+
     /// The partition of the frame at the front of `bytes` and its whole length, without checking it.
     @inline(__always)
     public static func place(of bytes: ByteView) throws(Failure) -> (partition: Int, byteCount: Int) {
-        guard bytes.count >= stampOffset else { throw .incomplete }
-        let front = bytes.word32(at: 0).littleEndian
-        guard front >> 24 == version else { throw .version(UInt8(truncatingIfNeeded: front >> 24)) }
-        let byteCount = prefixBytes + Int(front & 0xFF_FFFF)
-        guard byteCount >= stampOffset, bytes.count >= byteCount else { throw .incomplete }
+        let byteCount = try lengths(of: bytes).whole
         var reader = ByteReader(bytes.dropFirst(prefixBytes + 1))
         let partition = reader.partitionNumber()
         guard reader.isValid else { throw .malformed }
         return (partition, byteCount)
     }
 
-    /// The replica that wrote the frame at the front of `bytes`, where `place` has found one.
+    /// The replica that wrote the frame at the front of `bytes`, which need not be whole.
     @inline(__always)
     public static func origin(of bytes: ByteView) throws(Failure) -> Replica {
-        guard bytes.count >= stampOffset + 8 else { throw .malformed }
+        guard bytes.count >= stampOffset + 8 else { throw .incomplete }
         return Stamp(rawValue: bytes.word64(at: stampOffset).littleEndian).replica
     }
 
-    /// How many frames stand one behind the other, going by their lengths.
+    /// How many frames stand one behind the other, going by their lengths. An incomplete last one counts.
     public static func count(_ bytes: ByteView) -> Int {
         var count = 0
         var rest = bytes
-        while rest.count >= prefixBytes {
-            let length = prefixBytes + Int(rest.word32(at: 0).littleEndian & 0xFF_FFFF)
+        while !rest.isEmpty {
             count += 1
-            if length >= rest.count { break }
+            guard let length = try? lengths(of: rest).whole else { break }
             rest = rest.dropFirst(length)
         }
         return count
@@ -155,12 +167,8 @@ public enum FrameCodec {
     public static func decode(
         _ bytes: ByteView
     ) throws(Failure) -> (header: FrameHeader, records: ByteView, byteCount: Int) {
-        guard bytes.count >= prefixBytes else { throw .incomplete }
-        let front = bytes.word32(at: 0).littleEndian
-        guard front >> 24 == version else { throw .version(UInt8(truncatingIfNeeded: front >> 24)) }
-        let length = Int(front & 0xFF_FFFF)
-        guard bytes.count - prefixBytes >= length else { throw .incomplete }
-        let content = bytes.slice(prefixBytes, length)
+        let (checked, whole) = try lengths(of: bytes)
+        let content = bytes.slice(prefixBytes, checked - prefixBytes)
         guard crc32c(content) == bytes.word32(at: 4).littleEndian else { throw .checksum }
         var reader = ByteReader(content)
         let flags = reader.byte()
@@ -187,12 +195,13 @@ public enum FrameCodec {
             guard distance > 0, distance <= stamp else { throw .malformed }
             dependencies.append(Stamp(rawValue: stamp - distance))
         }
-        guard reader.isValid else { throw .malformed }
+        let isLarge = flags & flagLarge != 0
+        guard reader.isValid, !isLarge || reader.remaining == 8 else { throw .malformed }
         let header = FrameHeader(
             partition: partition, stamp: Stamp(rawValue: stamp), prev: Stamp(rawValue: prev),
             cut: Stamp(rawValue: cut), dependencies: dependencies, hasAllDependencies: flags & flagAbsolute != 0,
-            isElided: flags & flagElided != 0, isGrouped: flags & flagGrouped != 0)
-        return (header, reader.view(reader.remaining), prefixBytes + length)
+            isGrouped: flags & flagGrouped != 0)
+        return (header, isLarge ? bytes.slice(checked, whole - checked) : reader.view(reader.remaining), whole)
     }
 
     private static func readCut(_ flags: UInt8, _ stamp: UInt64, _ reader: inout ByteReader) -> UInt64? {

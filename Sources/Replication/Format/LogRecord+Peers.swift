@@ -17,14 +17,10 @@ public enum FramesOfEntry {
     ) throws(FrameCodec.Failure) -> FramesOfEntry {
         switch LogRecordKind(rawValue: kind) {
         case .frames:
-            let (_, byteCount) = try FrameCodec.place(of: content)
             guard try FrameCodec.origin(of: content) == origin else { return .none }
-            guard isWhole, byteCount <= content.count else { throw .incomplete }
+            guard isWhole else { throw .incomplete }
+            _ = try FrameCodec.place(of: content)
             return .frames(content)
-        case .largeFrame:
-            // Its records stand behind it; peers see that they are missing, and fetch the keys.
-            let (_, byteCount) = try FrameCodec.place(of: content)
-            return try FrameCodec.origin(of: content) == origin ? .frames(content.slice(0, byteCount)) : .none
         case .state:
             guard case .state(_, let flags, _) = LogRecord(kind: kind, content) else { throw .malformed }
             if flags.contains(.replaces) { return .replaced }

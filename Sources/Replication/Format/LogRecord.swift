@@ -2,7 +2,6 @@
 ///
 ///     frames      frames, one behind the other: one, or those of a MULTI, which are replayed all or none. Those of a
 ///                 MULTI too large for that are several entries, of one batch: that is read whole or not at all
-///     largeFrame  a frame with flag `elided`, then the records it left out
 ///     state       partition(2) flags(1), then a state as `StateExport` writes it: joined, or put in place of all
 ///                 that the partition held
 ///     keyStates   partition(2), then states of single keys of a repair: of two the later one stays
@@ -14,7 +13,6 @@ import CRDT
 
 public enum LogRecordKind: Int, Sendable {
     case frames = 1
-    case largeFrame = 2
     case state = 3
     case keyStates = 4
     case event = 5
@@ -23,8 +21,7 @@ public enum LogRecordKind: Int, Sendable {
     public init?(_ kind: Window.Kind) {
         switch kind {
         case .groupBegins, .groupEnds: return nil
-        case .own, .foreign: self = .frames
-        case .ownLarge: self = .largeFrame
+        case .own, .ownLarge, .foreign: self = .frames
         case .state: self = .state
         case .keyStates: self = .keyStates
         case .event: self = .event
@@ -94,7 +91,6 @@ public enum LogEvent: Equatable, Sendable {
 /// One entry of the log, read.
 public enum LogRecord {
     case frames(ByteView)
-    case largeFrame(FrameHeader, records: ByteView)
     case state(partition: Int, LogStateFlags, ByteView)
     case keyStates(partition: Int, ByteView)
     case event(LogEvent)
@@ -103,13 +99,6 @@ public enum LogRecord {
     public init?(kind: Int, _ content: ByteView) {
         switch LogRecordKind(rawValue: kind) {
         case .frames: self = .frames(content)
-        case .largeFrame:
-            guard let frame = try? FrameCodec.decode(content), frame.header.isElided, frame.records.isEmpty else {
-                return nil
-            }
-            var header = frame.header
-            header.isElided = false
-            self = .largeFrame(header, records: content.dropFirst(frame.byteCount))
         case .state:
             var reader = ByteReader(content)
             let (partition, flags) = (reader.partitionNumber(), LogStateFlags(rawValue: reader.byte()))

@@ -22,7 +22,8 @@ public enum LinkMessage: Equatable {
     case introduction(Introduction)
 
     // From the upstream.
-    /// Frames as the window holds them, one behind the other, and the window's position after the last.
+    /// Frames as the window holds them, one behind the other, and the window's position after the last whole one. The
+    /// last may be incomplete: the next message of frames continues it.
     case frames(position: UInt64, frames: ByteView)
     /// The window has moved past the downstream: what lies before this position comes by repair.
     case jumped(position: UInt64)

@@ -6,15 +6,6 @@ import Base
 import CIntrinsics
 import Synchronization
 
-/// Bytes too many for the ring, on their way into the log. No thread changes them any more.
-public final class LargeBody: @unchecked Sendable {
-    private let buffer: ByteBuffer
-
-    init(_ buffer: consuming ByteBuffer) { self.buffer = buffer }
-
-    public var view: ByteView { buffer.view }
-}
-
 public final class LogBuffer: Sendable {
     private let capacityBytes = Atomic<UInt64>(0)
     /// Everything before it has been copied out of the ring.

@@ -6,6 +6,8 @@
 /// start of the node and never wraps; a peer that falls more than the capacity behind has lost its place
 /// and repairs from state instead of slowing anyone.
 ///
+/// A large frame has only its header in the ring; see `LargeFrames`.
+///
 /// Peers are sent what was written here. A node that keeps a log also enters what it took in from others, for the
 /// log alone; see `LogBuffer` for its reader, which must never fall behind.
 ///
@@ -46,6 +48,7 @@ public final class Window: @unchecked Sendable {
     private let reserved: Atomic<UInt64>
     /// Nil on a node without a log.
     public let log: LogBuffer?
+    private let largeFrames: Guarded<LargeFrames>
 
     private static let wordBytes = 8
     private static let lengthBits: UInt64 = 29
@@ -62,6 +65,7 @@ public final class Window: @unchecked Sendable {
         self.start = start
         self.log = log
         reserved = Atomic(start)
+        largeFrames = Guarded(LargeFrames(capacityBytes: capacity))
         log?.begin(at: start, capacity: capacity)
     }
 
@@ -70,11 +74,12 @@ public final class Window: @unchecked Sendable {
 
     /// The positions whose entries may still be read here.
     public var readableRange: ClosedRange<UInt64> {
+        let droppedEnd = largeFrames.withLock { $0.droppedEnd }
         let end = self.end
-        return max(start, end > UInt64(capacity) ? end - UInt64(capacity) : 0)...end
+        return max(start, droppedEnd, end > UInt64(capacity) ? end - UInt64(capacity) : 0)...end
     }
 
-    /// The largest frame the window takes.
+    /// The largest entry that the ring takes.
     public var frameBytesMax: Int { capacity / 4 }
 
     /// Appends one entry given in two pieces. Called with the entry's partition locked.
@@ -95,6 +100,26 @@ public final class Window: @unchecked Sendable {
         log.put(LargeBody(body), at: position)
         write(header, at: position + UInt64(Self.wordBytes))
         publish(position, header.count, kind)
+    }
+
+    /// Appends a large frame written here. Without `isForPeers`, a peer that comes to it has lost its place.
+    public func append(_ header: ByteView, largeRecords records: LargeBody, isForPeers: Bool) {
+        let position = reserve(header.count)
+        let next = position + UInt64(Self.wordBytes + (header.count + 7) & ~7)
+        log?.put(records, at: position)
+        largeFrames.withLock { $0.insert(isForPeers ? records : nil, at: position..<next) }
+        write(header, at: position + UInt64(Self.wordBytes))
+        publish(position, header.count, .ownLarge)
+    }
+
+    /// The memory that large frames take beside the ring.
+    public var largeFrameBytes: Int { largeFrames.withLock { $0.byteCount } }
+
+    /// Frees the large frames that the linked peers have acknowledged. Up to the capacity they stay for a peer that is
+    /// away, as long as the ring has their headers.
+    public func releaseLargeFrames(acknowledged: UInt64, isPeerAway: Bool) {
+        let unwanted = max(readableRange.lowerBound, isPeerAway ? 0 : acknowledged)
+        largeFrames.withLock { $0.release(before: unwanted, orExcessBefore: acknowledged) }
     }
 
     @inline(__always)
@@ -137,6 +162,8 @@ public final class Window: @unchecked Sendable {
     public enum Reading: Equatable {
         /// An entry was appended to the buffer; the next one begins at `next`.
         case frame(next: UInt64)
+        /// The header of a large frame was appended to the buffer. These records follow it.
+        case largeFrame(records: LargeBody, next: UInt64)
         /// One that is not for peers.
         case skipped(next: UInt64)
         /// Nothing is written there yet.
@@ -164,7 +191,12 @@ public final class Window: @unchecked Sendable {
             return .lost
         }
         let next = position + UInt64(Self.wordBytes + (length + 7) & ~7)
-        return kind.isOwn ? .frame(next: next) : .skipped(next: next)
+        guard kind == .ownLarge else { return kind == .own ? .frame(next: next) : .skipped(next: next) }
+        guard let records = largeFrames.withLock({ $0.records(at: position) }) else {
+            buffer.truncate(to: mark)
+            return .lost
+        }
+        return .largeFrame(records: records, next: next)
     }
 
     /// The entry at `position`, for the log: nil where none is written yet. Its bytes may be copied until the log's

@@ -37,8 +37,8 @@ public final class LogFrameReader<D: Disk> {
     /// What is written into a batch at most, behind which one entry more may come.
     private static var batchBytesMax: Int { 2 << 20 }
 
-    /// A batch begins at `position`. `entryBytesMax`: how large an entry of frames can be; of larger ones only the front
-    /// is held in memory.
+    /// A batch begins at `position`. `entryBytesMax`: how large an entry of the window can be. Of a larger one only the
+    /// front is held in memory, unless the peer needs it.
     public init(
         _ directory: borrowing DataDirectory<D>, from position: UInt64, entryBytesMax: Int
     ) throws(LogReadFailure) {
@@ -61,20 +61,30 @@ public final class LogFrameReader<D: Disk> {
             do throws(StorageError) { next = try tail.next() } catch { throw .storage(error) }
             guard case .batch(let batch) = next else { throw .ended(at: position, wanted: end) }
             guard batch.position == position else { throw .gap(expected: position, found: batch.position) }
-            try take(batch, origin, into: &frames)
+            let countBefore = frames.count
+            if try !take(batch, origin, into: &frames) {
+                frames.truncate(to: countBefore)
+                let whole: LogBatch?
+                do throws(StorageError) { whole = try tail.readWhole(batch) } catch { throw .storage(error) }
+                guard let whole, try take(whole, origin, into: &frames) else {
+                    throw .unreadable(position: batch.position, "an entry that is none")
+                }
+            }
             position = batch.end
         }
     }
 
+    /// False if the front of the batch that is in memory is not enough.
     private func take(
         _ batch: LogBatch, _ origin: Replica, into frames: inout ByteBuffer
-    ) throws(LogReadFailure) {
+    ) throws(LogReadFailure) -> Bool {
         var entries = batch.entries
         while let entry = entries.next() {
             let found: FramesOfEntry
             do throws(FrameCodec.Failure) {
                 found = try FramesOfEntry.read(kind: entry.kind, entry.content, isWhole: entry.isWhole, of: origin)
             } catch {
+                if !entry.isWhole { return false }
                 throw .unreadable(position: batch.position, "a frame that cannot be read (\(error))")
             }
             switch found {
@@ -84,6 +94,6 @@ public final class LogFrameReader<D: Disk> {
             case .recovered: throw .recovered
             }
         }
-        guard entries.isComplete else { throw .unreadable(position: batch.position, "a malformed entry") }
+        return entries.isComplete
     }
 }

@@ -14,7 +14,7 @@ public struct LogTail<D: Disk>: ~Copyable {
     /// Batches that end at or before are passed over.
     private let from: UInt64
     /// Of a batch whose content is longer only so much is kept in memory, the front.
-    private let contentBytesMax: Int
+    private var contentBytesMax: Int
     private var file: DiskFile?
     private var path = ""
     private var number: UInt64 = 0
@@ -48,8 +48,18 @@ public struct LogTail<D: Disk>: ~Copyable {
         }
     }
 
+    /// Reads the batch that `next` has just returned again, regardless of the bound on its content.
+    public mutating func readWhole(_ batch: LogBatch) throws(StorageError) -> LogBatch? {
+        guard let file else { return nil }
+        let bound = exchange(&contentBytesMax, with: .max)
+        defer { contentBytesMax = bound }
+        (offset, position) = (batch.fileOffset, batch.position)
+        return try readBatch(file)
+    }
+
     private mutating func readBatch(_ file: DiskFile) throws(StorageError) -> LogBatch? {
         buffer.removeAll()
+        if buffer.capacity / 2 > contentBytesMax { buffer.shrink(to: contentBytesMax) }
         try disk.readAll(file, at: offset, count: LogBatchHeader.byteCount, into: &buffer, path: path)
         guard let header = LogBatchHeader.decode(buffer.view, segmentCRC: crc), header.position == position else {
             return nil

@@ -1,0 +1,43 @@
+/// A large frame travels in several messages of frames, so that heartbeats and repair pass between them and no message is large.
+import Base
+import Replication
+
+/// A large frame whose header has been sent. The link keeps its records alive, whatever becomes of the window meanwhile.
+struct OutgoingFrame {
+    private let records: LargeBody
+    private var sentBytes = 0
+    /// The window's position after the frame.
+    let next: UInt64
+
+    init(records: LargeBody, next: UInt64) { (self.records, self.next) = (records, next) }
+
+    var isSent: Bool { sentBytes == records.view.count }
+
+    mutating func takePiece() -> ByteView {
+        let piece = records.view.slice(sentBytes, min(records.view.count - sentBytes, MessageEnvelope.pieceBytesMax))
+        sentBytes += piece.count
+        return piece
+    }
+}
+
+/// The beginning of a frame whose end has not arrived.
+final class IncomingFrame {
+    private var pending = ByteBuffer(capacity: 16)
+
+    /// Passes the bytes of a message, after any that are pending, to `take`, which returns how many of them were whole frames.
+    func receive(_ bytes: ByteView, _ take: (ByteView) -> Int?) -> Bool {
+        if pending.isEmpty {
+            guard let taken = take(bytes) else { return false }
+            pending.append(bytes.dropFirst(taken))
+            return true
+        }
+        pending.append(bytes)
+        guard let taken = take(pending.view) else { return false }
+        guard taken > 0 else { return true }
+        // A new buffer, because the old one has the size of the frame.
+        var rest = ByteBuffer(capacity: 16)
+        rest.append(pending.view.dropFirst(taken))
+        pending = rest
+        return true
+    }
+}

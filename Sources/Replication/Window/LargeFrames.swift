@@ -1,0 +1,60 @@
+/// The records of this node's large frames, kept for peers beside the window's ring, which has only their headers.
+///
+/// They take at most the ring's capacity, or four times the largest of them: the ring, too, holds at least four of its
+/// entries. So no frame is too large to be sent, and a peer loses its place only by being several frames behind.
+import Base
+
+/// Bytes too many for the ring. No thread changes them any more.
+public final class LargeBody: @unchecked Sendable, Equatable {
+    private let buffer: ByteBuffer
+
+    public init(_ buffer: consuming ByteBuffer) { self.buffer = buffer }
+
+    public var view: ByteView { buffer.view }
+
+    public static func == (left: LargeBody, right: LargeBody) -> Bool { left === right }
+}
+
+struct LargeFrames: Sendable {
+    private struct Kept {
+        /// The positions of its header's entry in the window.
+        let positions: Range<UInt64>
+        let records: LargeBody
+    }
+
+    /// Ascending.
+    private var frames: [Kept] = []
+    private let capacityBytes: Int
+    private(set) var byteCount = 0
+    /// A reader before this position would come to a frame whose records are gone.
+    private(set) var droppedEnd: UInt64 = 0
+
+    init(capacityBytes: Int) { self.capacityBytes = capacityBytes }
+
+    func records(at position: UInt64) -> LargeBody? { frames.first { $0.positions.lowerBound == position }?.records }
+
+    /// Nil for records that no peer is to get.
+    mutating func insert(_ records: LargeBody?, at positions: Range<UInt64>) {
+        guard let records else { return droppedEnd = max(droppedEnd, positions.upperBound) }
+        // Writers of different partitions may arrive in another order than they reserved.
+        let index = frames.firstIndex { $0.positions.lowerBound > positions.lowerBound } ?? frames.count
+        frames.insert(Kept(positions: positions, records: records), at: index)
+        byteCount += records.view.count
+        while byteCount > capacityBytes, frames.allSatisfy({ byteCount > 4 * $0.records.view.count }) { dropFirst() }
+    }
+
+    /// Drops the frames before `unwanted`, and those before `acknowledged` as far as they exceed the capacity.
+    mutating func release(before unwanted: UInt64, orExcessBefore acknowledged: UInt64) {
+        while let end = frames.first?.positions.upperBound,
+            end <= unwanted || end <= acknowledged && byteCount > capacityBytes
+        {
+            dropFirst()
+        }
+    }
+
+    private mutating func dropFirst() {
+        let frame = frames.removeFirst()
+        byteCount -= frame.records.view.count
+        droppedEnd = max(droppedEnd, frame.positions.upperBound)
+    }
+}
