@@ -11,6 +11,8 @@ public struct ByteBuffer: ~Copyable {
     public private(set) var head = 0
     /// Bytes from `head` to `tail` are readable.
     public private(set) var tail = 0
+    /// For a format that refers back to earlier bytes: their offset from `head`. Negative for none, and after any removal.
+    public var bookmark = -1
 
     public init(capacity: Int = 256) {
         self.capacity = max(capacity, 16)
@@ -74,6 +76,7 @@ public struct ByteBuffer: ~Copyable {
     public mutating func consume(_ length: Int) {
         assert(length >= 0 && head + length <= tail, "consumed past the tail")
         head += length
+        bookmark = -1
         if head == tail {
             head = 0
             tail = 0
@@ -82,6 +85,7 @@ public struct ByteBuffer: ~Copyable {
 
     @inline(__always)
     public mutating func removeAll() {
+        bookmark = -1
         head = 0
         tail = 0
     }
@@ -91,6 +95,7 @@ public struct ByteBuffer: ~Copyable {
     public mutating func truncate(to length: Int) {
         assert(length >= 0 && length <= count, "truncated past the tail")
         tail = head + length
+        bookmark = -1
     }
 
     /// Gives memory above `limit` back when the buffer is empty.

@@ -35,8 +35,16 @@ public struct ByteReader {
     public private(set) var isValid = true
     /// Of all stamps read so far, wherever they stood: how far ahead of a clock the bytes speak.
     public private(set) var latestStamp = Stamp.zero
+    /// The counterpart of `ByteBuffer.bookmark`.
+    public var bookmark = -1
 
     public init(_ bytes: ByteView) { self.bytes = bytes }
+
+    /// Continues where another reader of the same bytes was.
+    public init(_ bytes: ByteView, offset: Int, bookmark: Int) {
+        assert(bookmark < offset && offset <= bytes.count, "a reader outside its bytes")
+        (self.bytes, self.offset, self.bookmark) = (bytes, offset, bookmark)
+    }
 
     public var remaining: Int { bytes.count - offset }
     public var isAtEnd: Bool { offset == bytes.count }

@@ -87,12 +87,23 @@ import Testing
             ["SETRANGE", "new", "100000000", "x"], ["SETBIT", "new", "800000000", "1"],
             ["BITFIELD", "new", "SET", "u8", "800000000", "1"], ["LCS", "inline", "inline"],
             ["SORT", "list", "BY", "nosort", "GET", "str*", "STORE", "new"], ["SORT", "list", "BY", "str*", "ALPHA"],
-            ["SADD", Self.large] + (0..<2000).map { "\($0)" }, ["COPY", "many", Self.large],
-            ["SUNIONSTORE", Self.large, "many"],
         ]
         for command in commands { #expect(harness(command).hasPrefix("-OOM"), "\(command[0])") }
-        #expect(harness("EXISTS", "new", Self.large) == ":0")
+        #expect(harness("EXISTS", "new") == ":0")
         #expect(harness("SETRANGE", "new", "999999", "x") == ":1000000")
+    }
+
+    @Test("A long key name costs no memory per element, but the time to hash it is bounded")
+    func longKeyName() {
+        let (harness, name) = (node(.maxmemory), String(repeating: "x", count: 600_000))
+        let commands = [
+            ["SADD", name] + (0..<2000).map { "\($0)" }, ["COPY", "many", name], ["SUNIONSTORE", name, "many"],
+        ]
+        for command in commands {
+            #expect(harness(command).hasPrefix("-ERR the key name is too long"), "\(command[0])")
+        }
+        #expect(harness("EXISTS", name) == ":0")
+        #expect(harness("SUNIONSTORE", Self.large, "many") == ":2000")
     }
 
     @Test("RESTORE refuses a payload that expands too far", arguments: Bound.allCases)

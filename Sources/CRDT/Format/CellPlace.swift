@@ -2,9 +2,11 @@
 /// collection, and the deadline of a collection.
 ///
 ///     place = database + type · 32 (1), key (length, bytes) [part]     type: as `ValueType`, 0 for the key's own value
+///           | 31 + type · 32 (1), part     in the same database and under the same key as the last place in a collection
 ///     part  = varint: 0 all of the collection · 1 its deadline · an element's length + 2, and its name
 ///
-/// Records, states and what is remembered of removes all spell it this way.
+/// Records, states and what is remembered of removes all spell it this way. The `bookmark` of the buffer and of the reader is the
+/// place that the short form refers to. The first place of a frame, of a state's head and of each slice has the long form.
 import Base
 
 public struct CellPlace {
@@ -46,16 +48,32 @@ public struct CellPlace {
     public var admitsDeadline: Bool { type == .string || part == .element && (type == .hash || type == .quota) }
 }
 
+private let sameKey: UInt8 = 31
+
 extension ByteBuffer {
     @inline(__always)
     public mutating func append(_ place: CellPlace) {
+        if place.isInCollection { return append(inCollection: place) }
+        appendKey(place)
+    }
+
+    /// The next place will have the long form, so that a reader can begin there.
+    public mutating func forgetLastPlace() { bookmark = -1 }
+
+    @inline(__always)
+    private mutating func appendKey(_ place: CellPlace) {
         append(UInt8(truncatingIfNeeded: place.database) | place.type.rawValue << 5)
         append(varint: place.key.count)
         append(place.key)
-        if place.isInCollection { appendPart(place) }
     }
 
-    private mutating func appendPart(_ place: CellPlace) {
+    private mutating func append(inCollection place: CellPlace) {
+        if bookmark >= 0, view.key(at: bookmark) == (place.database, place.key) {
+            append(sameKey | place.type.rawValue << 5)
+        } else {
+            bookmark = count
+            appendKey(place)
+        }
         switch place.part {
         case .whole: append(varint: 0)
         case .deadline: append(varint: 1)
@@ -66,14 +84,43 @@ extension ByteBuffer {
     }
 }
 
+extension ByteView {
+    /// Of a place in the long form.
+    fileprivate func key(at offset: Int) -> (database: Int, name: ByteView) {
+        var reader = ByteReader(dropFirst(offset))
+        return (Int(reader.byte() & 31), reader.lengthPrefixed())
+    }
+}
+
 extension ByteReader {
     /// The next place. Where there is none, the reader has failed.
     @inline(__always)
     public mutating func cellPlace() -> CellPlace {
         let head = byte()
-        var place = CellPlace(database: Int(head & 31), key: boundedString())
+        if head >= 32 { return placeInCollection(head) }
+        return longForm(head)
+    }
+
+    /// The counterpart of `ByteBuffer.forgetLastPlace`.
+    public mutating func forgetLastPlace() { bookmark = -1 }
+
+    @inline(__always)
+    private mutating func longForm(_ head: UInt8) -> CellPlace {
+        let place = CellPlace(database: Int(head & 31), key: boundedString())
         if place.database >= Limits.storedDatabases { fail() }
-        if head >= 32 { readPart(of: &place, type: head >> 5) }
+        return place
+    }
+
+    private mutating func placeInCollection(_ head: UInt8) -> CellPlace {
+        var place: CellPlace
+        if head & 31 == sameKey, bookmark >= 0 {
+            let (database, name) = bytes.key(at: bookmark)
+            place = CellPlace(database: database, key: name)
+        } else {
+            bookmark = offset - 1
+            place = longForm(head)
+        }
+        readPart(of: &place, type: head >> 5)
         return place
     }
 
@@ -105,9 +152,11 @@ public struct DatabaseKey: Hashable, Comparable, Sendable {
         self.key = key
     }
 
-    public init(_ place: CellPlace) {
+    public init(_ place: CellPlace) { self.init(place, key: place.key.array) }
+
+    init(_ place: CellPlace, key: [UInt8]) {
         database = place.database
-        key = place.key.array
+        self.key = key
         type = place.type
         part = place.part
         element = place.element.array

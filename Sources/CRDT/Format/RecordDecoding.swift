@@ -5,6 +5,12 @@ import Base
 extension RecordCodec {
     /// The next record, or nil when the bytes are none; the reader has then failed.
     public static func decode(_ reader: inout ByteReader) -> Record? {
+        var names = SharedKeyNames()
+        return decode(&reader, sharing: &names)
+    }
+
+    /// The same for a caller that keeps the records of a frame.
+    public static func decode(_ reader: inout ByteReader, sharing names: inout SharedKeyNames) -> Record? {
         let flags = Flags(rawValue: reader.byte())
         if flags.contains(.database) {
             let database = reader.byte()
@@ -15,7 +21,7 @@ extension RecordCodec {
         guard reader.isValid, let delta = decodeDelta(flags, &reader), reader.isValid, !delta.isEmpty,
             place.part != .whole || delta.isClear
         else { return failed(&reader) }
-        return .key(DatabaseKey(place), delta)
+        return .key(names.key(of: place), delta)
     }
 
     private static func failed(_ reader: inout ByteReader) -> Record? {
@@ -167,7 +173,8 @@ extension RecordCodec {
     /// Whether any of a frame's records removes something and writes nothing in its place.
     public static func containsRemoval(_ records: ByteView) -> Bool {
         var reader = ByteReader(records)
-        while !reader.isAtEnd, let record = decode(&reader) {
+        var names = SharedKeyNames()
+        while !reader.isAtEnd, let record = decode(&reader, sharing: &names) {
             guard case .key(_, let delta) = record else { return true }
             if delta.clears, delta.base == nil, delta.increment == nil, delta.patches == nil { return true }
         }

@@ -9,6 +9,7 @@ import Base
 public struct Deferred: Sendable {
     private var dots: [DatabaseKey: Set<Stamp>] = [:]
     private var queue = StampQueue<DatabaseKey>()
+    private var names = SharedKeyNames()
 
     public init() {}
 
@@ -17,6 +18,7 @@ public struct Deferred: Sendable {
     public var keyCount: Int { dots.count }
 
     public mutating func insert(_ dot: Stamp, of key: DatabaseKey) {
+        let key = names.share(key)
         if dots[key, default: []].insert(dot).inserted { queue.insert(key, awaiting: dot) }
     }
 
@@ -32,6 +34,7 @@ public struct Deferred: Sendable {
             dots[key]?.remove(dot)
             if dots[key]?.isEmpty == true { dots[key] = nil }
         }
+        if dots.isEmpty { names = SharedKeyNames() }
     }
 
     /// Everything, in key order: what a snapshot's section stores.
@@ -51,6 +54,7 @@ public struct PendingClears: Sendable {
     /// A later clear replaces one that it includes, so a key usually has one for each origin.
     private var keys: [DatabaseKey: [Clear]] = [:]
     private var queue = StampQueue<DatabaseKey>()
+    private var names = SharedKeyNames()
     private var databases: [(database: Int, clear: FrameContext)] = []
     /// How many of `keys` are whole collections. Without any, an element needs one lookup.
     private var collectionCount = 0
@@ -64,7 +68,7 @@ public struct PendingClears: Sendable {
 
     /// The clear of a whole collection covers every element.
     public mutating func insert(_ clear: FrameContext, of key: DatabaseKey) {
-        let countBefore = keys.count
+        let (key, countBefore) = (names.share(key), keys.count)
         if Self.add(clear, to: &keys[key, default: []]) { queue.insert(key, awaiting: .zero) }
         if key.part == .whole { collectionCount += keys.count - countBefore }
     }
@@ -122,6 +126,7 @@ public struct PendingClears: Sendable {
         } else {
             keys.remove(at: slot)
             if key.part == .whole { collectionCount -= 1 }
+            if keys.isEmpty { names = SharedKeyNames() }
             // A dictionary never shrinks by itself, and a catch-up may have filled it with millions.
             if keys.isEmpty, keys.capacity > 1024 { keys = [:] }
         }

@@ -48,10 +48,19 @@ extension Invocation {
     func collectionToFill(_ index: Int, _ type: ValueType, elements: Int) throws(CommandError) -> CollectionHandle {
         // Two writes of one element in a frame are one record: the draft sees to that.
         if elements > 1 {
-            try requireMemory(elements: elements, nameBytes: arguments[index].count)
+            try requireShortName(at: index, elements: elements)
             context.pointee.drafts = true
         }
         return try collectionToFill(of: key(index), type)
+    }
+
+    /// Peers, snapshots and digests hash the key's name once for each element. This bounds the time that one small request
+    /// can cost them.
+    func requireShortName(at index: Int, elements: @autoclosure () -> Int) throws(CommandError) {
+        let nameBytes = arguments[index].count
+        if nameBytes > 1024, elements() > max((1 << 30) / nameBytes, 1) {
+            throw .fixed("ERR the key name is too long for so many elements in one command")
+        }
     }
 
     func collectionToFill(of key: KeyHandle, _ type: ValueType) throws(CommandError) -> CollectionHandle {

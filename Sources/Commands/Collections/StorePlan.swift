@@ -39,12 +39,12 @@ public struct StorePlan {
     }
 
     /// Refuses to write many elements under a very long name. The partitions are lent.
-    public static func requireMemory(for call: borrowing Invocation) throws(CommandError) {
-        var nameBytes = 0
+    public static func requireShortName(for call: borrowing Invocation) throws(CommandError) {
+        var destination = 0
         call.command.pointee.forEachKey(call.arguments) { index, spec in
-            if !spec.readsValue { nameBytes = call.arguments[index].count }
+            if !spec.readsValue { destination = index }
         }
-        try call.requireMemory(elements: elements(of: call), nameBytes: nameBytes)
+        try call.requireShortName(at: destination, elements: elements(of: call))
     }
 
     /// About how many elements the command looks at. Its partitions are lent.

@@ -90,7 +90,7 @@ public enum DumpPayload {
         guard let form = RDBCollectionForm(type == RDBCollectionForm.quota ? RDBCollectionForm.hash : type) else {
             throw badFormat
         }
-        var parts = call.boundedList(for: 1)
+        var parts = call.boundedList()
         let isWhole = try form.read(into: &parts) { () throws(CommandError) in
             guard let length = RDBString.readLength(&reader) else { throw badFormat }
             return length
@@ -102,6 +102,7 @@ public enum DumpPayload {
         }
         if parts.hasOverflowed { throw refusal }
         guard isWhole, parts.count > 0 else { throw badFormat }
+        try call.requireShortName(at: 1, elements: parts.count / form.partsPerElement)
         if type == RDBCollectionForm.quota {
             var words: [[UInt8]] = []
             NameList.forEach(in: parts.view) { words.append($0.array) }

@@ -228,7 +228,7 @@ private func sort(
 private func store(
     _ elements: [SortedElement], _ call: inout Invocation, _ request: SortRequest, _ destination: Int
 ) throws(CommandError) {
-    var values = call.boundedList(for: destination)
+    var values = call.boundedList()
     for element in elements {
         element.bytes.withView { element in
             if request.gets.isEmpty { values.append(element) }
@@ -236,6 +236,7 @@ private func store(
         }
         if values.hasOverflowed { throw RequestMemory(call.node).refusal }
     }
+    try call.requireShortName(at: destination, elements: values.count)
     let key = call.key(destination)
     if key.delete(), values.count == 0 { key.notify(.generic, "del") }
     if values.count > 0 {

@@ -71,23 +71,9 @@ extension Invocation {
         }
     }
 
-    /// The record of each element repeats the key's name, and a pending entry those of its group and consumer. Names of
-    /// ordinary length are not counted.
-    private static func repeatedBytes(_ nameBytes: Int) -> Int { nameBytes > 1024 ? nameBytes : 0 }
+    /// How many pending entries this command may write. Each has the names of its group and its consumer.
+    func pendingEntriesMax(nameBytes: Int) -> Int { max(valueBytesMax / max(nameBytes, 1), 1) }
 
-    /// How many elements this command may write with names of this length.
-    func elementsMax(nameBytes: Int) -> Int {
-        Self.repeatedBytes(nameBytes) == 0 ? .max : max(valueBytesMax / nameBytes, 1)
-    }
-
-    func requireMemory(elements: @autoclosure () -> Int, nameBytes: Int) throws(CommandError) {
-        if Self.repeatedBytes(nameBytes) > 0, elements() > elementsMax(nameBytes: nameBytes) {
-            throw RequestMemory(node).refusal
-        }
-    }
-
-    /// For the parts of a collection that will be stored under the key at an argument index.
-    func boundedList(for index: Int) -> NameList {
-        NameList(bytesMax: valueBytesMax, overheadBytes: 32 + Self.repeatedBytes(arguments[index].count))
-    }
+    /// For the parts of a collection that will be stored.
+    func boundedList() -> NameList { NameList(bytesMax: valueBytesMax, overheadBytes: 32) }
 }

@@ -242,7 +242,7 @@ extension Invocation {
     func store(_ members: borrowing ScoredNames, in index: Int, event: StaticString? = nil) throws(CommandError) -> Int
     {
         let count = members.count
-        try requireMemory(elements: count, nameBytes: arguments[index].count)
+        try requireShortName(at: index, elements: count)
         let destination = key(index)
         if destination.delete(), members.count == 0 { destination.notify(.generic, "del") }
         guard members.count > 0 else { return 0 }

@@ -74,8 +74,8 @@ extension Invocation {
         return group
     }
 
-    /// Of the key, the group and the consumer of XCLAIM and XAUTOCLAIM.
-    fileprivate var claimNameBytes: Int { arguments[1].count + arguments[2].count + arguments[3].count }
+    /// Of the group and the consumer of XCLAIM and XAUTOCLAIM.
+    fileprivate var claimNameBytes: Int { arguments[2].count + arguments[3].count }
 
     fileprivate func number(_ index: Int, _ what: StaticString) throws(CommandError) -> Int64 {
         guard let number = arguments[index].canonicalInteger else {
@@ -160,7 +160,7 @@ private func claim(_ call: inout Invocation) throws(CommandError) {
         }
         index += word == "force" || word == "justid" ? 1 : 2
     }
-    try call.requireMemory(elements: ids.count, nameBytes: call.claimNameBytes)
+    try call.requireMemory(valueBytes: ids.count * call.claimNameBytes)
     if last > group.progress.lastDelivered(group.start) {
         group.stream.startGroup(call.arguments[2], at: last, entriesRead: -1)
     }
@@ -199,7 +199,7 @@ private func claimIdle(_ call: inout Invocation) throws(CommandError) {
         index += 1
     }
     let group = try call.group(of: call.streamToChange(1))
-    limit = min(limit, call.elementsMax(nameBytes: call.claimNameBytes))
+    limit = min(limit, call.pendingEntriesMax(nameBytes: call.claimNameBytes))
     let rule = call.reclaiming(in: group, idleMilliseconds: idle)
     var (claimed, deleted, cursor, looks) = ([(id: StreamID, former: StreamClaim)](), [StreamID](), StreamID.zero, 0)
     group.forEachPending(from: start) { id, claim in

@@ -60,8 +60,7 @@ private struct ReadRequest {
         if isOfGroup, group == nil { throw .fixed("ERR Missing GROUP option for XREADGROUP") }
         guard let group else { return }
         // COUNT is an upper bound, so a consumer with a very long name gets fewer entries at a time.
-        let keyBytes = keys.reduce(0) { max($0, arguments[$1].count) }
-        let entriesMax = call.elementsMax(nameBytes: keyBytes + arguments[group].count + arguments[group + 1].count)
+        let entriesMax = call.pendingEntriesMax(nameBytes: arguments[group].count + arguments[group + 1].count)
         limit = min(limit, max(entriesMax / max(keys.count, 1), 1))
     }
 

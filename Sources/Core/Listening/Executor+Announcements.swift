@@ -85,7 +85,7 @@ extension Executor {
     @inline(__always)
     mutating func invokeObserved(_ call: inout Invocation) {
         if call.command.pointee.flags.contains(.copiesElements) {
-            do { try StorePlan.requireMemory(for: call) } catch {
+            do { try StorePlan.requireShortName(for: call) } catch {
                 fail(&call, error)
                 return count(&call)
             }

@@ -29,9 +29,10 @@ extension Partition {
     /// The places of all cells of a database, in the order of the walk.
     func cells(of database: Int) -> [DatabaseKey] {
         var places: [DatabaseKey] = []
+        var names = SharedKeyNames()
         var position: UInt64? = 0
         while let at = position {
-            position = visitCells(database, from: at) { place, _ in places.append(DatabaseKey(place)) }
+            position = visitCells(database, from: at) { place, _ in places.append(names.key(of: place)) }
         }
         return places
     }
@@ -73,6 +74,9 @@ struct CellCursor: Sendable {
     func isAtEnd(_ partition: UnsafeMutablePointer<Partition>) -> Bool {
         database == partition.pointee.databaseCount && collections.isEmpty
     }
+
+    /// The length of the name of the large collection that the walk is in; 0 outside of one.
+    var collectionNameBytes: Int { collections.last?.key.count ?? 0 }
 
     /// Shows the cells of one bucket, of those keys that are wanted.
     @inline(__always)

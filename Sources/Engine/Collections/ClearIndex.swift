@@ -46,6 +46,7 @@ extension Partition {
     ) -> (affected: [DatabaseKey], earliestKept: Stamp?)? {
         guard let index = collection.pointee.clearIndex else { return nil }
         var affected: [DatabaseKey] = []
+        var names = SharedKeyNames()
         var withHistory: [UInt64] = []
         for hash in Set(index.pointee.unsorted).sorted() {
             forEachElement(of: collection, hash) { slot in
@@ -54,7 +55,7 @@ extension Partition {
                 }
                 if slot.entry.isRemoveAlone { return }
                 withHistory.append(hash)
-                affected.append(DatabaseKey(collection.place(of: slot)))
+                affected.append(names.key(of: collection.place(of: slot)))
             }
         }
         index.pointee.unsorted = withHistory
@@ -62,7 +63,7 @@ extension Partition {
         let affectedMax = affected.count + collection.pointee.table.count / 4 + ClearIndex.cellsMin
         while let (stamp, hash) = index.pointee.plain.pop(where: { $0 < frame.stamp && frame.covers($0) }) {
             forEachElement(of: collection, hash) { slot in
-                if slot.entry.stamp == stamp { affected.append(DatabaseKey(collection.place(of: slot))) }
+                if slot.entry.stamp == stamp { affected.append(names.key(of: collection.place(of: slot))) }
             }
             guard affected.count <= affectedMax else {
                 collection.forgetClearIndex()

@@ -38,7 +38,7 @@ extension Partition {
     ) -> (affected: [DatabaseKey], earliestKept: Stamp?) {
         var kept: [(entry: Entry, hash: UInt64)] = []
         var affected: [DatabaseKey] = []
-        var index = ClearIndex()
+        var (index, names) = (ClearIndex(), SharedKeyNames())
         if hasHistories(collection) || !hasSeenAll(of: collection, frame) {
             visitCells(of: collection) { place, slot in
                 let (entry, hash) = (slot.entry, collection.pointee.table.hash(of: slot))
@@ -46,7 +46,7 @@ extension Partition {
                 kept.append((entry, hash))
                 if !entry.isUnsettled, place.part == .element { return index.plain.insert(hash, awaiting: entry.stamp) }
                 if entry.isRemoveAlone { return }
-                affected.append(DatabaseKey(place))
+                affected.append(names.key(of: place))
                 index.unsorted.append(hash)
             }
         }

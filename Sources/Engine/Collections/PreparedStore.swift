@@ -18,8 +18,9 @@ public final class PreparedStore {
     /// They get the frame's stamp in the end.
     private var entries: [Entry] = []
     private var records = ByteBuffer(capacity: 4096)
-    /// The records of the part that has been read and not staged.
+    /// The frame's first record, and then those of the part that has been read and not staged. They refer to it for their key.
     private var part = ByteBuffer(capacity: 4096)
+    private var firstRecordBytes = 0
     /// Where `watcher` watches the sources. The command holds these partitions.
     public var watched: [UnsafeMutablePointer<Partition>] = []
     /// The collection that has taken the cells.
@@ -33,6 +34,8 @@ public final class PreparedStore {
         var clear = PlainRecord(CellPlace(database: database, key: destination.name, type: type, part: .whole))
         clear.clears = true
         clear.append(to: &records)
+        firstRecordBytes = records.count
+        clear.append(to: &part)
     }
 
     /// With the source's partition lent. Returns where the next part begins, nil behind the last.
@@ -40,7 +43,7 @@ public final class PreparedStore {
         var position: UInt64? = start
         var left = cellsMax
         name.withView { key in
-            while left > 0, part.count < Self.partBytesMax, let at = position {
+            while left > 0, part.count - firstRecordBytes < Self.partBytesMax, let at = position {
                 left -= 1
                 position = source.visit(from: at) { element in
                     left -= 1
@@ -62,7 +65,7 @@ public final class PreparedStore {
     public func stagePart(_ context: UnsafeMutablePointer<ExecutionContext>) {
         let staged = staged ?? StagedCollection(type, database: database, in: partition)
         self.staged = staged
-        var reader = ByteReader(part.view)
+        var reader = ByteReader(part.view, offset: firstRecordBytes, bookmark: part.bookmark)
         while !reader.isAtEnd {
             guard let record = PlainRecord(&reader) else { preconditionFailure("a part that cannot be read back") }
             var plain = PlainEntry()
@@ -73,8 +76,10 @@ public final class PreparedStore {
 
     /// With no partition lent, because the records may move.
     public func keepPart() {
-        records.append(part.view)
-        part.removeAll()
+        records.append(part.view.dropFirst(firstRecordBytes))
+        let bookmark = part.bookmark
+        part.truncate(to: firstRecordBytes)
+        part.bookmark = bookmark
     }
 
     /// With the destination's partition lent, whether a command has taken the cells or not.
@@ -116,6 +121,7 @@ public final class PreparedStore {
     /// The frame's records so far are of other values, so these may stand before them.
     func giveRecords(to frame: inout ByteBuffer) {
         records.append(frame.view)
+        records.forgetLastPlace()
         swap(&records, &frame)
     }
 }

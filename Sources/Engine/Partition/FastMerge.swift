@@ -36,10 +36,10 @@ extension Partition {
         guard reader.latestStamp <= frame.stamp else { return false }
         reader = ByteReader(records)
         while !reader.isAtEnd {
-            let start = reader.offset
+            var again = reader
             guard let record = PlainRecord(&reader) else { return false }
-            if !take(record, frame, &context) {
-                _ = applyAny(records.slice(start, reader.offset - start), copy frame, &context)
+            if !take(record, frame, &context), let general = RecordCodec.decode(&again) {
+                merge(general, copy frame, &context)
             }
         }
         return true

@@ -137,20 +137,23 @@ extension Partition {
         _ records: ByteView, _ frame: FrameContext, _ context: inout ExecutionContext
     ) -> Bool {
         guard let decoded = decode(records, of: frame) else { return false }
-        for record in decoded {
-            switch record {
-            case .key(let key, let delta): merge(delta, key, frame, &context)
-            case .clearDatabase(let database): mergeClear(database, frame, &context)
-            }
-        }
+        for record in decoded { merge(record, frame, &context) }
         return true
+    }
+
+    mutating func merge(_ record: Record, _ frame: FrameContext, _ context: inout ExecutionContext) {
+        switch record {
+        case .key(let key, let delta): merge(delta, key, frame, &context)
+        case .clearDatabase(let database): mergeClear(database, frame, &context)
+        }
     }
 
     mutating func decode(_ records: ByteView, of frame: borrowing FrameContext) -> [Record]? {
         var reader = ByteReader(records)
         var decoded: [Record] = []
+        var names = SharedKeyNames()
         while !reader.isAtEnd {
-            guard let record = RecordCodec.decode(&reader) else { return nil }
+            guard let record = RecordCodec.decode(&reader, sharing: &names) else { return nil }
             let database =
                 switch record {
                 case .key(let key, _): key.database
@@ -236,26 +239,28 @@ struct WaitingKeys {
     private var members: Set<DatabaseKey> = []
     /// Where the cut stood when they were last looked through: before it moves there is nothing to do.
     private(set) var cut = Stamp.zero
-    private(set) var footprintBytes = 0
+    private var names = SharedKeyNames()
     /// A key takes an array of its own, and a place in the order and in the set.
     private static let placeBytes = 32 + 3 * MemoryLayout<DatabaseKey>.stride
 
     var isEmpty: Bool { order.isEmpty }
     var count: Int { order.count }
+    var footprintBytes: Int { order.count * Self.placeBytes + names.unsharedBytes }
 
     func contains(_ key: DatabaseKey) -> Bool { members.contains(key) }
 
     mutating func insert(_ key: DatabaseKey) {
-        guard members.insert(key).inserted else { return }
+        if members.contains(key) { return }
+        let key = names.share(key)
+        members.insert(key)
         order.append(key)
-        footprintBytes += Self.placeBytes + key.key.count
     }
 
     mutating func take(at cut: Stamp) -> [DatabaseKey] {
         self.cut = cut
         defer {
             order = []
-            footprintBytes = 0
+            names = SharedKeyNames()
             members.removeAll(keepingCapacity: true)
         }
         return order

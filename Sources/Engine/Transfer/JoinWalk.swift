@@ -34,6 +34,7 @@ public final class JoinWalk {
     private var start = Stamp.zero
     /// Of strings and small collections.
     private var differences = JoinDifferences()
+    private var keyNames = SharedKeyNames()
     private var collections: [DatabaseKey: JoinedCollection] = [:]
     /// The cells of a collection follow each other: this one was asked for last.
     private var recent: (key: DatabaseKey, collection: JoinedCollection?)?
@@ -99,7 +100,7 @@ public final class JoinWalk {
     private func look(atOwn entry: Entry, _ place: CellPlace) {
         if document.head.leavesAlone(entry) { return keptFrom = min(keptFrom, entry.stamp) }
         if names.contains(StateExport.nameHash(place, salt: document.head.salt)) { return }
-        guard let collection = collection(of: place) else { return differences.absent.append(DatabaseKey(place)) }
+        guard let collection = collection(of: place) else { return differences.absent.append(keyNames.key(of: place)) }
         collection.noteAbsent(entry, place, document.head.context)
     }
 
@@ -108,7 +109,7 @@ public final class JoinWalk {
         from start: StatePlace, _ cellsMax: Int, _ context: UnsafeMutablePointer<ExecutionContext>
     ) -> StatePlace {
         let slice = document.slices[start.slice]
-        var reader = ByteReader(slice.entries.dropFirst(start.offset))
+        var reader = ByteReader(slice.entries, offset: start.offset, bookmark: start.bookmark)
         var place = start
         for _ in 0..<cellsMax {
             switch reader.stateEntry(databases: partition.pointee.databaseCount) {
@@ -123,7 +124,7 @@ public final class JoinWalk {
                     && collection(of: plain.place)?.stage(plain, at: place, over: own, context) == true
                 if !isStaged { differences.entries.append(place) }
             }
-            place.offset = start.offset + reader.offset
+            (place.offset, place.bookmark) = (reader.offset, reader.bookmark)
         }
         return place
     }
@@ -189,7 +190,7 @@ public final class JoinWalk {
         }
         for place in left.lazy.flatMap(\.entries) {
             let slice = document.slices[place.slice]
-            var reader = ByteReader(slice.entries.dropFirst(place.offset))
+            var reader = ByteReader(slice.entries, offset: place.offset, bookmark: place.bookmark)
             guard let entry = reader.stateEntry(databases: partition.pointee.databaseCount) else { continue }
             joiner.join(entry, rules[place.slice], slice.context.settleCut, partition, context)
         }

@@ -9,6 +9,8 @@ import CRDT
 struct StatePlace {
     let slice: Int
     var offset: Int
+    /// The reader's at that offset: the entry may refer to an earlier one for its key.
+    var bookmark = -1
 }
 
 struct JoinDifferences {

@@ -10,6 +10,7 @@ import CRDT
 extension Partition {
     /// Writes the states of keys. Those that are not here are left out: a peer that has them keeps them.
     public func writeKeyStates(_ keys: [(database: Int, name: [UInt8])], into out: inout ByteBuffer) {
+        out.forgetLastPlace()
         out.append(StateExport.version)
         out.append(littleEndian: settleCut.rawValue)
         for (database, name) in keys where database >= 0 && database < databaseCount {

@@ -61,15 +61,17 @@ public struct PartitionSurvey {
         invalidations = partition.pointee.digestCache.invalidations
         var (cursor, steps) = (cursor, 0)
         let subject = subject
+        var exported = ByteBuffer(capacity: 16)
         while steps < stepsMax, !cursor.isAtEnd(partition) {
             steps += 1
             cursor.step(
                 partition, wants: { subject.includes($0, $1) },
                 { place, entry in
                     steps += 1 + entry.footprintBytes / 256
-                    add(place, entry)
+                    add(place, entry, &exported)
                 })
         }
+        states += exported.array
         stepCount += steps
         self.cursor = cursor
         guard cursor.isAtEnd(partition) else { return false }
@@ -77,7 +79,7 @@ public struct PartitionSurvey {
         return true
     }
 
-    private mutating func add(_ place: CellPlace, _ entry: Entry) {
+    private mutating func add(_ place: CellPlace, _ entry: Entry, _ exported: inout ByteBuffer) {
         if place.part == .deadline, let deadline = entry.collectionDeadline { noteChange(at: deadline) }
         if entry.hasDeadline { noteChange(at: entry.deadlineMilliseconds) }
         // Writes that outlive a deadline may have deadlines of their own.
@@ -90,9 +92,7 @@ public struct PartitionSurvey {
                 ranges[range] &+= UInt32(
                     truncatingIfNeeded: entry.fingerprint(place, at: milliseconds, key: clusterKey) ?? 0)
             } else if wanted.contains(range) {
-                var bytes = ByteBuffer(capacity: 128)
-                entry.export(place, to: &bytes)
-                states += bytes.array
+                entry.export(place, to: &exported)
             }
             return
         }

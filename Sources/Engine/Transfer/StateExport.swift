@@ -17,7 +17,7 @@ import Base
 import CRDT
 
 public struct StateExport: Sendable {
-    public static let version: UInt8 = 3
+    public static let version: UInt8 = 4
 
     enum Tag {
         static let endOfSlice: UInt8 = 0
@@ -77,7 +77,10 @@ public struct StateExport: Sendable {
             settleCut: partition.pointee.settleCut, into: &out)
         var left = bucketsMax
         var cursor = cursor
-        while left > 0, out.count - start < bytesWanted, !cursor.isAtEnd(partition) {
+        while !cursor.isAtEnd(partition) {
+            // Each slice spells the name of its collection out. With a long name, it must be long too.
+            let written = out.count - start
+            if left <= 0 || written >= bytesWanted, written / 2 >= cursor.collectionNameBytes { break }
             left -= 1
             cursor.step(partition) { write($1, $0, partition, &out) }
         }
@@ -92,6 +95,7 @@ public struct StateExport: Sendable {
     public static func beginSlice(
         versions: Versions, fences: Versions, settleCut: Stamp, into out: inout ByteBuffer
     ) {
+        out.forgetLastPlace()
         out.append(Tag.slice)
         out.append(versions)
         out.append(fences)
@@ -200,6 +204,7 @@ extension Partition {
 
 extension StateHead {
     public func encode(to out: inout ByteBuffer) {
+        out.forgetLastPlace()
         out.append(StateExport.version)
         out.append(littleEndian: salt)
         out.append(context.versions)

@@ -142,12 +142,13 @@ struct StateJoiner {
         guard keepsNames, !faults.contains(.joinKeepsAbsent) else { return }
         for database in 0..<partition.pointee.databaseCount {
             var doubtful: [DatabaseKey] = []
+            var keyNames = SharedKeyNames()
             var position: UInt64? = 0
             while let at = position {
                 position = partition.pointee.visitCells(database, from: at) { place, slot in
                     if head.leavesAlone(slot.entry) { return keptFrom = min(keptFrom, slot.entry.stamp) }
                     if !names.contains(StateExport.nameHash(place, salt: head.salt)) {
-                        doubtful.append(DatabaseKey(place))
+                        doubtful.append(keyNames.key(of: place))
                     }
                 }
             }

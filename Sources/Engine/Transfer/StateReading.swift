@@ -85,6 +85,7 @@ struct StateDocument {
             context.settleCut = reader.stamp()
             guard reader.isValid else { throw .malformed }
             let start = reader.offset
+            reader.forgetLastPlace()
             while let entry = reader.stateEntry(databases: databases) {
                 visit(entry)
                 switch entry {
@@ -153,6 +154,7 @@ public struct StateReader {
             context.settleCut = reader.stamp()
             guard reader.isValid else { throw .malformed }
             isInSlice = true
+            reader.forgetLastPlace()
             return .slice(context)
         case StateExport.Tag.endOfState:
             guard reader.isValid, reader.isAtEnd else { throw .malformed }
@@ -250,8 +252,9 @@ extension ByteReader {
     }
 
     private mutating func readDeferred(_ databases: Int, _ deferred: inout Deferred) -> Bool {
+        var names = SharedKeyNames()
         for _ in 0..<count() {
-            guard let databaseKey = anyPlace(databases: databases).map(DatabaseKey.init) else { return false }
+            guard let databaseKey = anyPlace(databases: databases).map({ names.key(of: $0) }) else { return false }
             for _ in 0..<count() {
                 let stamp = stamp()
                 guard isValid, !stamp.isZero else { return false }
@@ -262,8 +265,9 @@ extension ByteReader {
     }
 
     private mutating func readClears(_ databases: Int, _ clears: inout PendingClears) -> Bool {
+        var names = SharedKeyNames()
         for _ in 0..<count() {
-            guard let databaseKey = anyPlace(databases: databases).map(DatabaseKey.init) else { return false }
+            guard let databaseKey = anyPlace(databases: databases).map({ names.key(of: $0) }) else { return false }
             for _ in 0..<count() {
                 guard let clear = readClear() else { return false }
                 clears.insert(clear, of: databaseKey)

@@ -190,8 +190,9 @@ struct LogPrinter {
         guard filter.wants(header) else { return }
         var records: [Record] = []
         var reader = ByteReader(bytes)
+        var names = SharedKeyNames()
         while !reader.isAtEnd {
-            guard let record = RecordCodec.decode(&reader) else {
+            guard let record = RecordCodec.decode(&reader, sharing: &names) else {
                 throw ToolFailure.corrupt(
                     "segment \(place.segment), byte \(place.offset): a record of frame \(header.stamp) cannot be read")
             }

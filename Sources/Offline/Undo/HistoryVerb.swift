@@ -175,7 +175,8 @@ private final class KeyHistory {
         var events = isFlushed ? ["flush"] : look == nil ? ["del"] : []
         var changes: [(cell: DatabaseKey, delta: Delta)] = []
         var reader = ByteReader(records)
-        while look != nil, !reader.isAtEnd, let record = RecordCodec.decode(&reader) {
+        var names = SharedKeyNames()
+        while look != nil, !reader.isAtEnd, let record = RecordCodec.decode(&reader, sharing: &names) {
             guard case .key(let cell, let delta) = record, cell.database == key.database, cell.key == key.key else {
                 continue
             }
