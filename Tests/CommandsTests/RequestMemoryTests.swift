@@ -125,6 +125,14 @@ import Testing
         }
     }
 
+    @Test("FUNCTION RESTORE refuses a payload that expands too far")
+    func libraryPayload() {
+        var payload = PayloadMaker(type: LibraryText.rdbCode)
+        payload.append(zeroes: 100 << 20)
+        let reply = node(.maxmemory).run(["FUNCTION", "RESTORE"].map { Array($0.utf8) } + [payload.sealed])
+        #expect(reply.starts(with: "-OOM".utf8))
+    }
+
     @Test("A transaction or a script that takes too much in small steps is taken back", arguments: Bound.allCases)
     func steps(bound: Bound) {
         let harness = node(bound)

@@ -84,7 +84,9 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
     guard ["append", "replace", "flush"].contains(policy) else {
         throw .fixed("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
     }
-    let libraries = try LibraryText.all(inPayload: call.arguments[2])
+    let libraries = try LibraryText.all(inPayload: call.arguments[2]) { (bytes) throws(CommandError) in
+        try call.requireMemory(valueBytes: bytes)
+    }
     call.readLibraries()
     for library in libraries where policy == "append" {
         guard let twice = call.catalog.library(library.field) else { continue }

@@ -45,15 +45,20 @@ public struct LibraryText: Sendable {
         !name.isEmpty && name.raw.allSatisfy { 97...122 ~= asciiLowercased($0) || 48...57 ~= $0 || $0 == 95 }
     }
 
-    /// The texts in a payload of FUNCTION DUMP.
-    public static func all(inPayload payload: ByteView) throws(CommandError) -> [LibraryText] {
+    /// The texts in a payload of FUNCTION DUMP. `admit` may refuse the total of their expanded lengths so far.
+    public static func all(
+        inPayload payload: ByteView, admit: (_ expandedBytes: Int) throws(CommandError) -> Void = { _ in }
+    ) throws(CommandError) -> [LibraryText] {
         guard let body = DumpPayload.body(of: payload) else {
             throw .fixed("ERR DUMP payload version or checksum are wrong")
         }
         var reader = ByteReader(body)
         var texts: [LibraryText] = []
+        var expandedBytes = 0
         while !reader.isAtEnd {
             guard reader.byte() == rdbCode else { throw .fixed("ERR given type is not a function") }
+            expandedBytes += RDBString.expandedLength(at: reader)
+            try admit(expandedBytes)
             var text = ByteBuffer()
             guard RDBString.read(&reader, into: &text) else { throw .fixed("ERR Failed loading library payload") }
             texts.append(try LibraryText(text.view))
