@@ -111,12 +111,24 @@ import Testing
 
     @Test("KEYS, SCAN and RANDOMKEY list the keys that the user may read or write")
     func ownKeys() {
-        addUser("%W~app:1 (%R~app:2) +@all")
+        addUser("%W~app:1 (%R~app:2 +@all) +@all")
         for number in 0..<3000 { _ = harness("SET", "app:\(number)", "1") }
         logIn("restricted")
         for call in [["KEYS", "*"], ["SCAN", "0", "COUNT", "10000"]] {
             #expect(harness(call).split(separator: " ").filter { $0.hasPrefix("app") }.sorted() == ["app:1", "app:2"])
         }
         #expect(Set((0..<30).map { _ in harness.text("RANDOMKEY") }) == ["app:1", "app:2"])
+    }
+
+    @Test("A selector that does not allow the command adds no keys to its list")
+    func listingSelector() {
+        addUser("~app:1 +@all (~app:2 +set) (~app:3 +keys)")
+        for number in 1...3 { _ = harness("SET", "app:\(number)", "1") }
+        logIn("restricted")
+        #expect(
+            harness("KEYS", "app:?").split(separator: " ").filter { $0.hasPrefix("app") }.sorted() == [
+                "app:1", "app:3",
+            ])
+        #expect(Set((0..<10).map { _ in harness.text("RANDOMKEY") }) == ["app:1"])
     }
 }

@@ -75,14 +75,28 @@ public final class Access: Sendable {
         } ?? false
     }
 
-    /// Whether commands that list keys may show this one: a pattern matches it, for reading or for writing.
-    func mayList(key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, []) } }
+    /// The keys that this call may list: only selectors that allow the command contribute their patterns.
+    func listableKeys(_ command: Command.Reference, _ arguments: Arguments) -> ListableKeys {
+        ListableKeys(selectors: selectors.filter { $0.commands.allows(command, arguments) })
+    }
 
     public func mayRead(key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, .read) } }
 
     public func mayHear(_ channel: ByteView, isPattern: Bool) -> Bool {
         selectors.contains { $0.allows(channel: channel, isPattern: isPattern) }
     }
+}
+
+/// The keys that a command such as KEYS may show: those that a pattern matches, for reading or for writing.
+struct ListableKeys: Sendable {
+    fileprivate let selectors: [Selector]
+
+    func contains(_ key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, []) } }
+}
+
+extension Invocation {
+    /// Nil for a user without restrictions.
+    var listableKeys: ListableKeys? { session.access?.listableKeys(command, arguments) }
 }
 
 /// With the place of the argument that is not allowed.

@@ -144,7 +144,7 @@ private func keysInSlot(_ call: inout Invocation) throws(CommandError) {
     guard 0..<Slots.count ~= slot, limit ?? 0 >= 0 else {
         throw .fixed(limit == nil ? "ERR Invalid slot" : "ERR Invalid slot or number of keys")
     }
-    call.effect = .walk(SlotWalk(slot, database: call.session.database, limit: limit, access: call.session.access))
+    call.effect = .walk(SlotWalk(slot, database: call.session.database, limit: limit, listable: call.listableKeys))
 }
 
 private final class SlotWalk: Walk {
@@ -152,20 +152,20 @@ private final class SlotWalk: Walk {
     private let database: Int
     /// Nil where the keys are only counted.
     private let limit: Int?
-    private let access: Access?
+    private let listable: ListableKeys?
     private var position: UInt64 = 0
     private var count = 0
     private let found = BulkList()
 
-    init(_ slot: Int, database: Int, limit: Int?, access: Access?) {
-        (self.slot, self.database, self.limit, self.access) = (slot, database, limit, access)
+    init(_ slot: Int, database: Int, limit: Int?, listable: ListableKeys?) {
+        (self.slot, self.database, self.limit, self.listable) = (slot, database, limit, listable)
         super.init()
         partition = slot / Slots.perPartition
     }
 
     override func visit(_ visit: inout PartitionVisit) {
         for _ in 0..<visit.bucketsMax {
-            let next = visit.listKeys(database, from: position, for: access) { key in
+            let next = visit.listKeys(database, from: position, among: listable) { key in
                 guard Slots.slot(of: key.name) == slot else { return }
                 if count < limit ?? 0 { found.append(key.name) }
                 count += 1

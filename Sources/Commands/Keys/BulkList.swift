@@ -50,8 +50,10 @@ final class BulkList {
 
 extension PartitionVisit {
     /// The same as `visitKeys`, without the keys that lie outside a user's patterns.
-    func listKeys(_ database: Int, from position: UInt64, for access: Access?, _ body: (WalkedKey) -> Void) -> UInt64? {
-        visitKeys(database, from: position) { if access?.mayList(key: $0.name) != false { body($0) } }
+    func listKeys(_ database: Int, from position: UInt64, among listable: ListableKeys?, _ body: (WalkedKey) -> Void)
+        -> UInt64?
+    {
+        visitKeys(database, from: position) { if listable?.contains($0.name) != false { body($0) } }
     }
 
     /// The keys from a position to the end of its bucket that are there now, and where the next begins.

@@ -76,7 +76,7 @@ struct ScanOptions {
 private func scan(_ call: inout Invocation) throws(CommandError) {
     guard let number = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
     let options = try ScanOptions(call.arguments, from: 2, of: nil)
-    let walk = ScanWalk(database: call.session.database, options: options, access: call.session.access)
+    let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys)
     if let cursor = ScanCursor(number) { walk.begin(at: cursor) } else { walk.partition = nil }
     call.effect = .walk(walk)
 }
@@ -102,7 +102,7 @@ extension ByteView {
 private final class ScanWalk: Walk {
     private let database: Int
     private let options: ScanOptions
-    private let access: Access?
+    private let listable: ListableKeys?
     private var position: UInt64 = 0
     private var seen: Int64 = 0
     private var bucketsVisited: Int64 = 0
@@ -112,8 +112,8 @@ private final class ScanWalk: Walk {
     /// Buckets looked at for each key asked for, at most: keys may stand thin, or match rarely.
     private static let bucketsPerKeyMax: Int64 = 10
 
-    init(database: Int, options: ScanOptions, access: Access?) {
-        self.access = access
+    init(database: Int, options: ScanOptions, listable: ListableKeys?) {
+        self.listable = listable
         self.database = database
         self.options = options
     }
@@ -144,7 +144,7 @@ private final class ScanWalk: Walk {
     private func visitBucket(_ visit: PartitionVisit) -> UInt64? {
         options.pattern.withView { pattern in
             let glob = GlobPattern(pattern)
-            return visit.listKeys(database, from: position, for: access) { key in
+            return visit.listKeys(database, from: position, among: listable) { key in
                 seen += 1
                 if hasType(key.type), glob.matchesName(key.name) { found.append(key.name) }
             }

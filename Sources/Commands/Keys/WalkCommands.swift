@@ -61,18 +61,18 @@ private func swapDatabases(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func keys(_ call: inout Invocation) throws(CommandError) {
     let pattern = try call.arguments.pattern(1).array
-    call.effect = .walk(KeysWalk(database: call.session.database, pattern: pattern, access: call.session.access))
+    call.effect = .walk(KeysWalk(database: call.session.database, pattern: pattern, listable: call.listableKeys))
 }
 
 private final class KeysWalk: Walk {
     private let database: Int
     private let pattern: [UInt8]
-    private let access: Access?
+    private let listable: ListableKeys?
     private var position: UInt64 = 0
     private let found = BulkList()
 
-    init(database: Int, pattern: [UInt8], access: Access?) {
-        self.access = access
+    init(database: Int, pattern: [UInt8], listable: ListableKeys?) {
+        self.listable = listable
         self.database = database
         self.pattern = pattern
     }
@@ -83,7 +83,7 @@ private final class KeysWalk: Walk {
             var bucketsLeft = visit.bucketsMax
             while bucketsLeft > 0 {
                 bucketsLeft -= 1
-                let next = visit.listKeys(database, from: position, for: access) { key in
+                let next = visit.listKeys(database, from: position, among: listable) { key in
                     if glob.matchesName(key.name) { found.append(key.name) }
                 }
                 position = next ?? 0
@@ -99,7 +99,7 @@ private final class KeysWalk: Walk {
 
 @Sendable
 private func randomKey(_ call: inout Invocation) throws(CommandError) {
-    call.effect = .walk(RandomKeyWalk(database: call.session.database, access: call.session.access))
+    call.effect = .walk(RandomKeyWalk(database: call.session.database, listable: call.listableKeys))
 }
 
 /// Counts its way through the partitions, keeping each with the odds of its share, and then looks at random
@@ -111,7 +111,7 @@ private final class RandomKeyWalk: Walk {
     }
 
     private let database: Int
-    private let access: Access?
+    private let listable: ListableKeys?
     private var phase = Phase.counting
     private var total = 0
     private var chosen = 0
@@ -122,7 +122,7 @@ private final class RandomKeyWalk: Walk {
     private static let roundsMax = 4
     private static let placesMax = 16
 
-    init(database: Int, access: Access?) { (self.database, self.access) = (database, access) }
+    init(database: Int, listable: ListableKeys?) { (self.database, self.listable) = (database, listable) }
 
     override func visit(_ visit: inout PartitionVisit) {
         switch phase {
@@ -151,7 +151,7 @@ private final class RandomKeyWalk: Walk {
             visit.partition.pointee.sampleKeys(
                 database: database, at: place, nowMilliseconds: visit.context.pointee.nowMilliseconds
             ) { candidate in
-                if access?.mayList(key: candidate.name) == false { return }
+                if listable?.contains(candidate.name) == false { return }
                 seen += 1
                 if visit.context.pointee.random.below(seen) == 0 { key = candidate.name.array }
             }
@@ -170,12 +170,12 @@ private final class RandomKeyWalk: Walk {
         var bucketsLeft = visit.bucketsMax
         while bucketsLeft > 0 {
             bucketsLeft -= 1
-            let next = visit.listKeys(database, from: position, for: access) { candidate in
+            let next = visit.listKeys(database, from: position, among: listable) { candidate in
                 total += 1
                 if visit.context.pointee.random.below(total) == 0 { key = candidate.name.array }
             }
             // A user with few of the keys gets here at every call, and would always be given the same one.
-            if key != nil, access == nil {
+            if key != nil, listable == nil {
                 partition = nil
                 return
             }
