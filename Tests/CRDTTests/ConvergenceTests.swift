@@ -153,7 +153,7 @@ struct Schedule {
         switch operation {
         case .set(let bytes, _): return bytes
         case .clear: return nil
-        case .setDeadline: return value
+        case .setDeadline, .removeExpired, .markCollection: return value
         case .increment(let amount):
             let old = (value ?? [48]).withView { $0.canonicalInteger } ?? 0
             return bytes("\(old + amount)")

@@ -63,7 +63,15 @@ private struct Generator {
                 ? Delta.Increment(start: nil, sum: amount, amount: amount)
                 : Delta.Increment(start: stamp(), sum: self.amount(), amount: amount)
         }
-        if coin() { delta.deadline = Delta.NewDeadline(removed: stamps(), deadline: coin() ? .max : deadline()) }
+        if coin() {
+            let flags = LifetimeMark.Flags(rawValue: UInt8(random.below(32)))
+            let isTimed = !flags.isDisjoint(with: .deadlines) && coin()
+            var change = LifetimeChange(flags: flags, deadline: isTimed ? deadline() : Lifetime.never)
+            if coin() { change.life = stamps().first ?? .zero }
+            delta.lifetime = change
+            delta.removedMarks = stamps().map { MarkRemoval(dot: $0, roles: coin() ? .expire : .deadlines) }
+            if !delta.clears, coin() { delta.horizon = max(deadline(), 1) }
+        }
         if coin() {
             let target: PatchTarget = [.empty, .base(stamp()), .settled(stamp())][random.below(3)]
             delta.patches = Delta.NewPatches(target: target, operations: (0...random.below(3)).map { _ in operation() })
@@ -179,9 +187,7 @@ private struct Generator {
             #expect(increment == composed(.increment(-4), before))
         }
         #expect(plain { $0.clears = true } == composed(.clear))
-        #expect(
-            written { RecordCodec.appendDeadline(CellPlace(database: 2, key: key), deadline: .max, to: &$0) }
-                == composed(.setDeadline(nil)))
+        #expect(plain { $0.lifetime = LifetimeChange(expireAt: .max) } == composed(.setDeadline(nil)))
         for (target, before) in [(PatchTarget.settled(Stamp(rawValue: 400)), settled), (.empty, KeyState())] {
             #expect(
                 written {

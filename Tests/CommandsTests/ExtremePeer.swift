@@ -48,11 +48,12 @@ struct ExtremePeer {
     ) {
         let runs = random.below(3) == 0 ? [Run(start: stamp, last: stamp, sum: amount())] : []
         let entries =
-            random.below(3) == 0 ? [DeadlineRegister.Entry(dot: stamp, deadline: random.extremeInteger())] : []
+            random.below(3) == 0 ? [LifetimeMark(expireAt: random.extremeInteger() & .max, dot: stamp)] : []
         let cell = Cell(
             bases: [CellBase(dot: stamp, value: value, deadline: deadline)], patches: [], runs: runs, resets: [],
             settledSum: nil)
-        let state = KeyState(modified: stamp, cell: cell, deadline: DeadlineRegister(entries: entries))
+        let isMarks = key.part == .deadline && random.below(4) > 0
+        let state = KeyState(modified: stamp, cell: isMarks ? Cell() : cell, lifetime: Lifetime(marks: entries))
         let isPlain = random.below(2) == 0
         key.withPlace { place in
             value.withView { value in
@@ -125,7 +126,10 @@ struct ExtremePeer {
         case 0:
             let amount = amount()
             delta.increment = Delta.Increment(start: nil, sum: amount, amount: amount)
-        case 1: delta.deadline = Delta.NewDeadline(removed: [], deadline: random.extremeInteger())
+        case 1:
+            let flags = LifetimeMark.Flags(rawValue: UInt8(random.below(32)))
+            delta.lifetime = LifetimeChange(flags: flags, deadline: random.extremeInteger())
+            if random.below(3) == 0 { delta.horizon = random.extremeInteger() & .max }
         case 2:
             let operations: [PatchOperation] = [
                 .append(random.extremeText()), .raise([0x3F, 0xFF, 63]), .setBit(offset: 9, bit: true),

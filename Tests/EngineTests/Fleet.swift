@@ -77,11 +77,11 @@ final class FleetNode {
         let isAll = partition.pointee.tellsAllDependencies
         let dependencies =
             partition.pointee.hasDependenciesToTell ? partition.pointee.takeDependencies().array : []
-        partition.pointee.commitDraft(&bench.context.pointee)
+        partition.pointee.finishRecords(&bench.context.pointee)
         bench.context.pointee.endDraft()
         let records = bench.context.pointee.records.array
         bench.context.pointee.records.removeAll()
-        partition.pointee.closeDraft(at: 0)
+        partition.pointee.closeDraft()
         sent.append(
             FleetFrame(
                 stamp: stamp, prev: prev, cut: cut, dependencies: dependencies, hasAllDependencies: isAll,

@@ -43,7 +43,7 @@ private final class FlushingReplica {
         context.pointee.drafts = isDrafted
         body()
         guard !partition.pointee.draftStamp.isZero else { return }
-        if context.pointee.drafts { partition.pointee.commitDraft(&context.pointee) }
+        partition.pointee.finishRecords(&context.pointee)
         frames.append(
             (
                 FrameContext(
@@ -52,7 +52,7 @@ private final class FlushingReplica {
                 context.pointee.records.array
             ))
         context.pointee.records.removeAll()
-        partition.pointee.closeDraft(at: 0)
+        partition.pointee.closeDraft()
         context.pointee.endDraft()
     }
 

@@ -40,7 +40,8 @@ import Testing
     @Test("The last step costs what differs, and readers see nothing before it")
     func lastStep() {
         let nodes = pair([])
-        let steps = [(0..<200, true, 0), (200..<203, false, 3), (100..<300, true, 0), (0..<0, true, 0)]
+        // A new or deleted set leaves the cell with its birth.
+        let steps = [(0..<200, true, 1), (200..<203, false, 3), (100..<300, true, 1), (0..<0, true, 1)]
         for (time, (members, anew, cellsLeft)) in steps.enumerated() {
             fill(nodes[0], members, anew: anew, at: Int64(time))
             let before = nodes[1].shown("s")

@@ -59,14 +59,14 @@ final class PartitionBench {
             context.pointee.endDraft()
             return nil
         }
-        if context.pointee.drafts { partition.pointee.commitDraft(&context.pointee) }
+        partition.pointee.finishRecords(&context.pointee)
         context.pointee.endDraft()
         let frame = FrameContext(
             stamp: partition.pointee.draftStamp, dependencies: Versions(), prev: partition.pointee.latestOwnStamp,
             cut: partition.pointee.announcedCut)
         let records = context.pointee.records.array
         context.pointee.records.removeAll()
-        partition.pointee.closeDraft(at: context.pointee.nowMilliseconds)
+        partition.pointee.closeDraft()
         return (frame, records)
     }
 

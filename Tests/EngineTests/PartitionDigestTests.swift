@@ -27,7 +27,7 @@ private let start = PartitionBench.start
         let nodes = pair()
         filled(nodes)
         #expect(nodes[1].partition.pointee.digest(before: start, key: key).versions == 0)
-        #expect(nodes[1].take(from: nodes[0]) == .joined(keysChanged: 44))
+        #expect(nodes[1].take(from: nodes[0]) == .joined(keysChanged: 45))
         let digests = nodes[..<2].map { $0.partition.pointee.digest(before: start + 1000, key: key) }
         #expect(digests[0] == digests[1])
         #expect(digests[0].buckets.reduce(0, &+) == digests[0].sum)

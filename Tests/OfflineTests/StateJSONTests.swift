@@ -67,14 +67,15 @@ struct RandomStates {
             let start = stamp()
             return Run(start: start, last: stamp(start.replica), sum: amount())
         }
-        let deadlines = (0..<random.below(3)).map { _ in
-            DeadlineRegister.Entry(
-                dot: stamp(), deadline: random.below(2) == 0 ? DeadlineRegister.persist : Int64(random.below(1 << 40)))
+        let marks = (0..<random.below(3)).map { _ in
+            LifetimeMark(
+                dot: stamp(), flags: [.birth, .deadlines, [.kept, .replacesSettled, .spansLives]][random.below(3)],
+                deadline: random.below(2) == 0 ? Lifetime.never : Int64(random.below(1 << 40)), life: stamp())
         }
         let cell = Cell(
             bases: bases, patches: patches, runs: runs, resets: resets,
             settledSum: random.below(3) == 0 ? amount() : nil, epoch: random.below(3) == 0 ? stamp() : .zero)
-        return KeyState(modified: stamp(), cell: cell, deadline: DeadlineRegister(entries: deadlines))
+        return KeyState(modified: stamp(), cell: cell, lifetime: Lifetime(marks: marks))
     }
 
     mutating func clear() -> FrameContext {
@@ -92,7 +93,7 @@ struct RandomStates {
             (replica: stamp().replica, versions: versions()), (replica: stamp().replica, versions: versions()),
         ]
         for _ in 0..<random.below(3) {
-            head.context.deferred.insert(stamp(), of: place(bytes(), isCell: true))
+            head.context.deferred.insert(MarkRemoval(dot: stamp(), roles: .expire), of: place(bytes(), isCell: true))
             head.context.pendingClears.insert(clear(), of: place(bytes(), isCell: false))
             head.context.pendingClears.insert(clear(), ofDatabase: random.below(16))
         }
@@ -133,10 +134,12 @@ struct RandomStates {
         let value = bytes()
         let key = place(name(), isCell: true)
         let admitsDeadline = key.withPlace(\.admitsDeadline)
-        if random.below(3) == 0 {
-            let state = keyState()
-            let hasDeadline = !state.deadline.isBlank || state.cell.bases.contains { $0.deadline != nil }
-            if state.isBlank || hasDeadline && !admitsDeadline { return }
+        if random.below(3) == 0 || key.part == .deadline {
+            var state = keyState()
+            if key.part == .deadline {
+                state = KeyState(modified: state.modified, cell: Cell(), lifetime: state.lifetime)
+            }
+            if state.isBlank || !key.withPlace({ $0.admits(state) }) { return }
             return key.withPlace { StateEntry.general($0, state).encode(to: &out) }
         }
         if random.below(8) == 0 { return StateEntry.name(random.next()).encode(to: &out) }

@@ -1,5 +1,5 @@
 /// Where a cell stands. A cell is what has a value and a history of its own: the value of a key, an element of a
-/// collection, and the deadline of a collection.
+/// collection, and the marks from which a collection's deadline follows.
 ///
 ///     place = database + type · 32 (1), key (length, bytes) [part]     type: as `ValueType`, 0 for the key's own value
 ///           | 31 + type · 32 (1), part     in the same database and under the same key as the last place in a collection
@@ -46,6 +46,19 @@ public struct CellPlace {
     /// Whether the cell can expire by itself. Readers of frames and states refuse a deadline on any other.
     @inline(__always)
     public var admitsDeadline: Bool { type == .string || part == .element && (type == .hash || type == .quota) }
+
+    /// Whether a cell here can have this state.
+    public func admits(_ state: KeyState) -> Bool {
+        if part == .deadline { return state.cell.isBlank }
+        return admitsDeadline || !state.lifetime.hasDeadlines && state.cell.bases.allSatisfy { $0.deadline == nil }
+    }
+
+    /// Whether a record here can have this effect.
+    public func admits(_ delta: Delta) -> Bool {
+        if part == .deadline { return !delta.changesValue }
+        return admitsDeadline
+            || delta.base?.deadline == nil && delta.lifetime?.flags.isDisjoint(with: .deadlines) != false
+    }
 }
 
 private let sameKey: UInt8 = 31

@@ -1,4 +1,4 @@
-/// SET, DEL and INCR of integers, with resets: the record that nearly every frame consists of.
+/// SET, DEL, INCR of integers and EXPIRE, with resets: the record that nearly every frame consists of.
 ///
 /// It is one value from the author to the log: read from bytes without allocating, written to bytes, and applied to a
 /// key by `KeyHandle.apply`. What is read here is exactly what `RecordCodec.decode` would read; whatever has another
@@ -28,8 +28,9 @@ public struct PlainRecord {
     public private(set) var runStart = Stamp.zero
     /// The run's whole sum, this frame included.
     public private(set) var runSum: Int64 = 0
-    /// EXPIRE's, or `DeadlineRegister.persist`, of a key without EXPIREs newer than the frame's cut.
-    public var newDeadline: Int64?
+    public var lifetime: LifetimeChange?
+    /// Another replica's EXPIRE that this one replaces; zero for none.
+    public private(set) var replacedExpire = Stamp.zero
     public private(set) var resetCount = 0
     private var resets = InlineArray<4, Reset>(repeating: Reset(dot: .zero, sum: 0))
 
@@ -72,6 +73,25 @@ public struct PlainRecord {
         resetCount += 1
         return true
     }
+
+    /// Returns false where the record has no room for it.
+    public mutating func remove(_ removal: MarkRemoval) -> Bool {
+        guard replacedExpire.isZero, removal.roles == .expire else { return false }
+        replacedExpire = removal.dot
+        return true
+    }
+
+    /// Applies the record's lifetime field and its birth, after its clear. Returns false where the marks have no room.
+    public func apply(to marks: inout CompactLifetime, stamp: Stamp, cut: Stamp) -> Bool {
+        var change = LifetimeChange()
+        if let lifetime {
+            change = lifetime
+            marks.removeReplaced(by: change, stamp: stamp, cut: cut)
+            if !replacedExpire.isZero { marks.remove(MarkRemoval(dot: replacedExpire, roles: .expire)) }
+        }
+        if clears, increments, !setsBase { change.flags.insert(.birth) }
+        return change.flags.isEmpty || marks.add(change, stamp: stamp, cut: cut)
+    }
 }
 
 // MARK: as bytes
@@ -81,13 +101,15 @@ extension PlainRecord {
     @inline(__always)
     public init?(_ reader: inout ByteReader) {
         let flags = RecordCodec.Flags(rawValue: reader.byte())
-        let known: RecordCodec.Flags = [.clear, .base, .baseDeadline, .increment, .extra]
+        let known: RecordCodec.Flags = [.clear, .base, .baseDeadline, .increment, .lifetime, .extra]
         guard flags.isSubset(of: known), !flags.isEmpty, flags != .extra, flags != .baseDeadline else { return nil }
         clears = flags.contains(.clear)
         setsBase = flags.contains(.base)
         increments = flags.contains(.increment)
         place = reader.cellPlace()
-        if place.part == .whole, flags != .clear { return nil }
+        if place.part != .element, !flags.isSubset(of: place.part == .whole ? .clear : [.clear, .lifetime]) {
+            return nil
+        }
         if flags.contains(.extra) {
             guard reader.byte() == RecordCodec.Extra.resets.rawValue, takeResets(&reader) else { return nil }
         }
@@ -104,7 +126,16 @@ extension PlainRecord {
         if increments {
             guard takeIncrement(&reader) else { return nil }
         }
+        if flags.contains(.lifetime), !takeLifetime(&reader) { return nil }
         guard reader.isValid else { return nil }
+    }
+
+    private mutating func takeLifetime(_ reader: inout ByteReader) -> Bool {
+        guard place.admitsDeadline || place.part == .deadline,
+            let (change, removalCount, hasHorizon) = RecordCodec.decodeChange(&reader), removalCount < 2, !hasHorizon
+        else { return false }
+        lifetime = change
+        return removalCount == 0 || RecordCodec.decodeRemoval(&reader).map { remove($0) } == true
     }
 
     private mutating func takeResets(_ reader: inout ByteReader) -> Bool {
@@ -139,7 +170,7 @@ extension PlainRecord {
         if setsBase { flags.insert(.base) }
         if deadline != nil { flags.insert(.baseDeadline) }
         if increments { flags.insert(.increment) }
-        if newDeadline != nil { flags.insert(.deadline) }
+        if lifetime != nil { flags.insert(.lifetime) }
         if hasPatches { flags.insert(.patches) }
         if resetCount > 0 { flags.insert(.extra) }
         RecordCodec.appendHeader(flags, place, to: &out)
@@ -150,9 +181,9 @@ extension PlainRecord {
             if let deadline { RecordCodec.append(deadline: deadline, to: &out) }
         }
         if increments { appendIncrement(to: &out) }
-        if let newDeadline {
-            out.append(0 as UInt8)
-            RecordCodec.append(deadline: newDeadline, to: &out)
+        if let lifetime {
+            RecordCodec.append(lifetime, removalCount: replacedExpire.isZero ? 0 : 1, hasHorizon: false, to: &out)
+            if !replacedExpire.isZero { RecordCodec.append(MarkRemoval(dot: replacedExpire, roles: .expire), to: &out) }
         }
     }
 

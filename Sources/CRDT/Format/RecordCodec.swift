@@ -1,7 +1,7 @@
 /// Records as bytes: the same in the log, on the wire, in a snapshot and in repair.
 ///
 ///     record   = flags(1) place fields, or 128 database(1)     place: see `CellPlace`
-///     flags    = 1 clear · 2 base · 4 base has a deadline · 8 increment · 16 deadline · 32 patches
+///     flags    = 1 clear · 2 base · 4 base has a deadline · 8 increment · 16 lifetime · 32 patches
 ///                · 64 an extra byte follows the key · 128 the whole database (alone, and nothing follows it)
 ///     extra    = 1 resets · 2 seen ahead · 4 the base yields · 8 the clear begins an epoch · 16 the patches name one
 ///     fields, in this order and only when flagged:
@@ -10,7 +10,8 @@
 ///       base       length bytes [deadline]
 ///       increment  kind(1: 1 continued, 2 exact) [start(8)] amount [sum], each a zigzag integer, or sixteen
 ///                  bytes of 10⁻¹⁷ units with `exact`, which not all of them fit without
-///       deadline   count of removed dots, dots(8 each), deadline
+///       lifetime   flags(1: 31 as `LifetimeMark` · 32 a life · 64 removals · 128 a horizon) [deadline] [life(8)]
+///                  [count, then dot(8) roles(1)] [horizon(varint)]
 ///       patches    target(1: 0 empty, 1 base, 2 settled) [stamp(8)] count, then operation(1) …
 ///       epoch      stamp(8)
 ///     deadline = varint, 0 for none, else Unix milliseconds + 1
@@ -32,7 +33,7 @@ public enum RecordCodec {
         static let base = Flags(rawValue: 2)
         static let baseDeadline = Flags(rawValue: 4)
         static let increment = Flags(rawValue: 8)
-        static let deadline = Flags(rawValue: 16)
+        static let lifetime = Flags(rawValue: 16)
         static let patches = Flags(rawValue: 32)
         static let extra = Flags(rawValue: 64)
         static let database = Flags(rawValue: 128)
@@ -48,15 +49,14 @@ public enum RecordCodec {
         static let known: UInt8 = 31
     }
 
-    // MARK: shapes without a delta
-
-    /// EXPIRE and PERSIST (`DeadlineRegister.persist`) of a key without EXPIREs newer than the frame's cut.
-    @inline(__always)
-    public static func appendDeadline(_ place: CellPlace, deadline: Int64, to out: inout ByteBuffer) {
-        appendHeader(.deadline, place, to: &out)
-        out.append(0 as UInt8)
-        append(deadline: deadline, to: &out)
+    /// Beside `LifetimeMark.Flags`, in the first byte of the field.
+    enum LifetimeField {
+        static let life: UInt8 = 32
+        static let removals: UInt8 = 64
+        static let horizon: UInt8 = 128
     }
+
+    // MARK: shapes without a delta
 
     /// APPEND, SETRANGE or SETBIT on `target`: `.settled` or `.base` with the entry's stamp, or `.empty` when the key was
     /// absent.
@@ -114,7 +114,7 @@ public enum RecordCodec {
         if delta.base != nil { flags.insert(.base) }
         if delta.base?.deadline != nil { flags.insert(.baseDeadline) }
         if delta.increment != nil { flags.insert(.increment) }
-        if delta.deadline != nil { flags.insert(.deadline) }
+        if delta.lifetime != nil { flags.insert(.lifetime) }
         if delta.patches != nil { flags.insert(.patches) }
         appendHeader(flags, place, to: &out)
         if !extra.isEmpty { out.append(extra.rawValue) }
@@ -137,9 +137,10 @@ public enum RecordCodec {
         if let increment = delta.increment {
             append(increment, to: &out)
         }
-        if let deadline = delta.deadline {
-            append(stamps: deadline.removed, to: &out)
-            append(deadline: deadline.deadline, to: &out)
+        if let change = delta.lifetime {
+            append(change, removalCount: delta.removedMarks.count, hasHorizon: delta.horizon != 0, to: &out)
+            for removal in delta.removedMarks { append(removal, to: &out) }
+            if delta.horizon != 0 { out.append(varint: UInt64(delta.horizon)) }
         }
         if let patches = delta.patches {
             append(patches.target, to: &out)
@@ -158,7 +159,22 @@ public enum RecordCodec {
 
     @inline(__always)
     static func append(deadline: Int64, to out: inout ByteBuffer) {
-        out.append(varint: deadline == DeadlineRegister.persist ? 0 : UInt64(max(deadline, 0)) + 1)
+        out.append(varint: deadline == Lifetime.never ? 0 : UInt64(max(deadline, 0)) + 1)
+    }
+
+    /// The removals and the horizon follow.
+    static func append(_ change: LifetimeChange, removalCount: Int, hasHorizon: Bool, to out: inout ByteBuffer) {
+        out.append(
+            change.flags.rawValue | (change.life.isZero ? 0 : LifetimeField.life)
+                | (removalCount > 0 ? LifetimeField.removals : 0) | (hasHorizon ? LifetimeField.horizon : 0))
+        if !change.flags.isDisjoint(with: .deadlines) { append(deadline: change.deadline, to: &out) }
+        if !change.life.isZero { out.append(littleEndian: change.life.rawValue) }
+        if removalCount > 0 { out.append(varint: removalCount) }
+    }
+
+    public static func append(_ removal: MarkRemoval, to out: inout ByteBuffer) {
+        out.append(littleEndian: removal.dot.rawValue)
+        out.append(removal.roles.rawValue)
     }
 
     @inline(__always)

@@ -44,8 +44,7 @@ extension RecordCodec {
         if extra.contains(.seenAhead) {
             let stamps = decodeStamps(reader.count(), &reader)
             delta.seenAhead = Versions(stamps)
-            // It says how much a clear has seen.
-            guard !stamps.isEmpty, delta.seenAhead.stamps == stamps, delta.clears else { return nil }
+            guard !stamps.isEmpty, delta.seenAhead.stamps == stamps else { return nil }
         }
         if extra.contains(.resets) {
             guard let resets = decodeResets(&reader) else { return nil }
@@ -54,7 +53,7 @@ extension RecordCodec {
         if flags.contains(.base) {
             let value = reader.boundedString().array
             let deadline = flags.contains(.baseDeadline) ? decodeDeadline(&reader) : nil
-            if deadline == DeadlineRegister.persist { return nil }
+            if deadline == Lifetime.never { return nil }
             delta.base = Delta.NewBase(value: value, deadline: deadline)
             delta.base?.yields = extra.contains(.yields)
         }
@@ -62,10 +61,9 @@ extension RecordCodec {
             guard let increment = decodeIncrement(&reader) else { return nil }
             delta.increment = increment
         }
-        if flags.contains(.deadline) {
-            let removed = decodeStamps(reader.count(), &reader)
-            delta.deadline = Delta.NewDeadline(removed: removed, deadline: decodeDeadline(&reader))
-        }
+        if flags.contains(.lifetime), !decodeLifetime(&reader, into: &delta) { return nil }
+        // It says how much a clear has seen.
+        if extra.contains(.seenAhead), !delta.clears, delta.horizon == 0 { return nil }
         if flags.contains(.patches) {
             guard let patches = decodePatches(&reader) else { return nil }
             delta.patches = patches
@@ -75,6 +73,36 @@ extension RecordCodec {
             guard delta.patches?.epoch.isZero == false else { return nil }
         }
         return delta
+    }
+
+    private static func decodeLifetime(_ reader: inout ByteReader, into delta: inout Delta) -> Bool {
+        guard let (change, removalCount, hasHorizon) = decodeChange(&reader) else { return false }
+        delta.lifetime = change
+        for _ in 0..<removalCount {
+            guard let removal = decodeRemoval(&reader) else { return false }
+            delta.removedMarks.append(removal)
+        }
+        guard hasHorizon else { return true }
+        delta.horizon = Int64(truncatingIfNeeded: reader.varint())
+        return delta.horizon > 0 && !delta.clears
+    }
+
+    static func decodeChange(_ reader: inout ByteReader) -> (LifetimeChange, removalCount: Int, hasHorizon: Bool)? {
+        let head = reader.byte()
+        var change = LifetimeChange(flags: LifetimeMark.Flags(rawValue: head).intersection(.all))
+        if !change.flags.isDisjoint(with: .deadlines) { change.deadline = decodeDeadline(&reader) }
+        if head & LifetimeField.life != 0 { change.life = reader.stamp() }
+        let removalCount = head & LifetimeField.removals != 0 ? reader.count() : 0
+        guard reader.isValid, (head & LifetimeField.life == 0) == change.life.isZero,
+            (head & LifetimeField.removals == 0) == (removalCount == 0)
+        else { return nil }
+        return (change, removalCount, head & LifetimeField.horizon != 0)
+    }
+
+    public static func decodeRemoval(_ reader: inout ByteReader) -> MarkRemoval? {
+        let removal = MarkRemoval(dot: reader.stamp(), roles: LifetimeMark.Flags(rawValue: reader.byte()))
+        let isKnown = removal.roles == .expire || removal.roles == .deadlines
+        return reader.isValid && isKnown && !removal.dot.isZero ? removal : nil
     }
 
     private static func decodeStamps(_ count: Int, _ reader: inout ByteReader) -> [Stamp] {
@@ -87,7 +115,7 @@ extension RecordCodec {
 
     private static func decodeDeadline(_ reader: inout ByteReader) -> Int64 {
         let value = reader.varint()
-        if value == 0 { return DeadlineRegister.persist }
+        if value == 0 { return Lifetime.never }
         guard value <= UInt64(Int64.max) else {
             reader.fail()
             return 0
@@ -176,7 +204,9 @@ extension RecordCodec {
         var names = SharedKeyNames()
         while !reader.isAtEnd, let record = decode(&reader, sharing: &names) {
             guard case .key(_, let delta) = record else { return true }
-            if delta.clears, delta.base == nil, delta.increment == nil, delta.patches == nil { return true }
+            if delta.clears, delta.base == nil, delta.increment == nil, delta.patches == nil, delta.lifetime == nil {
+                return true
+            }
         }
         return false
     }

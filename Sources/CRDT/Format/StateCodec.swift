@@ -1,12 +1,12 @@
 /// The general state of one key as bytes, for a snapshot's section and for moving a key whole.
 ///
-///     state    = modified(8) parts(1) [cell] [deadline]     parts: 1 cell · 2 deadline
+///     state    = modified(8) parts(1) [cell] [lifetime]     parts: 1 cell · 2 lifetime
 ///     cell     = bases patches runs resets more(1) [amount] [epochs]     more: 1 a settled sum · 2 epochs
 ///     epochs   = the cell's(8), then each patch's(8)
 ///     bases    = count, then dot(8) rank(8) flags(1: 1 settled, 2 deadline, 4 yields) bytes [deadline(8)]
 ///     patches  = count, then stamp(8) target(8) operations
 ///     runs     = count, then start(8) last(8) amount      resets = count, then dot(8) amount
-///     deadline = count, then dot(8) deadline(8)
+///     lifetime = count, then flags(1: see `LifetimeMark`) dot(8) [deadline(8) life(8)]
 ///
 /// A state means something only together with the context it was taken under (versions and S), which the
 /// container carries. Decoding checks order and bounds, so that what it yields can be merged into.
@@ -15,15 +15,9 @@ import Base
 extension KeyState {
     public func encode(to out: inout ByteBuffer) {
         out.append(littleEndian: modified.rawValue)
-        out.append((cell.isBlank ? 0 : 1) | (deadline.isBlank ? 0 : 2) as UInt8)
+        out.append((cell.isBlank ? 0 : 1) | (lifetime.isBlank ? 0 : 2) as UInt8)
         if !cell.isBlank { cell.encode(to: &out) }
-        if !deadline.isBlank {
-            out.append(varint: deadline.entries.count)
-            for entry in deadline.entries {
-                out.append(littleEndian: entry.dot.rawValue)
-                out.append(littleEndian: entry.deadline)
-            }
-        }
+        if !lifetime.isBlank { lifetime.encode(to: &out) }
     }
 
     /// The next state, or nil when the bytes are none; the reader has then failed.
@@ -32,13 +26,13 @@ extension KeyState {
         state.modified = reader.stamp()
         let parts = reader.byte()
         guard parts < 4, let cell = parts & 1 == 0 ? Cell() : Cell.decode(&reader),
-            let deadline = parts & 2 == 0 ? DeadlineRegister() : DeadlineRegister.decode(&reader), reader.isValid
+            let lifetime = parts & 2 == 0 ? Lifetime() : Lifetime.decode(&reader), reader.isValid
         else {
             reader.fail()
             return nil
         }
         state.cell = cell
-        state.deadline = deadline
+        state.lifetime = lifetime
         return state
     }
 }
@@ -140,14 +134,32 @@ extension Cell {
     }
 }
 
-extension DeadlineRegister {
-    fileprivate static func decode(_ reader: inout ByteReader) -> DeadlineRegister? {
-        var register = DeadlineRegister()
-        for _ in 0..<reader.count() {
-            let entry = Entry(dot: reader.stamp(), deadline: reader.littleEndian(Int64.self))
-            guard reader.isValid, register.entries.last.map({ $0.dot < entry.dot }) ?? true else { return nil }
-            register.entries.append(entry)
+extension Lifetime {
+    fileprivate func encode(to out: inout ByteBuffer) {
+        out.append(varint: count)
+        for mark in marks {
+            out.append(mark.flags.rawValue)
+            out.append(littleEndian: mark.dot.rawValue)
+            guard mark.hasDeadline else { continue }
+            out.append(littleEndian: mark.deadline)
+            out.append(littleEndian: mark.life.rawValue)
         }
-        return reader.isValid ? register : nil
+    }
+
+    fileprivate static func decode(_ reader: inout ByteReader) -> Lifetime? {
+        var marks: [LifetimeMark] = []
+        for _ in 0..<reader.count() {
+            let (flags, dot) = (LifetimeMark.Flags(rawValue: reader.byte()), reader.stamp())
+            var mark = LifetimeMark(dot: dot, flags: flags)
+            if mark.hasDeadline {
+                mark = LifetimeMark(
+                    dot: dot, flags: flags, deadline: reader.littleEndian(Int64.self), life: reader.stamp())
+            }
+            guard reader.isValid, mark.flags == flags, !flags.isEmpty, flags.isSubset(of: .all), mark.deadline >= 0,
+                marks.last?.dot ?? .zero < dot
+            else { return nil }
+            marks.append(mark)
+        }
+        return reader.isValid ? Lifetime(marks: marks) : nil
     }
 }

@@ -5,10 +5,10 @@
 import Base
 
 extension KeyState {
-    public init(modified: Stamp, cell: Cell, deadline: DeadlineRegister) {
+    public init(modified: Stamp, cell: Cell, lifetime: Lifetime) {
         self.modified = modified
         self.cell = cell
-        self.deadline = deadline
+        self.lifetime = lifetime
     }
 }
 
@@ -25,18 +25,23 @@ extension Cell {
     }
 }
 
-extension DeadlineRegister {
-    public init(entries: [Entry]) { self.entries = entries }
-}
-
 extension KeyState {
     /// From the Engine's compact counter. Runs and resets in any order.
-    public init(modified: Stamp, base: CellBase?, runs: [Run], resets: [Reset], settledSum: Amount?) {
+    public init(
+        modified: Stamp, base: CellBase?, runs: [Run] = [], resets: [Reset] = [], settledSum: Amount? = nil,
+        lifetime: Lifetime = Lifetime()
+    ) {
         self.init()
+        self.lifetime = lifetime
         self.modified = modified
         if let base { cell.bases = [base] }
         cell.runs = runs.sorted { $0.last < $1.last }
         cell.resets = resets.sorted { $0.dot < $1.dot }
         cell.settledSum = settledSum
+    }
+
+    /// The marks of a collection that expires at a time.
+    public init(collectionDeadline deadline: Int64, stamp: Stamp) {
+        self.init(modified: stamp, base: nil, lifetime: Lifetime(marks: [LifetimeMark(expireAt: deadline, dot: stamp)]))
     }
 }

@@ -1,13 +1,13 @@
 /// Removes that arrived before the writes they remove.
 ///
 /// Frames of different origins arrive in any order, so a remove can name a write that is still in flight. `Deferred` holds
-/// the stamps of single EXPIREs, and `PendingClears` the contexts of clears. On a node with one slow link both hold an entry for
+/// the stamps of single lifetime marks, and `PendingClears` the contexts of clears. On a node with one slow link both hold an entry for
 /// most frames of the faster links, so no operation of the merge path may look at all entries.
 import Base
 
-/// EXPIREs that have been replaced and are not here yet.
+/// Lifetime marks that have been replaced and are not here yet.
 public struct Deferred: Sendable {
-    private var dots: [DatabaseKey: Set<Stamp>] = [:]
+    private var dots: [DatabaseKey: [Stamp: LifetimeMark.Flags]] = [:]
     private var queue = StampQueue<DatabaseKey>()
     private var names = SharedKeyNames()
 
@@ -17,13 +17,15 @@ public struct Deferred: Sendable {
 
     public var keyCount: Int { dots.count }
 
-    public mutating func insert(_ dot: Stamp, of key: DatabaseKey) {
+    public mutating func insert(_ removal: MarkRemoval, of key: DatabaseKey) {
         let key = names.share(key)
-        if dots[key, default: []].insert(dot).inserted { queue.insert(key, awaiting: dot) }
+        let before = roles(removedFrom: removal.dot, of: key)
+        dots[key, default: [:]][removal.dot] = before.union(removal.roles)
+        if before.isEmpty { queue.insert(key, awaiting: removal.dot) }
     }
 
-    public func contains(_ dot: Stamp, of key: DatabaseKey) -> Bool {
-        dots.isEmpty ? false : dots[key]?.contains(dot) == true
+    public func roles(removedFrom dot: Stamp, of key: DatabaseKey) -> LifetimeMark.Flags {
+        dots.isEmpty ? [] : dots[key]?[dot] ?? []
     }
 
     /// Forgets the dots that `versions` cover: they have come and were refused, or never will.
@@ -31,15 +33,17 @@ public struct Deferred: Sendable {
         if dots.isEmpty { return }
         while let (dot, key) = queue.pop(where: { versions.covers($0) }) {
             countVisit()
-            dots[key]?.remove(dot)
+            dots[key]?[dot] = nil
             if dots[key]?.isEmpty == true { dots[key] = nil }
         }
         if dots.isEmpty { names = SharedKeyNames() }
     }
 
     /// Everything, in key order: what a snapshot's section stores.
-    public var sorted: [(key: DatabaseKey, dots: [Stamp])] {
-        dots.sorted { $0.key < $1.key }.map { (key: $0.key, dots: $0.value.sorted()) }
+    public var sorted: [(key: DatabaseKey, removals: [MarkRemoval])] {
+        dots.sorted { $0.key < $1.key }.map { key, roles in
+            (key, roles.map { MarkRemoval(dot: $0.key, roles: $0.value) }.sorted { $0.dot < $1.dot })
+        }
     }
 }
 

@@ -48,18 +48,6 @@ public struct Delta: Equatable, Sendable {
         }
     }
 
-    public struct NewDeadline: Equatable, Sendable {
-        /// The entries this one replaces, those up to the frame's cut left out.
-        public var removed: [Stamp]
-        /// Unix milliseconds; `DeadlineRegister.persist` for none.
-        public var deadline: Int64
-
-        public init(removed: [Stamp], deadline: Int64) {
-            self.removed = removed
-            self.deadline = deadline
-        }
-    }
-
     /// Everything observed is removed.
     public var clears = false
     /// The clear is the DEL of a HyperLogLog: see `Epochs`.
@@ -73,7 +61,13 @@ public struct Delta: Equatable, Sendable {
     public var base: NewBase?
     public var patches: NewPatches?
     public var increment: Increment?
-    public var deadline: NewDeadline?
+    public var lifetime: LifetimeChange?
+    /// Marks above the frame's cut that `lifetime` replaces.
+    public var removedMarks: [MarkRemoval] = []
+    /// With `lifetime`: removes what the author had seen expire, which is everything observed before this Unix millisecond.
+    /// Zero for nothing. Other nodes may have folded the values up to the frame's cut, so a horizon at or below it removes only
+    /// marks.
+    public var horizon: Int64 = 0
 
     public init() {}
 
@@ -86,9 +80,15 @@ public struct Delta: Equatable, Sendable {
     }
 
     /// Nothing happened: no record.
-    public var isEmpty: Bool {
-        !clears && resets.isEmpty && base == nil && patches == nil && increment == nil && deadline == nil
-    }
+    public var isEmpty: Bool { !clears && !changesValue && lifetime == nil }
+
+    /// What an EXPIRE has set, or `Lifetime.never` for a PERSIST; nil for neither.
+    public var newDeadline: Int64? { lifetime.flatMap { $0.flags.contains(.expire) ? $0.deadline : nil } }
+
+    var changesValue: Bool { !resets.isEmpty || base != nil || patches != nil || increment != nil }
+
+    /// Whether the record creates the key other than by a SET, whose base is its birth.
+    var isBirth: Bool { clears && base == nil && (increment != nil || patches != nil) }
 }
 
 extension KeyState {
@@ -103,12 +103,7 @@ extension KeyState {
         foldForPatch(delta, of: key, in: frame, receiver: receiver)
         removeObserved(delta, of: key, in: frame, receiver: &receiver)
         mergeCell(delta, of: key, in: frame, receiver: receiver)
-        if let change = delta.deadline, !receiver.deferred.contains(frame.stamp, of: key),
-            receiver.admits(frame.stamp, of: key)
-        {
-            deadline.insert(DeadlineRegister.Entry(dot: frame.stamp, deadline: change.deadline))
-        }
-        if receiver.faults.contains(.dropsOrphanDeadlines), !cell.exists { deadline = DeadlineRegister() }
+        mergeLifetime(delta, of: key, in: frame, receiver: receiver)
         if receiver.faults.contains(.earlyLoserDrop), let winner = cell.winnerIndex() {
             cell.bases = [cell.bases[winner]]
         }
@@ -127,7 +122,7 @@ extension KeyState {
 
     mutating func clear(_ covers: (Stamp) -> Bool) {
         cell.clear(covers)
-        deadline.clear(covers)
+        lifetime.clear(covers)
     }
 
     /// A patch on a settled value says what the value had become. To be called before anything of that is removed.
@@ -138,7 +133,7 @@ extension KeyState {
             !receiver.faults.contains(.noFoldForPatch),
             !cell.bases.contains(where: { $0.isSettled && $0.dot >= stamp })
         else { return }
-        fold(upTo: stamp, unixMilliseconds: frame.stamp.unixMilliseconds)
+        fold(upTo: stamp, unixMilliseconds: stamp.unixMilliseconds)
     }
 
     private mutating func removeObserved(
@@ -149,12 +144,36 @@ extension KeyState {
             if receiver.faults.contains(.clearCoversOwnFrame) { context.prev = frame.stamp }
             clear { context.covers($0) }
         }
+        if delta.horizon > frame.cut.unixMilliseconds {
+            clear(frame.ending(at: delta.horizon).covers)
+        } else if delta.horizon != 0 {
+            lifetime.hide(before: delta.horizon)
+        }
         if delta.beginsEpoch, !receiver.faults.contains(.noEpoch) { cell.begin(epoch: frame.stamp) }
         receiver.rememberUnseen(delta, of: key, in: frame)
         for reset in delta.resets { cell.raise(reset) }
-        guard let change = delta.deadline else { return }
-        let cut = receiver.faults.contains(.noCutCover) ? .zero : frame.cut
-        deadline.clear { $0 <= cut || change.removed.contains($0) }
+    }
+
+    private mutating func mergeLifetime(
+        _ delta: Delta, of key: DatabaseKey, in frame: FrameContext, receiver: MergeContext
+    ) {
+        #if DEBUG
+            lifetime.faults = receiver.faults
+        #endif
+        var change = LifetimeChange()
+        if let recorded = delta.lifetime {
+            change = recorded
+            let cut = receiver.faults.contains(.noCutCover) ? .zero : frame.cut
+            lifetime.removeReplaced(by: change, stamp: frame.stamp, cut: cut)
+            for removal in delta.removedMarks { lifetime.remove(removal) }
+        }
+        if delta.isBirth { change.flags.insert(.birth) }
+        if receiver.faults.contains(.noKeptDeadline) { change.flags.remove(.kept) }
+        if !change.flags.isEmpty, receiver.admits(frame.stamp, of: key) {
+            let removed = receiver.deferred.roles(removedFrom: frame.stamp, of: key)
+            _ = lifetime.add(change, stamp: frame.stamp, cut: frame.cut, without: removed)
+        }
+        if receiver.faults.contains(.dropsOrphanDeadlines), key.part == .element, !cell.exists { lifetime = Lifetime() }
     }
 
     private mutating func mergeCell(
@@ -189,8 +208,11 @@ extension MergeContext {
             if faults.contains(.clearCoversOwnFrame) { context.prev = frame.stamp }
             pendingClears.insert(context, of: key)
         }
+        if delta.horizon != 0, !frame.isCovered(by: versions) {
+            pendingClears.insert(frame.ending(at: delta.horizon), of: key)
+        }
         if faults.contains(.noDeferred) { return }
-        for dot in delta.deadline?.removed ?? [] where !versions.covers(dot) { deferred.insert(dot, of: key) }
+        for removal in delta.removedMarks where !versions.covers(removal.dot) { deferred.insert(removal, of: key) }
     }
 }
 

@@ -24,6 +24,10 @@ public enum KeyOperation: Equatable, Sendable {
     case patches([PatchOperation])
     /// Unix milliseconds; nil for PERSIST.
     case setDeadline(Int64?)
+    /// Of an element: removes what its collection's horizon hides.
+    case removeExpired
+    /// Of the marks of a collection that the frame has written. The deadline is that of an EXPIRE or `Lifetime.never`.
+    case markCollection(isBirth: Bool, deadline: Int64?)
 
     static func patch(_ operation: PatchOperation) -> KeyOperation { .patches([operation]) }
 }
@@ -42,6 +46,8 @@ extension Delta {
         public var dependencies: Versions?
         /// A clear of a HyperLogLog begins no epoch.
         public var keepsEpoch = false
+        /// Of the collection that the cell is an element of.
+        public var horizon: Int64 = 0
 
         public init(
             stamp: Stamp, nowMilliseconds: Int64, announcedCut: Stamp, foldedUpTo: Stamp = .zero,
@@ -71,11 +77,19 @@ extension KeyState {
     public func applying(_ delta: Delta, author: Delta.Author) -> KeyState {
         var state = self
         if delta.clears { state.clear { _ in true } }
+        if delta.horizon > author.announcedCut.unixMilliseconds { state = state.hiding(before: delta.horizon) }
         var rest = delta
         rest.clears = false
+        if delta.isBirth {
+            rest.lifetime = delta.lifetime ?? LifetimeChange()
+            rest.lifetime?.flags.insert(.birth)
+        }
         let frame = FrameContext(
             stamp: author.stamp, dependencies: Versions(), prev: .zero, cut: author.announcedCut)
         var receiver = MergeContext()
+        #if DEBUG
+            receiver.faults = lifetime.faults.subtracting(.dropsOrphanDeadlines)
+        #endif
         state.merge(rest, of: DatabaseKey(database: 0, key: []), in: frame, receiver: &receiver)
         return state
     }
@@ -97,6 +111,12 @@ private struct Composer {
     /// The key as the frame has it now.
     var current: KeyState { delta.isEmpty ? before : before.applying(delta, author: author) }
 
+    /// The same as a reader sees it.
+    var living: KeyState { current.expiring(at: now, horizon: author.horizon).living }
+
+    /// The state before the frame, without what the frame removes.
+    var inherited: KeyState { delta.clears ? KeyState() : before.hiding(before: delta.horizon) }
+
     mutating func apply(_ operation: KeyOperation) -> Bool {
         switch operation {
         case .set(let value, let expiry): set(value, expiry)
@@ -106,6 +126,8 @@ private struct Composer {
         case .incrementFloat(let amount): return increment(float: amount)
         case .patches(let operations): patch(operations)
         case .setDeadline(let deadline): setDeadline(deadline)
+        case .removeExpired: removeExpired()
+        case .markCollection(let isBirth, let deadline): markCollection(isBirth: isBirth, deadline: deadline)
         }
         return true
     }
@@ -118,10 +140,14 @@ private struct Composer {
         delta = Delta()
         delta.clears = true
         delta.beginsEpoch = beginsEpoch
+        nameObserved(before.cell.observedIncrements)
+    }
+
+    mutating func nameObserved(_ resets: [Reset]) {
         if let dependencies = author.dependencies {
             delta.seenAhead = before.latestParts { $0 > author.announcedCut && !dependencies.covers($0) }
         }
-        delta.resets = before.cell.observedIncrements
+        delta.resets = resets
     }
 
     mutating func clear() {
@@ -130,18 +156,29 @@ private struct Composer {
         delta.beginsEpoch = !author.keepsEpoch && before.living(at: now).cell.holdsHyperLogLog
     }
 
-    /// Before a write that keeps what is there: a write that creates the key clears, and what partly outlived its
-    /// deadline is written anew without it.
+    /// Before a write that keeps what is there: a write that creates the key clears, and any other removes what has expired.
     mutating func prepare() {
         let state = current
-        let living = state.living(at: now)
+        let (living, horizon) = state.expiring(at: now, horizon: author.horizon)
         if !living.cell.exists {
             // Even where nothing is left here: an EXPIRE that outlived a DEL goes when the key settles, and a node that
             // has not settled yet must not give that deadline to the new key.
-            startOver()
-        } else if living != state || isOvertaken(living) {
-            rewrite(living)
+            return startOver()
         }
+        // Below the cut, other nodes may have folded hidden values together with visible ones.
+        if isOvertaken(living) || living.cell != state.cell && horizon <= author.announcedCut.unixMilliseconds {
+            return rewrite(living)
+        }
+        if living != state { removeObserved(before: horizon) }
+    }
+
+    mutating func removeObserved(before horizon: Int64) {
+        if before.lifetime.faults.contains(.keepsHiddenParts) { return }
+        var hidden = before.cell
+        hidden.runs.removeAll { $0.last.unixMilliseconds >= horizon }
+        nameObserved(hidden.observedIncrements)
+        delta.horizon = horizon
+        delta.lifetime = delta.lifetime ?? LifetimeChange()
     }
 
     /// Whether the frame's stamp has passed the deadline of a key that is alive. By its stamp the write would outlive the
@@ -164,7 +201,7 @@ private struct Composer {
         let deadline: Int64? =
             switch expiry {
             case .none: nil
-            case .keep: current.deadline(at: now)
+            case .keep: living.effectiveDeadline
             case .at(let milliseconds): milliseconds
             }
         startOver()
@@ -172,30 +209,33 @@ private struct Composer {
     }
 
     mutating func increment(_ amount: Amount) -> Bool {
+        // An increment stays apart from a base that `prepare` writes, so that it counts if another node's base wins.
+        let isSet = delta.base != nil
         prepare()
         let cell = current.cell
         let value = cell.visible ?? [48]
         guard let number = value.withView({ Amount(rounding: $0) }) else { return false }
-        if delta.base != nil || delta.patches != nil || cell.isSaturated {
+        if isSet || delta.patches != nil || cell.isSaturated {
             rebase((number + amount).text)
             return true
         }
         if let increment = delta.increment {
             delta.increment = Delta.Increment(
                 start: increment.start, sum: increment.sum + amount, amount: increment.amount + amount)
-        } else if let run = before.cell.lastRun(of: author.stamp.replica), run.last > author.foldedUpTo,
-            !delta.clears, before.cell.patches.last?.stamp ?? .zero < run.start
+        } else if let run = inherited.cell.lastRun(of: author.stamp.replica), run.last > author.foldedUpTo,
+            before.cell.patches.last?.stamp ?? .zero < run.start
         {
             delta.increment = Delta.Increment(start: run.start, sum: run.sum + amount, amount: amount)
         } else {
             delta.increment = Delta.Increment(start: nil, sum: amount, amount: amount)
         }
+        markLifetime(setting: nil)
         return true
     }
 
     /// The visible values before and after are Redis' own; what is shipped is their exact difference.
     mutating func increment(float amount: LongDouble) -> Bool {
-        let value = current.living(at: now).cell.visible ?? [48]
+        let value = living.cell.visible ?? [48]
         guard let number = value.withView({ LongDouble(text: $0) }), let text = (number + amount).humanText
         else { return false }
         guard let old = value.withView({ Amount(rounding: $0) }), let new = text.withView({ Amount(decimal: $0) })
@@ -220,25 +260,51 @@ private struct Composer {
         } else if delta.patches != nil {
             delta.patches?.operations += operations
         } else {
-            let target = delta.clears ? .empty : before.cell.patchTarget
+            let target = inherited.cell.patchTarget
             delta.patches = Delta.NewPatches(target: target, operations: operations)
             if operations.areRaises { delta.patches?.epoch = cell.epoch }
+            markLifetime(setting: nil)
         }
     }
 
     // MARK: expiry
 
     mutating func setDeadline(_ deadline: Int64?) {
-        let state = current.living(at: now)
-        guard state.cell.exists else { return }
-        if state != current || isOvertaken(state) { rewrite(state) }
+        guard living.cell.exists else { return }
+        prepare()
         if delta.base != nil {
             delta.base?.deadline = deadline
-            return
+        } else {
+            markLifetime(setting: deadline ?? Lifetime.never)
         }
-        let observed = delta.clears ? [] : before.deadline.entries.map(\.dot)
-        delta.deadline = Delta.NewDeadline(
-            removed: observed.filter { $0 > author.announcedCut }, deadline: deadline ?? DeadlineRegister.persist)
+    }
+
+    mutating func removeExpired() {
+        guard living.cell.exists else { return clear() }
+        prepare()
+        if !delta.isEmpty { markLifetime(setting: nil) }
+    }
+
+    mutating func markCollection(isBirth: Bool, deadline: Int64?) {
+        if isBirth, !before.isBlank { startOver() }
+        let horizon = isBirth ? 0 : before.lifetime.horizon(at: now)
+        if horizon != 0 { removeObserved(before: horizon) }
+        markLifetime(setting: deadline)
+        guard isBirth else { return }
+        delta.lifetime = delta.lifetime ?? LifetimeChange()
+        delta.lifetime?.flags.insert(.birth)
+    }
+
+    /// Records an EXPIRE, or the deadline that a write leaves in force. A base carries its own.
+    mutating func markLifetime(setting deadline: Int64?) {
+        if delta.base != nil || deadline == nil && delta.lifetime?.flags.contains(.expire) == true { return }
+        let seen = inherited
+        var removed: [MarkRemoval] = []
+        let change = seen.lifetime.change(
+            setting: deadline, of: seen.winningSet, by: author.stamp.replica, cut: author.announcedCut
+        ) { removed.append($0) }
+        delta.lifetime = change ?? (delta.horizon == 0 ? nil : LifetimeChange())
+        delta.removedMarks = removed
     }
 }
 

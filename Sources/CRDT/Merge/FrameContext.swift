@@ -36,6 +36,16 @@ public struct FrameContext: Sendable {
         return context
     }
 
+    /// The context of a clear that covers only what was stamped before a horizon.
+    func ending(at horizon: Int64) -> FrameContext {
+        let milliseconds = UInt64(clamping: min(horizon, stamp.unixMilliseconds + 1) - Stamp.epochMilliseconds)
+        let tick = max(milliseconds << Stamp.counterBits, 1) - 1
+        func bounded(_ stamp: Stamp) -> Stamp { stamp.tick <= tick ? stamp : Stamp(tick: tick, replica: stamp.replica) }
+        return FrameContext(
+            stamp: stamp, dependencies: Versions(dependencies.stamps.map(bounded)), prev: bounded(prev),
+            cut: cut.tick <= tick ? cut : bounded(cut).asCut)
+    }
+
     /// Whether a replica at `versions` has applied everything the origin had.
     public func isCovered(by versions: Versions) -> Bool { firstDependency(missingFrom: versions) == nil }
 
@@ -63,6 +73,20 @@ public struct Faults: OptionSet, Sendable {
     public static let dropsSnapshotDependencies = Faults(rawValue: 1 << 49)
     /// The next generation takes the last write of the former one for its own.
     public static let inheritsFormerWrites = Faults(rawValue: 1 << 50)
+
+    // Bits 56 and up, 18 and 47 switch off the rules of `LifetimeRules`.
+    public static let noKeptDeadline = Faults(rawValue: 1 << 56)
+    public static let keptDeadlinesCompete = Faults(rawValue: 1 << 57)
+    public static let expireRemovesKept = Faults(rawValue: 1 << 58)
+    public static let ignoresBirths = Faults(rawValue: 1 << 59)
+    public static let needsEveryBirth = Faults(rawValue: 1 << 60)
+    public static let revivesEndedLives = Faults(rawValue: 1 << 61)
+    public static let noSpannedLives = Faults(rawValue: 1 << 62)
+    public static let keepsHiddenParts = Faults(rawValue: 1 << 63)
+    public static let keepsOrphanMarks = Faults(rawValue: 1 << 18)
+    public static let settlesBirthsEarly = Faults(rawValue: 1 << 47)
+    /// Only the general form of a state can leave these out.
+    public static let lifetimeRules = Faults(rawValue: 0xFF << 56 | 1 << 47 | 1 << 18)
 
     public static let noDeferred = Faults(rawValue: 1)
     public static let earlyLoserDrop = Faults(rawValue: 2)

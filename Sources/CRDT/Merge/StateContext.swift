@@ -51,9 +51,4 @@ public struct StateContext: Sendable {
 
     /// Whether a dot that is not here is to stay away: it was removed, or will be on arrival.
     func refuses(_ dot: Stamp, of key: DatabaseKey) -> Bool { covers(dot) || pendingClears.covers(dot, of: key) }
-
-    /// The same for an EXPIRE, which the next one removes by name.
-    func refusesDeadline(_ dot: Stamp, of key: DatabaseKey) -> Bool {
-        refuses(dot, of: key) || deferred.contains(dot, of: key)
-    }
 }

@@ -44,7 +44,7 @@ public struct StateJoin: Sendable {
         joined.modified = max(mine.modified, theirs.modified)
         joined.cell = sides.joinedCell()
         joined.cell.epoch = epoch
-        joined.deadline = sides.joinedDeadline()
+        joined.lifetime = sides.joinedLifetime()
         mine = joined
     }
 }
@@ -93,8 +93,8 @@ private struct Sides {
             !patch.target.isZero && low.cell.baseIndex(target: patch.target) == settled
                 && high.cell.baseIndex(target: patch.target) == nil && !highContext.refuses(patch.stamp, of: key)
         }
-        guard let orphan else { return }
-        high.fold(upTo: low.cell.bases[settled].dot, unixMilliseconds: orphan.stamp.unixMilliseconds)
+        let stamp = low.cell.bases[settled].dot
+        if orphan != nil { high.fold(upTo: stamp, unixMilliseconds: stamp.unixMilliseconds) }
     }
 
     private func isPast(_ stamp: Stamp) -> Bool { stamp <= past && highContext.knows(stamp.replica) }
@@ -161,27 +161,34 @@ private struct Sides {
         }
     }
 
-    // MARK: deadlines
+    // MARK: the lifetime
 
-    func joinedDeadline() -> DeadlineRegister {
-        var deadline = DeadlineRegister()
-        let highs = high.deadline.entries
-        let lows = low.deadline.entries
-        let lowHasPast = lows.contains { isPast($0.dot) }
-        // Settling makes the entries part of the value; there they are until an EXPIRE the other does not know.
-        let lowFolded =
-            lows.contains { !highContext.covers($0.dot) }
-            ? .zero : low.cell.bases.first(where: \.isSettled)?.dot ?? .zero
-        for entry in highs where isPast(entry.dot) && (lowHasPast || entry.dot <= lowFolded) {
-            deadline.insert(entry)
+    /// The marks join as an observed-remove set, role by role.
+    func joinedLifetime() -> Lifetime {
+        var joined = high.lifetime
+        joined.clear { _ in true }
+        // The result has the past as `high` has it, so it needs the marks that `low` has folded into its value.
+        let lowFolded = low.cell.bases.first { $0.isSettled && isPast($0.dot) }?.dot ?? .zero
+        let isReplacedInLow = low.lifetime.contains { !$0.flags.isDisjoint(with: [.expire, .replacesSettled]) }
+        func add(_ mark: LifetimeMark, without removed: LifetimeMark.Flags) {
+            if let rest = mark.without(removed) { _ = joined.insert(rest) }
         }
-        for entry in joined(
-            highs.filter { isRecent($0.dot) }, lows.filter { isRecent($0.dot) }, isSame: { $0.dot == $1.dot },
-            refused: { $1.refusesDeadline($0.dot, of: key) })
-        {
-            deadline.insert(entry)
+        func removed(_ mark: LifetimeMark, by other: StateContext) -> LifetimeMark.Flags {
+            other.refuses(mark.dot, of: key) ? .roles : other.deferred.roles(removedFrom: mark.dot, of: key)
         }
-        return deadline
+        for mark in high.lifetime.marks {
+            if let other = low.lifetime.marks.first(where: { $0.dot == mark.dot }) {
+                add(mark, without: LifetimeMark.Flags.roles.subtracting(other.flags))
+            } else if mark.dot <= lowFolded {
+                add(mark, without: isReplacedInLow ? .deadlines : [])
+            } else {
+                add(mark, without: removed(mark, by: lowContext))
+            }
+        }
+        for mark in low.lifetime.marks where !high.lifetime.contains(where: { $0.dot == mark.dot }) {
+            add(mark, without: removed(mark, by: highContext))
+        }
+        return joined
     }
 }
 
@@ -249,7 +256,7 @@ extension KeyState {
     /// Whether a part goes by a stamp like this.
     public func hasPart(_ matches: (Stamp) -> Bool) -> Bool {
         cell.bases.contains { matches($0.name) } || cell.patches.contains { matches($0.stamp) }
-            || cell.runs.contains { matches($0.last) } || deadline.entries.contains { matches($0.dot) }
+            || cell.runs.contains { matches($0.last) } || lifetime.contains { matches($0.dot) }
             || !cell.epoch.isZero && matches(cell.epoch)
     }
 }

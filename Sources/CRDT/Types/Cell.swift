@@ -163,12 +163,9 @@ public struct Cell: Equatable, Sendable {
 
     // MARK: expiry and settling
 
-    /// Drops what is stamped before `milliseconds`, and what was written with a deadline of its own that is past at
-    /// `deadline`.
-    mutating func hide(before milliseconds: Int64, at deadline: Int64) {
-        bases.removeAll {
-            ($0.dot.isZero ? $0.rank : $0.dot).unixMilliseconds < milliseconds || $0.deadline ?? .max <= deadline
-        }
+    /// Drops what is stamped before a horizon. No horizon comes to lie among increments that have been folded.
+    mutating func hide(before milliseconds: Int64) {
+        bases.removeAll { ($0.dot.isZero ? $0.rank : $0.dot).unixMilliseconds < milliseconds }
         patches.removeAll { $0.stamp.unixMilliseconds < milliseconds }
         runs.removeAll { $0.last.unixMilliseconds < milliseconds }
         settledSum = nil

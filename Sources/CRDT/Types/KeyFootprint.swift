@@ -3,7 +3,7 @@
 
 extension KeyState {
     public var footprintBytes: Int {
-        MemoryLayout<KeyState>.size + cell.footprintBytes + deadline.entries.storageBytes
+        MemoryLayout<KeyState>.size + cell.footprintBytes + lifetime.marks.storageBytes
     }
 }
 

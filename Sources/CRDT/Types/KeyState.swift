@@ -33,7 +33,7 @@ public struct KeyState: Equatable, Sendable {
     /// key.
     public internal(set) var modified: Stamp
     public internal(set) var cell = Cell()
-    public internal(set) var deadline = DeadlineRegister()
+    public internal(set) var lifetime = Lifetime()
 
     /// A key never heard of.
     public init() { modified = .zero }
@@ -52,7 +52,7 @@ public struct KeyState: Equatable, Sendable {
     /// The plain form, when it says everything: one base whose dot is also the key's last stamp.
     public var compact: (value: [UInt8], dot: Stamp, deadline: Int64?)? {
         guard cell.bases.count == 1, cell.patches.isEmpty, !cell.hasIncrements, cell.resets.isEmpty,
-            cell.epoch.isZero, deadline.isBlank
+            cell.epoch.isZero, lifetime.isBlank
         else { return nil }
         let base = cell.bases[0]
         guard base.dot == modified, base.rank == base.dot, !base.yields else { return nil }
@@ -63,24 +63,38 @@ public struct KeyState: Equatable, Sendable {
     public mutating func raiseModified(to stamp: Stamp) { modified = max(modified, stamp) }
 
     /// Nothing is left to remember: the key can go.
-    public var isBlank: Bool { cell.isBlank && deadline.isBlank }
+    public var isBlank: Bool { cell.isBlank && lifetime.isBlank }
 
     // MARK: reading
 
-    /// When the key expires, in Unix milliseconds; nil for never, or when there is no key.
-    public var effectiveDeadline: Int64? { cell.exists ? deadline.effective(base: visibleBase) : nil }
+    /// The first time at which readers no longer see all of the key, in Unix milliseconds; nil for never, or when there is
+    /// no key.
+    public var effectiveDeadline: Int64? { cell.exists ? lifetime.firstEnd(of: winningSet) : nil }
 
-    private var visibleBase: CellBase? { cell.winnerIndex().map { cell.bases[$0] } }
+    var winningSet: WinningSet? {
+        cell.winnerIndex().flatMap { WinningSet(dot: cell.bases[$0].dot, deadline: cell.bases[$0].deadline) }
+    }
 
-    /// The state as it is seen at a time: without what has expired by then. What was written at or after the deadline,
-    /// by a node that had not seen it, survives it.
-    public func living(at unixMilliseconds: Int64) -> KeyState {
-        var state = self
-        while let expiry = state.effectiveDeadline, expiry <= unixMilliseconds {
-            state.cell.hide(before: state.deadline.reach(of: expiry, base: state.visibleBase), at: expiry)
-            // Whatever survives was not given this deadline.
-            state.deadline = DeadlineRegister()
+    /// The state without what has expired at a time. A write stamped at or after the deadline survives it, if its author
+    /// had not seen the deadline.
+    public func living(at unixMilliseconds: Int64) -> KeyState { expiring(at: unixMilliseconds).living }
+
+    /// The same with the horizon, which is zero while nothing has expired. An element starts from its collection's `horizon`.
+    public func expiring(at unixMilliseconds: Int64, horizon: Int64 = 0) -> (living: KeyState, horizon: Int64) {
+        var (state, horizon) = (hiding(before: horizon), horizon)
+        while let next = state.lifetime.nextHorizon(of: state.winningSet, at: unixMilliseconds) {
+            state = state.hiding(before: next)
+            horizon = max(horizon, next)
         }
+        return (state, horizon)
+    }
+
+    /// The state without what was stamped before a horizon.
+    public func hiding(before horizon: Int64) -> KeyState {
+        if horizon == 0 { return self }
+        var state = self
+        state.cell.hide(before: horizon)
+        state.lifetime.hide(before: horizon)
         return state
     }
 
@@ -90,6 +104,12 @@ public struct KeyState: Equatable, Sendable {
 
     /// The deadline a TTL command reports at a time.
     public func deadline(at unixMilliseconds: Int64) -> Int64? { living(at: unixMilliseconds).effectiveDeadline }
+
+    /// What digests and tools compare of the cell at this place. For the marks of a collection it is the first end, as text.
+    public func visible(_ place: CellPlace, at unixMilliseconds: Int64) -> [UInt8]? {
+        guard place.part == .deadline else { return visible(at: unixMilliseconds) }
+        return lifetime.firstEnd(of: nil).map { Array(String($0).utf8) }
+    }
 
     // MARK: settling
 
@@ -104,7 +124,7 @@ public struct KeyState: Equatable, Sendable {
         let seen = living(at: time)
         // Content that outlived a deadline stands beside what the deadline hides. The next write tells all nodes which
         // is which; until then no node may forget either.
-        if seen.cell.exists, seen != self { return }
+        if seen.cell.exists, seen.cell != cell { return }
         if modified <= cut {
             if seen.cell.exists, cell.isSaturated {
                 cell.settlePartly(cut)
@@ -113,18 +133,28 @@ public struct KeyState: Equatable, Sendable {
             }
             cell.resets = []
         } else if seen == self {
+            if lifetime.faults.contains(.settlesBirthsEarly) {
+                for mark in lifetime.marks where mark.dot <= cut {
+                    lifetime.remove(MarkRemoval(dot: mark.dot, roles: .birth))
+                }
+            }
             cell.settlePartly(cut)
         }
+    }
+
+    /// The same for the cell that holds the marks of a collection.
+    public mutating func settleMarks(_ cut: Stamp, expiredBy unixMilliseconds: Int64? = nil) {
+        if modified <= cut { lifetime.keepDecidingMark(at: unixMilliseconds ?? cut.unixMilliseconds) }
     }
 
     /// Turns everything up to `stamp` into one settled base: the visible value.
     mutating func fold(upTo stamp: Stamp, unixMilliseconds: Int64) {
         var old = self
         old.cell = cell.restricted(to: stamp)
-        old.deadline.entries.removeAll { $0.dot > stamp }
+        old.lifetime.clear { $0 > stamp }
         old = old.living(at: unixMilliseconds)
         cell.removeAll(upTo: stamp)
-        deadline.clear { $0 <= stamp }
+        lifetime.clear { $0 <= stamp }
         guard let value = old.cell.visible else { return }
         var base = CellBase(dot: stamp, value: value, deadline: old.effectiveDeadline, isSettled: true)
         base.rank = max(stamp, old.cell.written)

@@ -220,6 +220,7 @@ extension KeyHandle.Description {
         case .integer: "integer"
         case .shared: "shared"
         case .counter: "counter"
+        case .marked: "marked"
         case .general: "history"
         case .collection: "table"
         }

@@ -55,21 +55,26 @@ extension ReplicationPage {
         ),
         (
             "EXPIRE and EXPIRE",
-            "The longest time to live wins, and PERSIST over all. A time to live given by SET belongs to its value "
-                + "and goes with it; a concurrent EXPIRE can make it longer. Keys expire by themselves at the same "
-                + "moment on every node."
+            "The longest TTL wins, and PERSIST wins over all. The TTL of a SET belongs to its value, and is lost if "
+                + "another SET wins. Each node expires a key by its own clock, without a message."
         ),
         (
-            "EXPIRE and a key made anew",
-            "An EXPIRE is a write, so a DEL that had not seen it leaves it. The EXPIRE then applies to a collection or "
-                + "a counter that the other node has made anew, also by RENAME or a STORE. A new key that has to "
-                + "outlast it needs a longer time to live of its own."
+            "DEL and a write under a TTL",
+            "The write survives the DEL and keeps the TTL that its node saw. A rate limiter or a session therefore "
+                + "still expires. A write that saw no TTL gets none if a concurrent DEL removes the EXPIRE."
         ),
         (
-            "Expiry and a key made anew",
-            "The first write to an expired key removes what its node had seen, the time to live included. Elements and "
-                + "increments that it had not seen become part of the new key, although they had expired on their own "
-                + "node. Where that must not happen, as with sessions, use a new name for each."
+            "EXPIRE and a new key",
+            "An EXPIRE applies to the key that its node saw. It does not apply to a key that another node has created "
+                + "meanwhile by SET, RENAME, a STORE command, or a write after DEL. If two nodes create a key "
+                + "concurrently and one sets a TTL, the merged key has that TTL. If the new key is deleted as well, an "
+                + "older EXPIRE of a third node can apply to the writes that survive that deletion."
+        ),
+        (
+            "Expiry and a new key",
+            "Elements and increments that had expired before another node created the key again stay expired. Writes "
+                + "that had not expired by then become part of the new key, and take its TTL or lack of one. A write "
+                + "made after a deadline, by a node that had not received that EXPIRE, survives it."
         ),
         (
             "MULTI",

@@ -55,8 +55,8 @@ extension Executor {
         }
     }
 
-    /// Takes back deadlines that came after this node's clients had gone on writing, and groups that a peer has removed.
-    /// Removes the types that an expired value hides. The partition is held.
+    /// Removes the expired parts of collections, the groups that a peer has removed, and the types that an expired value
+    /// hides. The partition is held.
     @inline(__always)
     mutating func writeAmendments(_ partition: Int) {
         guard partitions[partition].pointee.hasAmendments, node.shutGate == nil else { return }

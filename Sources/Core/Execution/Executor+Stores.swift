@@ -129,8 +129,8 @@ private final class PrivatePartition {
 
     private func commit() {
         if !partition.pointee.draftStamp.isZero {
-            partition.pointee.commitDraft(&context.pointee)
-            partition.pointee.closeDraft(at: context.pointee.nowMilliseconds)
+            partition.pointee.finishRecords(&context.pointee)
+            partition.pointee.closeDraft()
         }
         context.pointee.endDraft()
         context.pointee.records = ByteBuffer()

@@ -25,7 +25,7 @@ struct FrameWriter: ~Copyable {
         isGrouped: Bool
     ) {
         if partition.pointee.draftStamp.isZero { return partition.pointee.closeEmptyDraft() }
-        if context.pointee.drafts { partition.pointee.commitDraft(&context.pointee) }
+        partition.pointee.finishRecords(&context.pointee)
         write(partition, context, isGrouped)
     }
 
@@ -53,7 +53,7 @@ struct FrameWriter: ~Copyable {
             window.append(header.view, context.pointee.records.view)
         }
         context.pointee.records.removeAll()
-        partition.pointee.closeDraft(at: context.pointee.nowMilliseconds)
+        partition.pointee.closeDraft()
     }
 
     /// Hands the buffer of records over to the window, without a copy.

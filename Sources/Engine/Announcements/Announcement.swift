@@ -109,7 +109,7 @@ extension KeyHandle {
     @inline(never)
     private func announceWhetherThere() {
         let isThere = slot.map { !$0.entry.isExpired(at: context.pointee.nowMilliseconds) } ?? false
-        if isThere { return announce() }
+        if isThere || place.part == .deadline && slot != nil { return announce() }
         partition.pointee.announce(database, place.key, removing: place.type, &context.pointee)
     }
 }

@@ -93,12 +93,12 @@ extension Delta {
     /// The keyspace events of the command that has written this, as far as a record tells.
     public func events(at cell: DatabaseKey) -> [(kind: KeyEvents, name: StaticString)] {
         if cell.part == .whole { return [] }
-        if cell.part == .deadline { return base.map { [(.generic, $0.value == [48] ? "persist" : "expire")] } ?? [] }
-        var events = eventOfValue(at: cell).map { [(kind: cell.type.events, name: $0)] } ?? []
-        if let deadline = deadline?.deadline ?? base?.deadline {
-            let persists = deadline == DeadlineRegister.persist
+        let isElement = cell.part == .element
+        var events = isElement ? eventOfValue(at: cell).map { [(kind: cell.type.events, name: $0)] } ?? [] : []
+        if let deadline = newDeadline ?? base?.deadline {
+            let persists = deadline == Lifetime.never
             events.append(
-                cell.type == .hash
+                cell.type == .hash && isElement
                     ? (.hash, persists ? "hpersist" : "hexpire") : (.generic, persists ? "persist" : "expire"))
         }
         return events

@@ -70,7 +70,7 @@ extension Partition {
                 return nil
             }
         }
-        if let deadline = collection.deadlineCell { affected.append(DatabaseKey(collection.place(of: deadline))) }
+        if let marks = collection.marksCell { affected.append(DatabaseKey(collection.place(of: marks))) }
         return (affected, index.pointee.plain.earliest)
     }
 

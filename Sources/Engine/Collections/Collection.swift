@@ -4,8 +4,7 @@
 /// merges, settles and is taken back by the same. What groups them has no history. An entry of kind `collection` stands in the
 /// database's table under the key's name and owns the collection; it comes with the first element and goes with the last.
 ///
-/// The deadline is one more cell: its value is the time as text, and "0" after a PERSIST. Of concurrent values
-/// the longest counts.
+/// For its deadline see `CollectionLifetime`.
 import Base
 import CIntrinsics
 import CRDT
@@ -19,10 +18,16 @@ struct Collection: ~Copyable {
     var owner: Entry
     /// No cell here has been written later.
     var latest = Stamp.zero
-    /// When this node last wrote here, by its clock.
-    var writtenMilliseconds = Int64.min
-    /// There may be a cell for the deadline.
-    var mayHaveDeadline = false
+    /// What the frame under way has set by EXPIRE, or `Lifetime.never` by PERSIST; zero for neither.
+    var draftedDeadline: Int64 = 0
+    /// The elements that this horizon hides are flagged as gone; zero for none.
+    var flaggedHorizon: Int64 = 0
+    /// This node has written here.
+    var isWrittenHere = false
+    /// The frame under way has put the first element in without a clear.
+    var isRefilled = false
+    /// There may be a cell with lifetime marks.
+    var mayHaveMarks = false
     /// A cell here has been a counter or has had the general form.
     var mayHaveHistories = false
     /// There is something else under the key's name: two regions have written different types at the same time.
@@ -64,13 +69,6 @@ extension Entry {
 }
 
 extension Entry {
-    /// What the cell of a collection's deadline says; nil for never.
-    var collectionDeadline: Int64? {
-        let text = unsettledState.map { $0.withLongestDeadline.cell.visible ?? [] } ?? text
-        guard let milliseconds = text.withView({ $0.canonicalInteger }), milliseconds > 0 else { return nil }
-        return milliseconds
-    }
-
     /// Whether a string is there, its deadline and other values of the key left aside.
     var holdsValue: Bool {
         if let state = unsettledState { return state.cell.exists }
@@ -85,24 +83,7 @@ extension UnsafeMutablePointer<Collection> {
     /// Elements that readers see.
     var count: Int {
         let entries = pointee.table.count - pointee.table.goneCount
-        return pointee.mayHaveDeadline && entries > 0 && hasDeadlineCell ? entries - 1 : entries
-    }
-
-    private var hasDeadlineCell: Bool { deadlineCell.map { !$0.entry.isGone } ?? false }
-
-    var deadlineCell: SlotPosition? { pointee.table.find(.empty, pointee.table.deadlineHash) }
-
-    /// When the collection ends, Unix milliseconds; nil for never.
-    var deadline: Int64? {
-        guard pointee.mayHaveDeadline, let entry = deadlineCell?.entry, !entry.isGone else { return nil }
-        return entry.collectionDeadline
-    }
-
-    /// Whether readers see nothing here any more at a time.
-    func isExpired(at unixMilliseconds: Int64) -> Bool {
-        guard pointee.owner.hasDeadline, pointee.owner.deadlineMilliseconds <= unixMilliseconds else { return false }
-        // The draft may have begun it anew.
-        return deadline.map { $0 <= unixMilliseconds } ?? false
+        return entries > 0 && marksCell?.entry.isGone == false ? entries - 1 : entries
     }
 
     /// Where a cell of this table stands.

@@ -100,13 +100,14 @@ extension Partition {
 
 extension Entry {
     fileprivate func isPlain(coveredBy clear: FrameContext) -> Bool {
-        !isUnsettled && stamp < clear.stamp && clear.covers(stamp)
+        guard stamp < clear.stamp else { return false }
+        return kind == .marked ? MarkedValue(self).isRemoved(by: clear.covers) : !isUnsettled && clear.covers(stamp)
     }
 
     /// The entry only remembers increments that were removed: another remove changes nothing of it.
     var isRemoveAlone: Bool {
-        if kind == .counter { return !counterExists && !hasDeadline }
-        return unsettledState.map { !$0.cell.exists && $0.deadline.isBlank } ?? false
+        if kind == .counter { return !counterExists && CompactCounter(self).marks.isBlank }
+        return kind == .general && unsettledState.map { !$0.cell.exists && $0.lifetime.isBlank } == true
     }
 }
 
@@ -121,6 +122,7 @@ extension UnsafeMutablePointer<Collection> {
     /// comes, without a clear of the whole, which would look at all of them.
     var emptiesCellByCell: Bool {
         pointee.mayHaveHistories && pointee.table.goneCount > 0 && pointee.table.volatileCount == 0
-            && !pointee.mayHaveDeadline && !pointee.isContested && pointee.writtenMilliseconds != .min
+            && !pointee.owner.hasDeadline && pointee.draftedDeadline == 0 && !pointee.isContested
+            && pointee.isWrittenHere
     }
 }

@@ -162,8 +162,9 @@ extension Entry {
         case .integer: Double(integer)
         case .counter: Double(counterShown)
         case .bytes: Double(text: inlineBytes) ?? 0
+        case .marked: Double(text: markedText) ?? 0
         case .shared: Double(text: block.view) ?? 0
-        case .general: general.takeUnretainedValue().state.cell.visible?.withView { Double(text: $0) } ?? 0
+        case .general: general.takeUnretainedValue().unhidden.cell.visible?.withView { Double(text: $0) } ?? 0
         case .collection: 0
         }
     }

@@ -42,7 +42,8 @@ extension Partition {
         // After a clock was set back there are fields again that had expired.
         order.pointee.tree.visit(min(hidden, expired)..<max(hidden, expired)) { item in
             if !item.entry.isDrafted {
-                collection.table.pointee.setGone(item.entry, item.entry.isExpired(at: unixMilliseconds))
+                collection.table.pointee.setGone(
+                    item.entry, item.entry.isExpired(at: unixMilliseconds) || collection.hides(item.entry))
             }
             return true
         }
@@ -55,7 +56,9 @@ extension Partition {
         let now = order.pointee.hiddenUpToMilliseconds
         _ = collection.table.pointee.find(hash) { entry in
             if entry.isOrdered || entry.isDeletedByDraft || self.hash(of: entry.key) != hash { return false }
-            if !entry.isDrafted { collection.table.pointee.setGone(entry, entry.isExpired(at: now)) }
+            if !entry.isDrafted {
+                collection.table.pointee.setGone(entry, entry.isExpired(at: now) || collection.hides(entry))
+            }
             guard entry.hasDeadline else { return false }
             entry.isOrdered = true
             order.pointee.tree.insert(collection.item(entry))

@@ -15,6 +15,10 @@ extension KeyHandle {
             partition.pointee.hideExpiredFields(database, name, hash, at: context.pointee.nowMilliseconds)
         }
         if let shown = partition.pointee.shownCollection(database, name, hash, at: context.pointee.nowMilliseconds) {
+            let owner = shown.entry
+            if owner.hasDeadline, owner.deadlineMilliseconds <= context.pointee.nowMilliseconds {
+                return flagExpiredElements(of: owner.collection) ? shown : nil
+            }
             return shown
         }
         // One that has expired is no longer counted from here on; the sweep frees it.
@@ -23,8 +27,29 @@ extension KeyHandle {
         {
             if !any.isGone { partition.pointee.announceExpiry(database, name, &context.pointee) }
             table.pointee.setGone(any, true)
+            // So that the next reader need not search for a survivor again.
+            _ = flagExpiredElements(of: any.collection)
         }
         return nil
+    }
+
+    /// Returns whether an element is left.
+    private func flagExpiredElements(of collection: UnsafeMutablePointer<Collection>) -> Bool {
+        partition.pointee.withLifetime(of: collection, &context.pointee) { $0.flagExpiredElements() }
+        return collection.count > 0
+    }
+
+    /// Whether settling this cell could change what readers see, now or after a frame that is still to come.
+    @inline(__always)
+    var isKeptUnsettled: Bool { hasRival || isBehindHorizon }
+
+    /// Whether the horizon of the element's collection lies in the past that settles. Folding could move a write across it.
+    @inline(__always)
+    var isBehindHorizon: Bool {
+        guard let owner = collection?.pointee.owner, owner.hasDeadline, collection?.pointee.isFlushed == false else {
+            return false
+        }
+        return partition.pointee.hasSettledPast(owner)
     }
 
     @inline(__always)
@@ -68,19 +93,14 @@ extension KeyHandle {
         }
     }
 
-    /// EXPIRE and PERSIST, for which it is 0.
+    /// EXPIRE, and PERSIST with `Lifetime.never`.
     func setCollectionDeadline(_ milliseconds: Int64) {
         guard let collection = shownCollection()?.entry.collection else { return }
+        _ = partition.pointee.stampForWrite(&context.pointee)
         partition.pointee.touch(collection)
         if collection.pointee.isContested { deleteValues(otherThan: collection.pointee.type) }
-        collection.pointee.mayHaveDeadline = true
         collection.pointee.writes = .changes
-        var text = ByteBuffer(capacity: 24)
-        text.append(decimal: milliseconds)
-        KeyHandle(
-            partition: partition, context: context, database: database, collection: collection,
-            hash: collection.pointee.table.deadlineHash, name: .empty
-        ).set(.bytes(text.view))
+        collection.pointee.draftedDeadline = max(milliseconds, Lifetime.longAgo)
     }
 
     /// All of it.
@@ -127,6 +147,8 @@ extension KeyHandle {
         if case .found(let handle) = found {
             noteAccess(handle.collection.pointee.owner)
             partition.pointee.touch(handle.collection)
+            // Only a draft builds on what readers see of an element, and not on its entry.
+            if handle.collection.pointee.flaggedHorizon != 0 { context.pointee.drafts = true }
             if handle.collection.pointee.isContested { deleteValues(otherThan: type) }
         }
         return found
@@ -143,6 +165,7 @@ extension KeyHandle {
             emptied.emptiesCellByCell
         {
             partition.pointee.touch(emptied)
+            emptied.pointee.isRefilled = true
             return CollectionHandle(key: self, collection: emptied)
         }
         // Other nodes may have elements and a deadline that this one has forgotten with the expired key.
@@ -174,10 +197,10 @@ extension UnsafeMutablePointer<Partition> {
             place.type, place.database, place.key, pointee.hash(of: place.key),
             access: context.pointee.access.initialWord)
         pointee.touch(collection)
-        if place.part == .deadline { collection.pointee.mayHaveDeadline = true }
+        if place.part == .deadline { collection.pointee.mayHaveMarks = true }
         let hash = pointee.hash(of: place, in: collection)
         if place.part == .element { pointee.leaveOrder(of: collection, place.element, hash) }
-        collection.noteWritten(hash)
+        if place.part == .element { collection.noteWritten(hash) }
         return KeyHandle(
             partition: self, context: context, database: place.database, collection: collection, hash: hash,
             name: place.element)

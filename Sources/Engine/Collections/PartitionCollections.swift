@@ -7,8 +7,8 @@ struct CollectionList {
     var count = 0
     /// Changed by the frame under way.
     var touched: [UnsafeMutablePointer<Collection>] = []
-    /// Deadlines that came from another node after they had passed, of collections that this one has written since.
-    var outlived: [DatabaseKey] = []
+    /// Collections of which the sweep has found a part expired.
+    var partlyExpired: [DatabaseKey] = []
     var overtaken: [OvertakenGroups] = []
     /// A key here has held two types: see ContestedKeys.
     var mayBeContested = false
@@ -129,12 +129,12 @@ extension Partition {
 
     /// Brings the entries of changed collections up to date, and lets go of those that are empty. `stamp` is the frame's.
     @inline(__always)
-    mutating func settleTouched(_ stamp: Stamp, writtenMilliseconds: Int64 = .min) {
-        if !collections.touched.isEmpty { updateTouched(stamp, writtenMilliseconds) }
+    mutating func settleTouched(_ stamp: Stamp, isOwnFrame: Bool = false) {
+        if !collections.touched.isEmpty { updateTouched(stamp, isOwnFrame) }
     }
 
     @inline(never)
-    private mutating func updateTouched(_ stamp: Stamp, _ writtenMilliseconds: Int64) {
+    private mutating func updateTouched(_ stamp: Stamp, _ isOwnFrame: Bool) {
         while let collection = collections.touched.popLast() {
             collection.pointee.isTouched = false
             if collection.pointee.type == .quota || collection.pointee.database == QuotaLedger.database {
@@ -144,7 +144,9 @@ extension Partition {
             collection.pointee.isFlushed = false
             collection.pointee.writes = .none
             collection.pointee.latest = max(collection.pointee.latest, stamp)
-            collection.pointee.writtenMilliseconds = max(collection.pointee.writtenMilliseconds, writtenMilliseconds)
+            collection.pointee.draftedDeadline = 0
+            collection.pointee.isRefilled = false
+            if isOwnFrame { collection.pointee.isWrittenHere = true }
             if collection.pointee.table.count == 0 { forget(collection) } else { update(collection) }
         }
     }
@@ -159,6 +161,7 @@ extension Partition {
     }
 
     private mutating func update(_ collection: UnsafeMutablePointer<Collection>) {
+        if collection.pointee.flaggedHorizon != 0 { flagElements(of: collection, before: 0) }
         if let order = collection.pointee.order {
             bringOrderUpToDate(of: collection)
             order.pointee.elementsNamed = 0
@@ -168,7 +171,7 @@ extension Partition {
         if collection.pointee.latest > collection.pointee.owner.stamp {
             collection.pointee.owner.stamp = collection.pointee.latest
         }
-        if collection.pointee.mayHaveDeadline { moveDeadline(of: collection) }
+        if collection.pointee.mayHaveMarks { moveDeadline(of: collection) }
         let (owner, database) = (collection.pointee.owner, collection.pointee.database)
         if collection.pointee.isContested { return showWinner(database, owner.key, hash(of: owner.key)) }
         // Listeners may have heard that it has expired.
@@ -191,7 +194,9 @@ extension Partition {
     /// Gives the key's entry the deadline that the collection has.
     private mutating func moveDeadline(of collection: UnsafeMutablePointer<Collection>) {
         let old = collection.pointee.owner
-        let deadline = collection.deadline
+        let marks = collection.marksCell?.entry
+        let deadline = marks?.firstEndOfMarks
+        collection.pointee.mayHaveMarks = marks != nil
         if deadline == (old.hasDeadline ? old.deadlineMilliseconds : nil) { return }
         let table = changeableTable(collection.pointee.database)
         guard let position = table.pointee.find(hash(of: old.key), where: { $0.address == old.address }) else {
@@ -206,54 +211,24 @@ extension Partition {
         position.point(at: owner)
         table.pointee.setGone(owner, collection.count == 0)
         freeShell(old)
-        guard let deadline, deadline <= collection.pointee.writtenMilliseconds else { return }
-        collections.outlived.append(
-            DatabaseKey(
-                CellPlace(
-                    database: collection.pointee.database, key: owner.key, type: collection.pointee.type,
-                    part: .deadline)))
     }
 
     /// Writes what peers' frames have left to this node.
     public mutating func writeAmendments(_ context: inout ExecutionContext) {
         removeLosersOfExpired(&context)
-        lengthenOutlived(&context)
+        removeExpiredParts(&context)
         removeOvertakenGroups(&context)
     }
 
-    /// A client has written after the deadline, of which this node had not heard: what it wrote must not go with the rest.
-    /// The rest is removed one by one, and the deadline taken back.
-    private mutating func lengthenOutlived(_ context: inout ExecutionContext) {
-        let outlived = collections.outlived
-        collections.outlived = []
-        for key in outlived {
-            withHandle(key, &context) { handle in
-                guard let collection = handle.collection, let deadline = collection.deadline,
-                    deadline <= collection.pointee.writtenMilliseconds
-                else { return }
-                handle.context.pointee.drafts = true
-                for element in handle.partition.pointee.elements(of: collection, before: deadline) {
-                    element.withView {
-                        _ = CollectionHandle(key: handle, collection: collection).elementToChange($0).delete()
-                    }
-                }
-                handle.set(.bytes(ByteView("0")))
-            }
+    private mutating func removeExpiredParts(_ context: inout ExecutionContext) {
+        for key in exchange(&collections.partlyExpired, with: []) {
+            guard let collection = key.withPlace({ findCollection(of: $0) }) else { continue }
+            withLifetime(of: collection, &context) { $0.removeExpiredPart() }
         }
-    }
-
-    private func elements(of collection: UnsafeMutablePointer<Collection>, before deadline: Int64) -> [[UInt8]] {
-        var names: [[UInt8]] = []
-        visitCells(of: collection) { place, slot in
-            if place.part == .element, !slot.entry.isGone, slot.entry.stamp.unixMilliseconds < deadline {
-                names.append(place.element.array)
-            }
-        }
-        return names
     }
 
     @inline(__always)
     public var hasAmendments: Bool {
-        !collections.outlived.isEmpty || !collections.overtaken.isEmpty || !collections.expiredContests.isEmpty
+        !collections.partlyExpired.isEmpty || !collections.overtaken.isEmpty || !collections.expiredContests.isEmpty
     }
 }

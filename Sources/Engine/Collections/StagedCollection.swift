@@ -23,11 +23,7 @@ final class StagedCollection {
         let before = partition.pointee.footprintBytes
         let entry = partition.pointee.allocate(
             plain, named: plain.place.element, access: context.pointee.access.initialWord)
-        if plain.place.part == .deadline {
-            cells.pointee.mayHaveDeadline = true
-        } else {
-            partition.pointee.leaveOrder(of: cells, entry, hash)
-        }
+        partition.pointee.leaveOrder(of: cells, entry, hash)
         partition.pointee.hang(entry, cells.table, hash)
         partition.pointee.bringOrderUpToDate(of: cells)
         let added = partition.pointee.footprintBytes - before
@@ -39,13 +35,18 @@ final class StagedCollection {
     /// The collection gets these cells, and `discard` frees those that it had.
     func exchangeCells(with collection: UnsafeMutablePointer<Collection>) {
         partition.pointee.touch(collection)
+        // The lifetime marks stay.
+        if let position = collection.marksCell {
+            let (marks, hash) = (position.entry, collection.pointee.table.deadlineHash)
+            collection.table.pointee.remove(position, hash, &partition.pointee.arena)
+            partition.pointee.hang(marks, cells.table, hash)
+        }
         swap(&collection.table.pointee, &cells.table.pointee)
         let order = collection.pointee.order
         collection.pointee.order = cells.pointee.order
         cells.pointee.order = order
         collection.forgetLatestWrites()
         collection.forgetClearIndex()
-        if cells.pointee.mayHaveDeadline { collection.pointee.mayHaveDeadline = true }
         // A sweep that has passed meanwhile has not seen these deadlines.
         if collection.pointee.table.volatileCount > 0 { partition.pointee.earliestDeadlineMilliseconds = 0 }
     }

@@ -66,6 +66,12 @@ struct DraftedKey {
         hasExactSum = false
     }
 
+    /// What an EXPIRE or a PERSIST of the frame has set; nil without one.
+    @inline(__always)
+    var newDeadline: Int64? {
+        effect.contains(.deadline) ? entry.hasDeadline ? entry.deadlineMilliseconds : Lifetime.never : nil
+    }
+
     @inline(__always)
     mutating func setDeadline() {
         if !effect.contains(.sets) { effect.insert(.deadline) }
@@ -271,7 +277,7 @@ extension Entry {
         switch kind {
         case .integer: Array(String(integer).utf8)
         case .shared: block.view.array
-        case .bytes, .general, .counter, .collection: inlineBytes.array
+        case .bytes, .general, .counter, .marked, .collection: inlineBytes.array
         }
     }
 }

@@ -26,14 +26,23 @@ extension Partition {
         add(draftedKeys)
         for collection in collections.touched {
             add(collection.pointee.draftedCells)
+            if collection.pointee.draftedDeadline != 0 { writes = true }
             guard collection.pointee.isFlushed else { continue }
             if collection.count == 0 { removes = true } else { writes = true }
         }
         return !removes ? .writes : writes ? .writesAndRemoves : .removes
     }
 
-    /// Writes the records of this partition's part of the draft, and makes what they say final.
-    public mutating func commitDraft(_ context: inout ExecutionContext) {
+    /// Writes the records that wait for the end of a frame: this partition's part of the draft, and the lifetime marks of
+    /// collections. What they say is final then.
+    @inline(__always)
+    public mutating func finishRecords(_ context: inout ExecutionContext) {
+        if context.drafts { commitDraft(&context) }
+        if !collections.touched.isEmpty { writeLifetimeRecords(&context) }
+    }
+
+    @inline(never)
+    private mutating func commitDraft(_ context: inout ExecutionContext) {
         if context.draft.isEmpty { return }
         let (drafts, leavesAccessAlone) = (context.drafts, context.leavesAccessAlone)
         // What is written now is written for good, and counts as no use of a key.
@@ -111,7 +120,9 @@ extension UnsafeMutablePointer<Partition> {
         // The name lies in the frame's entry, which lasts until the end.
         let handle = makeHandle(key, entry.key, context)
         if !handle.writePlainly(key.pointee, position) { handle.writeInGeneral(key.pointee) }
-        if entry.isRaw, let written = handle.slot?.entry, written.kind == .bytes { written.isRaw = true }
+        if entry.isRaw, let written = handle.slot?.entry, written.kind == .bytes || written.kind == .marked {
+            written.isRaw = true
+        }
         pointee.free(entry)
     }
 
@@ -230,9 +241,7 @@ extension KeyHandle {
             let amount = context.pointee.draft.amount(of: key)
             delta.clears = key.effect.contains(.clears)
             delta.increment = Delta.Increment(start: nil, sum: amount, amount: amount)
-            if key.effect.contains(.deadline) {
-                delta.deadline = Delta.NewDeadline(removed: [], deadline: deadline ?? DeadlineRegister.persist)
-            }
+            delta.lifetime = key.newDeadline.map { LifetimeChange(expireAt: $0) }
             if key.effect.contains(.patches) {
                 delta.patches = Delta.NewPatches(
                     target: target, operations: context.pointee.draft.patchOperations(of: key))
@@ -242,7 +251,7 @@ extension KeyHandle {
         }
         record.clears = key.effect.contains(.clears)
         if key.effect.contains(.adds) { record.increment(by: key.sum) }
-        if key.effect.contains(.deadline) { record.newDeadline = deadline ?? DeadlineRegister.persist }
+        record.lifetime = key.newDeadline.map { LifetimeChange(expireAt: $0) }
         guard key.effect.contains(.patches) else { return append(record) }
         record.append(to: &context.pointee.records, hasPatches: true)
         RecordCodec.beginPatches(
@@ -257,20 +266,24 @@ extension KeyHandle {
     /// The net effect on the entry that was there before, by the rule for plain records. False, and nothing changed, where
     /// the general rules are needed.
     fileprivate func writePlainly(_ key: DraftedKey, _ position: SlotPosition?) -> Bool {
-        guard key.effect.isSubset(of: [.clears, .sets, .adds]), !key.hasExactSum, !key.effect.isEmpty,
+        guard key.effect.isSubset(of: [.clears, .sets, .adds, .deadline]), !key.hasExactSum, !key.effect.isEmpty,
             !context.pointee.draftYields,
             !partition.pointee.receiver.faults.contains(.composesAll)
         else { return false }
         var record = PlainRecord(place)
         guard key.effect.contains(.clears) else {
             if let entry = position?.entry, isOvertaken(entry) { return false }
-            guard addIncrement(key.sum, to: &record, position?.entry) else { return false }
-            return write(record, position)
+            let fits =
+                key.effect.contains(.adds)
+                ? addIncrement(key.sum, setting: key.newDeadline, to: &record, position?.entry)
+                : addLifetime(setting: key.newDeadline, to: &record, position?.entry)
+            return fits && write(record, position)
         }
         if let entry = position?.entry, !key.effect.contains(.sets), beginsEpoch(deleting: entry) { return false }
         if let entry = position?.entry, !clearsPlainly(entry, &record) { return false }
         record.clears = true
         if key.effect.contains(.adds) { record.increment(by: key.sum) }
+        record.lifetime = key.newDeadline.map { LifetimeChange(expireAt: $0) }
         guard key.effect.contains(.sets) else { return write(record, position) }
         record.set(
             shownBytes(of: key.entry), deadline: key.entry.hasDeadline ? key.entry.deadlineMilliseconds : nil)
@@ -292,7 +305,7 @@ extension KeyHandle {
     /// Of a plain value, valid until the context's text changes.
     private func shownBytes(of entry: Entry) -> ByteView {
         switch entry.kind {
-        case .bytes, .general, .counter, .collection: return entry.inlineBytes
+        case .bytes, .general, .counter, .marked, .collection: return entry.inlineBytes
         case .shared: return entry.block.view
         case .integer:
             context.pointee.text.removeAll()

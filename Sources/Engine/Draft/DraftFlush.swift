@@ -58,6 +58,7 @@ extension Partition {
             }
         }
         collection.pointee.draftedCells = Chain()
+        collection.pointee.draftedDeadline = 0
         // What the frame has written since is gone already, and the record says the rest.
         if collection.pointee.isFlushed { return }
         collection.pointee.isFlushed = true
@@ -112,6 +113,9 @@ extension UnsafeMutablePointer<Partition> {
         for collection in pointee.collections.touched where isMeant(collection.pointee.database) {
             undoKeys(collection.pointee.draftedCells, context) { _ in true }
             collection.pointee.draftedCells = Chain()
+            collection.pointee.draftedDeadline = 0
+            collection.pointee.isRefilled = false
+            collection.pointee.writes = .none
         }
         undoFlushes(context) { pointee.collection(of: $0.table) != nil && isMeant($0.database) }
     }
@@ -185,8 +189,7 @@ extension UnsafeMutablePointer<Partition> {
                     access: slot.entry.access)
                 pointee.touch(new)
                 new.pointee.mayHaveHistories = true
-                // The frame may have made it anew, and given it one.
-                if old.pointee.mayHaveDeadline { new.pointee.mayHaveDeadline = true }
+                if old.pointee.mayHaveMarks { new.pointee.mayHaveMarks = true }
                 takeHistories(from: old.table, into: new.table, dependencies, context)
             }
         }
@@ -203,8 +206,10 @@ extension UnsafeMutablePointer<Partition> {
         while let at = position {
             position = aside.pointee.visit(at) { slot in
                 if slot.entry.kind == .collection { return }
+                // The clear of the whole says all about a marked value, unless its marks came ahead of their frames.
+                let hasHistory = slot.entry.isUnsettled && (slot.entry.kind != .marked || dependencies != nil)
                 let isSeenAhead = dependencies.map { !$0.covers(slot.entry.stamp) } ?? false
-                if slot.entry.isUnsettled || isSeenAhead {
+                if hasHistory || isSeenAhead {
                     histories.append((slot.entry, aside.pointee.hash(of: slot)))
                 }
             }

@@ -101,6 +101,7 @@ extension Partition {
             if isSole { return entry.collection.isExpired(at: nowMilliseconds) }
             return entry.stamp <= settleCut && entry.collection.isExpired(at: settleCut.unixMilliseconds)
         }
+        if entry.isUnsettled, !isSole, entry.stamp > settleCut { return false }
         guard let state = entry.unsettledState else {
             return isSole || receiver.faults.contains(.reclaimsByClock)
                 || entry.stamp <= settleCut && settleCut.unixMilliseconds >= entry.deadlineMilliseconds
@@ -178,7 +179,7 @@ extension Partition {
                 return
             }
             earliest = min(earliest, deadline)
-            if mayBeContested, deadline <= now { lingering.append(entry) }
+            if deadline <= now, mayBeContested || entry.kind == .collection { lingering.append(entry) }
             // What is gone for another reason stays so.
             if deadline <= now, !entry.isGone, entry.isExpired(at: now) {
                 entry.isGone = true
@@ -220,8 +221,14 @@ extension Partition {
         }
     }
 
-    /// The entry stays past its deadline, and its key may have another type.
+    /// The entry stays past its deadline: a part of a collection may outlive it, or its key may have another type.
     private mutating func sweepLingering(_ entry: Entry, _ now: Int64) {
+        if entry.kind == .collection, !entry.isGone, entry.stamp <= settleCut, collections.partlyExpired.count < 1024 {
+            let type = entry.collection.pointee.type
+            collections.partlyExpired.append(
+                DatabaseKey(CellPlace(database: sweep.database, key: entry.key, type: type, part: .whole)))
+        }
+        guard collections.mayBeContested else { return }
         showWinner(sweep.database, entry.key, hash(of: entry.key), at: now)
         if mayReclaim(entry, now), keepsExpired(of: entry, sweep.database) {
             collections.expiredContests.insert(DatabaseKey(database: sweep.database, key: entry.key.array))

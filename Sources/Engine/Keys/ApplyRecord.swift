@@ -1,4 +1,4 @@
-/// The rule of SET, DEL and INCR: one function for the author, for a peer's frame and for the replay of a log.
+/// The rule of SET, DEL, INCR and EXPIRE: one function for the author, for a peer's frame and for the replay of a log.
 ///
 /// The callers differ in what the record's author had seen of the key, and in what they do around it:
 ///
@@ -16,14 +16,20 @@ import CRDT
 /// What the author of a record had seen of the partition when it wrote it.
 protocol Observation {
     func covers(_ dot: Stamp) -> Bool
+    /// The cut of the record's frame; nil if this node is writing that frame.
+    var frameCut: Stamp? { get }
 }
 
-extension FrameContext: Observation {}
+extension FrameContext: Observation {
+    var frameCut: Stamp? { cut }
+}
 
 /// The author has seen everything that is here.
 struct SeenAll: Observation {
     @inline(__always)
     func covers(_ dot: Stamp) -> Bool { true }
+
+    var frameCut: Stamp? { nil }
 }
 
 extension KeyHandle {
@@ -36,8 +42,10 @@ extension KeyHandle {
         _ record: PlainRecord, _ stamp: Stamp, _ author: borrowing Author, _ position: SlotPosition?,
         block: CountedBlock? = nil
     ) -> Bool {
+        if record.lifetime != nil { return applyWithLifetime(record, stamp, author, position) }
         if let entry = position?.entry {
             if entry.isUnsettled {
+                if entry.kind == .marked { return replaceMarked(record, stamp, author, position, block) }
                 guard entry.kind == .counter, !partition.pointee.isSole else { return false }
                 if extendRun(entry, record, stamp) { return true }
                 return applyToCounter(record, stamp, author, position, block)
@@ -77,6 +85,44 @@ extension KeyHandle {
         }
     }
 
+    // MARK: lifetime marks
+
+    @inline(never)
+    private func applyWithLifetime<Author: Observation>(
+        _ record: PlainRecord, _ stamp: Stamp, _ author: borrowing Author, _ position: SlotPosition?
+    ) -> Bool {
+        if record.setsBase { return false }
+        var value = MarkedValue()
+        let entry = position?.entry
+        if let entry, entry.kind == .marked {
+            value = MarkedValue(entry)
+        } else if let entry, entry.kind == .bytes, entry.inlineBytes.canonicalInteger == nil {
+            value = MarkedValue(plain: entry, isSettled: entry.stamp <= partition.pointee.settleCut)
+        } else if entry != nil || record.place.part == .element {
+            if partition.pointee.isSole || entry?.kind == .general { return false }
+            return applyToCounter(record, stamp, author, position, nil)
+        }
+        if record.clears || record.increments || record.resetCount > 0 { return false }
+        if value.isSetSettled, stamp <= value.winner?.dot ?? .zero { return false }
+        value.modified = max(value.modified, stamp)
+        return record.apply(to: &value.marks, stamp: stamp, cut: author.frameCut ?? partition.pointee.announcedCut)
+            && value.settleAndStore(at: position, for: self)
+    }
+
+    /// SET and DEL of a marked value.
+    @inline(never)
+    private func replaceMarked<Author: Observation>(
+        _ record: PlainRecord, _ stamp: Stamp, _ author: borrowing Author, _ position: SlotPosition?,
+        _ block: CountedBlock?
+    ) -> Bool {
+        let author = copy author
+        guard let entry = position?.entry, record.clears, !record.increments, record.resetCount == 0,
+            entry.stamp < stamp, MarkedValue(entry).isRemoved(by: { author.covers($0) })
+        else { return false }
+        replaceAll(position, record, stamp, block)
+        return true
+    }
+
     /// Stores a value that says all there is to say of the key.
     @inline(__always)
     func putPlain(
@@ -108,7 +154,7 @@ extension KeyHandle {
         case .bytes:
             guard let number = entry.inlineBytes.canonicalInteger else { return false }
             present = number
-        case .shared, .general, .counter, .collection: return false
+        case .shared, .general, .counter, .marked, .collection: return false
         }
         let (sum, overflow) = present.addingReportingOverflow(record.amount)
         if overflow { return false }
@@ -154,7 +200,7 @@ extension KeyHandle {
     ) -> Bool {
         let settleCut = partition.pointee.settleCut
         if let entry = position?.entry, entry.hasDeadline, partition.pointee.hasSettledPast(entry) { return false }
-        guard !hasRival, var counter = counter(under: record, author, position) else { return false }
+        guard !isKeptUnsettled, var counter = counter(under: record, author, position) else { return false }
         counter.modified = max(counter.modified, stamp)
         if record.clears {
             let author = copy author
@@ -177,7 +223,10 @@ extension KeyHandle {
             let start = record.runStart.isZero ? stamp : record.runStart
             guard counter.insert(start: start, last: stamp, sum: record.runSum) else { return false }
         }
-        guard counter.settle(settleCut), let shown = counter.shown else { return false }
+        let cut = author.frameCut ?? partition.pointee.announcedCut
+        guard record.apply(to: &counter.marks, stamp: stamp, cut: cut), counter.settle(settleCut),
+            let shown = counter.shown
+        else { return false }
         partition.pointee.store(counter, shown: shown, at: position, for: self)
         return true
     }

@@ -12,6 +12,7 @@ extension KeyHandle {
     func compose(_ operations: [KeyOperation], keepsEpoch: Bool = false) -> Bool {
         var author = partition.pointee.author(&context.pointee)
         author.keepsEpoch = keepsEpoch
+        if let collection, place.part == .element { author.horizon = collection.pointee.flaggedHorizon }
         var before = partition.pointee.state(of: self)
         var delta = Delta()
         for operation in operations {
@@ -86,7 +87,9 @@ extension KeyHandle {
         let wasRaw = liveEntry()?.entry.isRaw ?? false
         compose([.setDeadline(milliseconds)])
         // The value has been stored anew, but it is the same.
-        if wasRaw, let entry = liveEntry()?.entry, entry.kind == .bytes { entry.isRaw = true }
+        if wasRaw, let entry = liveEntry()?.entry, entry.kind == .bytes || entry.kind == .marked {
+            entry.isRaw = true
+        }
     }
 
     /// Returns the new length of the value.
@@ -133,6 +136,7 @@ extension Partition {
         case .general: return entry.general.takeUnretainedValue().state
         case .collection: return KeyState()
         case .counter: return CompactCounter(entry).state
+        case .marked: return MarkedValue(entry).state
         case .bytes:
             return KeyState(
                 value: entry.inlineBytes.array, stamp: stamp, deadline: deadline, isSettled: isSettled)
@@ -148,11 +152,11 @@ extension Partition {
     mutating func store(_ state: KeyState, for handle: KeyHandle) {
         var state = state
         let position = handle.slot
-        if state.cell.bases.count > 1, isSole || state.modified <= settleCut, handle.place.part == .deadline {
-            state = state.withLongestDeadline
-        }
-        let isHeld = !isSole && handle.decidesContest(state)
-        if isSole {
+        let isMarks = handle.collection != nil && handle.place.part == .deadline
+        let isHeld = !isSole && !isMarks && (handle.decidesContest(state) || handle.isBehindHorizon)
+        if isMarks {
+            state.settleMarks(isSole ? state.modified : settleCut, expiredBy: isSole ? .min : nil)
+        } else if isSole {
             state.settle(state.modified, expiredBy: .min)
         } else if !isHeld {
             state.settle(settleCut)
@@ -167,18 +171,18 @@ extension Partition {
             compact.value.withView { handle.putPlain($0, compact.deadline, compact.dot, position) }
             return
         }
-        if !isSole, state.modified > settleCut, let counter = CompactCounter(state),
-            store(counter, at: position, for: handle)
-        {
+        let waits = !isSole && state.modified > settleCut
+        if waits, !isMarks, let counter = CompactCounter(state), store(counter, at: position, for: handle) { return }
+        if isMarks || waits && state.cell.exists, MarkedValue.with(state, { $0.store(at: position, for: handle) }) {
             return
         }
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
         give(state, to: entry)
         handle.collection?.pointee.mayHaveHistories = true
-        handle.table.pointee.setGone(entry, !state.exists(at: handle.context.pointee.nowMilliseconds))
+        handle.table.pointee.setGone(entry, !isMarks && !state.exists(at: handle.context.pointee.nowMilliseconds))
         // What is settled stays as it is until the next write: only other types keep the general form then.
-        if !isSole, state.modified > settleCut {
+        if waits {
             unsettled.insert(DatabaseKey(handle.place))
         } else if isHeld {
             collections.contestedCells.insert(DatabaseKey(handle.place))

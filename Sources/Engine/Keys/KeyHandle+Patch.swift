@@ -134,7 +134,7 @@ extension KeyHandle {
         case .integer:
             digits.append(decimal: entry.integer)
             value = digits.view
-        case .general, .counter, .collection: return true
+        case .general, .counter, .marked, .collection: return true
         }
         return byteOffset >= value.count || (value[byteOffset] & mask != 0) != bit
     }
@@ -178,6 +178,7 @@ extension KeyHandle {
     func lengthOfValue(_ entry: Entry) -> Int {
         switch entry.kind {
         case .bytes: entry.inlineBytes.count
+        case .marked: entry.markedText.count
         case .integer: decimalLength(entry.integer)
         case .shared: entry.block.count
         case .counter: decimalLength(entry.counterShown)

@@ -71,7 +71,9 @@ extension KeyHandle {
     func write(_ record: PlainRecord, _ position: SlotPosition?, block: CountedBlock? = nil) -> Bool {
         let stamp = partition.pointee.stampForWrite(&context.pointee)
         // What the versions do not cover has to be named.
-        if partition.pointee.holdsAhead { return false }
+        if partition.pointee.holdsAhead || !partition.pointee.receiver.faults.isDisjoint(with: .lifetimeRules) {
+            return false
+        }
         guard apply(record, stamp, SeenAll(), position, block: block) else { return false }
         announceChange()
         append(record)
@@ -106,7 +108,7 @@ extension KeyHandle {
     /// Whether a clear by this node is a plain record, to which what it has to name has been added.
     @inline(__always)
     func clearsPlainly(_ entry: Entry, _ record: inout PlainRecord) -> Bool {
-        guard entry.isUnsettled else { return true }
+        guard entry.isUnsettled, entry.kind != .marked else { return true }
         guard entry.kind == .counter, !partition.pointee.isSole, !isOvertaken(entry) else { return false }
         return entry.stamp <= partition.pointee.settleCut || addResets(of: CompactCounter(entry), to: &record)
     }
@@ -117,6 +119,7 @@ extension KeyHandle {
         guard !partition.pointee.isSole, collection == nil else { return false }
         switch entry.kind {
         case .bytes: return HyperLogLog.form(of: entry.inlineBytes) != nil
+        case .marked: return HyperLogLog.form(of: entry.markedText) != nil
         case .shared: return HyperLogLog.form(of: entry.block.view) != nil
         case .integer, .counter, .general, .collection: return false
         }
@@ -176,7 +179,7 @@ extension KeyHandle {
                 guard let number = entry.inlineBytes.canonicalInteger else { throw .notANumber }
                 present = number
             case .shared: throw .notANumber
-            case .general, .collection: return try generalIncrement(by: amount)
+            case .general, .marked, .collection: return try generalIncrement(by: amount)
             }
         }
         let (sum, overflow) = present.addingReportingOverflow(amount)
@@ -187,10 +190,51 @@ extension KeyHandle {
         return sum
     }
 
+    /// Adds an increment and the deadline that it leaves in force, which is `deadline` where the frame sets one.
+    @inline(__always)
+    func addIncrement(
+        _ amount: Int64, setting deadline: Int64? = nil, to record: inout PlainRecord, _ entry: Entry?
+    ) -> Bool {
+        guard addRun(amount, to: &record, entry) else { return false }
+        let living = record.clears ? nil : entry
+        if deadline == nil {
+            guard let living, !partition.pointee.isSole,
+                living.hasDeadline || living.kind == .counter && living.counterHasDeadlineMarks
+            else { return true }
+        }
+        return addLifetime(setting: deadline, to: &record, living)
+    }
+
+    /// Adds what `LifetimeRules.change` asks of a write to this entry, of which nothing has expired. Returns false where the
+    /// general rules are needed.
+    @inline(never)
+    func addLifetime(setting deadline: Int64?, to record: inout PlainRecord, _ entry: Entry?) -> Bool {
+        var (set, marks): (WinningSet?, CompactLifetime) = (nil, CompactLifetime())
+        if let entry {
+            switch entry.kind {
+            case .bytes, .integer:
+                set = WinningSet(dot: entry.stamp, deadline: entry.hasDeadline ? entry.deadlineMilliseconds : nil)
+            case .counter:
+                let counter = CompactCounter(entry)
+                (set, marks) = (counter.winner, counter.marks)
+            case .marked:
+                let value = MarkedValue(entry)
+                (set, marks) = (value.winner, value.marks)
+            case .shared, .general, .collection: return false
+            }
+        }
+        var fits = true
+        let change = marks.change(
+            setting: deadline, of: set, by: partition.pointee.replica, cut: partition.pointee.announcedCut
+        ) { if !record.remove($0) { fits = false } }
+        record.lifetime = change
+        return fits
+    }
+
     /// Goes on with this replica's run where no member may have folded it, else begins one. False where it has grown
     /// too large.
     @inline(__always)
-    func addIncrement(_ amount: Int64, to record: inout PlainRecord, _ entry: Entry?) -> Bool {
+    private func addRun(_ amount: Int64, to record: inout PlainRecord, _ entry: Entry?) -> Bool {
         guard let entry else {
             record.clears = true
             record.increment(by: amount)
@@ -254,6 +298,27 @@ extension KeyHandle {
         return entry
     }
 
+    /// Gives the key a new entry whose value is `headBytes` for the caller to write, then `text`, which may lie in the old one.
+    func move(
+        _ text: ByteView, to kind: Entry.Kind, after headBytes: Int, _ position: SlotPosition?, deadline: Int64?,
+        stamp: Stamp
+    ) -> Entry {
+        let old = position?.entry
+        let entry = partition.pointee.allocate(
+            kind: kind, key: name, valueLength: headBytes + text.count, deadline: deadline, stamp: stamp,
+            access: old?.access ?? context.pointee.access.initialWord)
+        a2_memory_copy(entry.valueAddress + headBytes, text.start, text.count)
+        guard let position, let old else {
+            partition.pointee.insert(entry, table, hash)
+            return entry
+        }
+        entry.isRaw = old.isRaw
+        noteAccess(entry)
+        take(entry, position, deadline)
+        partition.pointee.free(old)
+        return entry
+    }
+
     /// The entry takes the slot, and what goes with it.
     private func take(_ entry: Entry, _ position: SlotPosition, _ deadline: Int64?) {
         let old = position.entry
@@ -284,7 +349,7 @@ extension KeyHandle {
         guard let position = liveEntry() else { return setCollectionDeadline(milliseconds) }
         deleteLosers()
         if drafts { return draftDeadline(milliseconds, position) }
-        guard shortWay(position) else { return generalDeadline(milliseconds) }
+        guard shortWay(position) else { return markDeadline(milliseconds, position) }
         let entry = position.entry
         let stamp = recordDeadline(milliseconds)
         if entry.hasDeadline {
@@ -297,8 +362,21 @@ extension KeyHandle {
 
     private func recordDeadline(_ deadline: Int64) -> Stamp {
         announce()
-        RecordCodec.appendDeadline(place, deadline: deadline, to: &context.pointee.records)
+        var record = PlainRecord(place)
+        record.lifetime = LifetimeChange(expireAt: deadline)
+        append(record)
         return partition.pointee.stampForWrite(&context.pointee)
+    }
+
+    /// EXPIRE and PERSIST on a node with peers, where the mark stays until it settles.
+    private func markDeadline(_ deadline: Int64, _ position: SlotPosition) {
+        var record = PlainRecord(place)
+        if !isOvertaken(position.entry), addLifetime(setting: deadline, to: &record, position.entry),
+            write(record, position)
+        {
+            return
+        }
+        generalDeadline(deadline == Lifetime.never ? nil : deadline)
     }
 
     /// PERSIST. Returns whether there was a deadline.
@@ -306,7 +384,7 @@ extension KeyHandle {
         // A history's entry shows the next deadline of it, which may have passed what is still there by.
         guard deadlineMilliseconds != nil else { return false }
         guard let position = liveEntry() else {
-            setCollectionDeadline(0)
+            setCollectionDeadline(Lifetime.never)
             return true
         }
         deleteLosers()
@@ -315,10 +393,10 @@ extension KeyHandle {
             return true
         }
         guard shortWay(position) else {
-            generalDeadline(nil)
+            markDeadline(Lifetime.never, position)
             return true
         }
-        let stamp = recordDeadline(DeadlineRegister.persist)
+        let stamp = recordDeadline(Lifetime.never)
         relocate(position, deadline: nil, stamp: stamp)
         return true
     }

@@ -109,11 +109,11 @@ extension KeyHandle {
     private func isVisible(_ position: SlotPosition) -> Bool {
         let entry = position.entry
         let now = context.pointee.nowMilliseconds
-        if entry.kind == .counter {
-            guard entry.hasDeadline, entry.deadlineMilliseconds <= now else { return entry.counterExists }
+        if collection?.hides(entry) == true || entry.isExpired(at: now) { return false }
+        if entry.kind == .counter, entry.hasDeadline, entry.deadlineMilliseconds <= now {
             partition.pointee.generalize(position, self)
         }
-        return !position.entry.isExpired(at: now)
+        return true
     }
 
     @inline(__always)
@@ -163,6 +163,7 @@ extension KeyHandle {
     func value(of entry: Entry) -> StringValue {
         switch entry.kind {
         case .bytes: return .bytes(entry.inlineBytes)
+        case .marked: return .bytes(entry.markedText)
         case .integer: return .integer(entry.integer)
         case .shared: return .shared(entry.block)
         case .counter: return .integer(entry.counterShown)
@@ -197,7 +198,7 @@ extension KeyHandle {
     func deadline(of live: SlotPosition?) -> Int64? {
         guard let entry = live?.entry, entry.hasDeadline else { return nil }
         guard entry.kind == .general else { return entry.deadlineMilliseconds }
-        return entry.general.takeUnretainedValue().state.deadline(at: context.pointee.nowMilliseconds)
+        return entry.general.takeUnretainedValue().unhidden.deadline(at: context.pointee.nowMilliseconds)
     }
 
     /// What OBJECT and A2.META tell of a key, without touching it.
@@ -214,7 +215,7 @@ extension KeyHandle {
         guard let entry = shownEntry else { return nil }
         return Description(
             entry: entry, stamp: entry.isDrafted ? partition.pointee.draftStamp : entry.stamp,
-            deadlineMilliseconds: entry.hasDeadline ? entry.deadlineMilliseconds : nil, isRaw: entry.isRaw,
+            deadlineMilliseconds: deadlineMilliseconds, isRaw: entry.isRaw,
             footprintBytes: entry.footprintBytes, accessWord: entry.access)
     }
 }

@@ -56,6 +56,10 @@ extension Partition {
     ) -> Bool {
         if record.place.part == .whole || record.place.groupName != nil { return false }
         if record.place.type == .stream, record.setsBase { context.streamReceipts?.note(record.place) }
+        // The general rules remember a removal that comes before its mark, and apply it when the mark comes.
+        if record.lifetime != nil, !receiver.deferred.isEmpty || !receiver.versions.covers(record.replacedExpire) {
+            return false
+        }
         guard receiver.pendingClears.isEmpty, frame.isCovered(by: receiver.versions) else {
             return takeOutOfOrder(record, frame, &context)
         }
@@ -70,13 +74,16 @@ extension Partition {
     ) -> Bool {
         let key = DatabaseKey(record.place)
         var record = record
-        if record.setsBase || record.increments, receiver.pendingClears.covers(frame.stamp, of: key) {
-            guard record.clears, !record.increments, record.resetCount == 0 else { return false }
+        let adds = record.setsBase || record.increments || record.lifetime != nil
+        if adds, receiver.pendingClears.covers(frame.stamp, of: key) {
+            guard record.clears, !record.increments, record.lifetime == nil, record.resetCount == 0 else {
+                return false
+            }
             // The value has been removed already. The record still removes what it replaced.
             record = PlainRecord(record.place)
             record.clears = true
         }
-        let onlyRemoves = record.clears && !record.setsBase && !record.increments
+        let onlyRemoves = record.clears && !record.setsBase && !record.increments && record.lifetime == nil
         let findsNothing =
             onlyRemoves && record.resetCount == 0 && record.place.isInCollection
             && findCollection(of: record.place) == nil

@@ -36,9 +36,14 @@ extension Partition {
             while let at = position {
                 position = visitCells(database, from: at) { place, slot in
                     guard let state = slot.entry.unsettledState else { return }
+                    if place.part == .deadline, isSole || state.modified <= settleCut {
+                        if state.lifetime.horizon(at: .min) != 0 { history.keptStrings += 1 }
+                        return
+                    }
                     if collections.contestedCells.contains(DatabaseKey(place)) { return history.keptStrings += 1 }
                     let living = state.living(at: settleCut.unixMilliseconds)
-                    if state.modified <= settleCut, living.cell.exists,
+                    // If the rest has expired since, the key waits for the sweep as a plain one would.
+                    if state.modified <= settleCut, living.cell.exists || slot.entry.hasDeadline,
                         living != state || state.cell.isSaturated
                     {
                         history.keptStrings += 1

@@ -193,10 +193,10 @@ public struct Partition: ~Copyable {
 
     /// Closes the draft: its frame is on its way.
     @inline(__always)
-    public mutating func closeDraft(at nowMilliseconds: Int64) {
+    public mutating func closeDraft() {
         latestOwnStamp = draftStamp
         returns.noteWrite(draftStamp)
-        settleTouched(draftStamp, writtenMilliseconds: nowMilliseconds)
+        settleTouched(draftStamp, isOwnFrame: true)
         draftStamp = .zero
     }
 
@@ -222,7 +222,7 @@ public struct Partition: ~Copyable {
         case .shared: entry.block.release()
         case .general: entry.general.release()
         // See `release`.
-        case .bytes, .integer, .counter, .collection: break
+        case .bytes, .integer, .counter, .marked, .collection: break
         }
     }
 
@@ -258,7 +258,7 @@ public struct Partition: ~Copyable {
             entry.block.release()
         case .general: take(entry.general)
         case .collection: release(entry.collection)
-        case .bytes, .integer, .counter: break
+        case .bytes, .integer, .counter, .marked: break
         }
     }
 

@@ -160,9 +160,7 @@ extension Partition {
                 case .clearDatabase(let database): database
                 }
             guard database < databaseCount else { return nil }
-            if case .key(let key, let delta) = record, delta.base?.deadline != nil || delta.deadline != nil {
-                guard key.withPlace(\.admitsDeadline) else { return nil }
-            }
+            if case .key(let key, let delta) = record, !key.withPlace({ $0.admits(delta) }) { return nil }
             decoded.append(record)
         }
         // No frame removes, or builds on, what is still to be written.

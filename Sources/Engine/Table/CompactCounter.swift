@@ -2,10 +2,11 @@
 ///
 /// The same facts as a `KeyState` whose cell holds at most one base, an integer, and integer increments of a
 /// few replicas; `state` and `init(_: KeyState)` convert without loss. Whatever does not fit (other values,
-/// patches, EXPIREs of their own, sums past Int64) takes the general form.
+/// patches, many lifetime marks, sums past Int64) takes the general form.
 ///
 ///     value    shown(8) base's dot(8) base(8) settled sum(8) flags(1) parts(1), then parts of 24 bytes:
 ///     part     start(8, all ones for a reset) last(8) sum(8)
+///     then, where there are lifetime marks: [the base's deadline(8)] marks (see `CompactLifetime`)
 import Base
 import CRDT
 
@@ -29,8 +30,8 @@ struct CompactCounter {
     var baseDot = Stamp.zero
     var base: Int64 = 0
     var isBaseSettled = false
-    /// The base's own deadline.
-    var deadline: Int64?
+    var baseDeadline: Int64?
+    var marks = CompactLifetime()
     var settledSum: Int64?
     private(set) var count = 0
     private var parts = InlineArray<8, Part>(repeating: Part(start: .zero, last: .zero, sum: 0))
@@ -42,7 +43,7 @@ struct CompactCounter {
         modified = stamp
         baseDot = stamp
         base = value
-        self.deadline = deadline
+        baseDeadline = deadline
         isBaseSettled = isSettled
     }
 
@@ -54,10 +55,15 @@ struct CompactCounter {
     }
 
     var exists: Bool { !baseDot.isZero || settledSum != nil || hasRuns }
-    var isBlank: Bool { baseDot.isZero && settledSum == nil && count == 0 }
+    var isBlank: Bool { baseDot.isZero && settledSum == nil && count == 0 && marks.isBlank }
+
+    var winner: WinningSet? { WinningSet(dot: baseDot, deadline: baseDeadline) }
+
+    /// As `KeyState.effectiveDeadline`.
+    var deadline: Int64? { baseDeadline == nil && !marks.hasDeadlines || !exists ? nil : marks.firstEnd(of: winner) }
 
     /// The base says everything: a plain integer.
-    var isPlain: Bool { count == 0 && settledSum == nil && !baseDot.isZero && baseDot == modified }
+    var isPlain: Bool { count == 0 && settledSum == nil && !baseDot.isZero && baseDot == modified && marks.isBlank }
 
     /// What a reader sees; nil where it leaves Int64, on the way at least.
     var shown: Int64? {
@@ -119,20 +125,21 @@ struct CompactCounter {
     mutating func clear(_ covers: (Stamp) -> Bool) {
         if !baseDot.isZero, isBaseSettled || covers(baseDot) { removeBase() }
         removeRuns(covers)
+        marks.clear(covers)
         settledSum = nil
     }
 
     private mutating func removeBase() {
         baseDot = .zero
         base = 0
-        deadline = nil
+        baseDeadline = nil
         isBaseSettled = false
     }
 
     mutating func setBase(_ value: Int64, dot: Stamp, deadline: Int64?) {
         baseDot = dot
         base = value
-        self.deadline = deadline
+        baseDeadline = deadline
         isBaseSettled = false
     }
 
@@ -173,13 +180,16 @@ struct CompactCounter {
 
     /// Forgets what no frame can ask for any more.
     mutating func settle(_ cut: Stamp) -> Bool {
+        let deadline = deadline
         if let deadline, deadline <= cut.unixMilliseconds { return false }
         guard modified <= cut else { return settlePartly(cut) }
         guard let total = shown else { return false }
         let remains = exists
         count = 0
         settledSum = nil
+        marks.removeAll()
         guard remains else { return true }
+        baseDeadline = deadline
         baseDot = modified
         base = total
         isBaseSettled = true
@@ -202,10 +212,11 @@ struct CompactCounter {
 
 extension CompactCounter {
     init?(_ state: KeyState) {
-        guard state.deadline.isBlank, state.cell.patches.isEmpty, state.cell.epoch.isZero,
+        guard let marks = CompactLifetime(state.lifetime), state.cell.patches.isEmpty, state.cell.epoch.isZero,
             state.cell.bases.count <= 1, state.cell.runs.count + state.cell.resets.count <= Self.partsMax
         else { return nil }
         modified = state.modified
+        self.marks = marks
         if let only = state.cell.bases.first {
             guard !only.dot.isZero, only.rank == only.dot, !only.yields,
                 let value = only.value.withView({ $0.canonicalInteger })
@@ -227,7 +238,7 @@ extension CompactCounter {
                 return nil
             }
         }
-        if shown == nil { return nil }
+        if shown == nil || deadline == Lifetime.longAgo { return nil }
     }
 
     var state: KeyState {
@@ -244,10 +255,11 @@ extension CompactCounter {
         var only: CellBase?
         if !baseDot.isZero {
             only = CellBase(
-                dot: baseDot, value: Array(String(base).utf8), deadline: deadline, isSettled: isBaseSettled)
+                dot: baseDot, value: Array(String(base).utf8), deadline: baseDeadline, isSettled: isBaseSettled)
         }
         return KeyState(
-            modified: modified, base: only, runs: runs, resets: resets, settledSum: settledSum.map { Amount($0) })
+            modified: modified, base: only, runs: runs, resets: resets, settledSum: settledSum.map { Amount($0) },
+            lifetime: Lifetime(marks))
     }
 }
 
@@ -257,6 +269,9 @@ extension CompactCounter {
     private static let flagBaseSettled: UInt8 = 1
     private static let flagSettledSum: UInt8 = 2
     private static let flagExists: UInt8 = 4
+    private static let flagMarks: UInt8 = 8
+    private static let flagBaseDeadline: UInt8 = 16
+    fileprivate static let flagDeadlineMarks: UInt8 = 32
 
     init(_ entry: Entry) {
         let place = entry.valueAddress
@@ -266,12 +281,24 @@ extension CompactCounter {
         let flags = place.load(fromByteOffset: 32, as: UInt8.self)
         isBaseSettled = flags & Self.flagBaseSettled != 0
         if flags & Self.flagSettledSum != 0 { settledSum = place.loadUnaligned(fromByteOffset: 24, as: Int64.self) }
-        if entry.hasDeadline { deadline = entry.deadlineMilliseconds }
         count = entry.counterPartCount
         for index in 0..<count { parts[index] = entry.counterPart(index) }
+        guard flags & Self.flagMarks != 0 else {
+            if entry.hasDeadline { baseDeadline = entry.deadlineMilliseconds }
+            return
+        }
+        var tail = place + Self.headBytes + count * Self.partBytes
+        if flags & Self.flagBaseDeadline != 0 {
+            baseDeadline = tail.loadUnaligned(as: Int64.self)
+            tail += 8
+        }
+        marks.read(from: tail)
     }
 
-    var bytesNeeded: Int { Self.headBytes + count * Self.partBytes }
+    var bytesNeeded: Int {
+        Self.headBytes + count * Self.partBytes
+            + (marks.isBlank ? 0 : marks.storedBytes + (baseDeadline == nil ? 0 : 8))
+    }
 
     /// Writes everything but stamp and deadline, which are the entry's.
     func write(to entry: Entry, shown: Int64) {
@@ -282,7 +309,7 @@ extension CompactCounter {
         place.storeBytes(of: settledSum ?? 0, toByteOffset: 24, as: Int64.self)
         let flags =
             (isBaseSettled ? Self.flagBaseSettled : 0) | (settledSum != nil ? Self.flagSettledSum : 0)
-            | (exists ? Self.flagExists : 0)
+            | (exists ? Self.flagExists : 0) | (marks.isBlank ? 0 : writeMarks(to: place))
         place.storeBytes(of: flags, toByteOffset: 32, as: UInt8.self)
         place.storeBytes(of: UInt8(truncatingIfNeeded: count), toByteOffset: 33, as: UInt8.self)
         for index in 0..<count {
@@ -292,6 +319,15 @@ extension CompactCounter {
             at.storeBytes(of: parts[index].sum, toByteOffset: 16, as: Int64.self)
         }
     }
+
+    /// Returns their flags.
+    private func writeMarks(to place: UnsafeMutableRawPointer) -> UInt8 {
+        let tail = place + Self.headBytes + count * Self.partBytes
+        if let baseDeadline { tail.storeBytes(of: baseDeadline, as: Int64.self) }
+        marks.write(to: baseDeadline == nil ? tail : tail + 8)
+        return Self.flagMarks | (baseDeadline == nil ? 0 : Self.flagBaseDeadline)
+            | (marks.hasDeadlines ? Self.flagDeadlineMarks : 0)
+    }
 }
 
 extension Entry {
@@ -300,6 +336,7 @@ extension Entry {
         switch kind {
         case .general: general.takeUnretainedValue().state
         case .counter: CompactCounter(self).state
+        case .marked: MarkedValue(self).state
         case .bytes, .shared, .integer, .collection: nil
         }
     }
@@ -317,6 +354,12 @@ extension Entry {
     /// Nothing but resets are left of a deleted counter.
     @inline(__always)
     var counterExists: Bool { valueAddress.load(fromByteOffset: 32, as: UInt8.self) & 4 != 0 }
+
+    /// Whether it has EXPIREs or kept deadlines, in force or not.
+    @inline(__always)
+    var counterHasDeadlineMarks: Bool {
+        valueAddress.load(fromByteOffset: 32, as: UInt8.self) & CompactCounter.flagDeadlineMarks != 0
+    }
 
     @inline(__always)
     var counterPartCount: Int { Int(valueAddress.load(fromByteOffset: 33, as: UInt8.self)) }

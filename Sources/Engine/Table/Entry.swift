@@ -9,7 +9,7 @@
 ///    20  [deadline i64] [key length u32] key, value
 ///
 /// A value is inline bytes, an inline integer, a counted block (large), a counter whose increments have not
-/// settled (see CompactCounter), or the general state of a key whose history has not settled. Or it owns a collection. Guarded
+/// settled (see CompactCounter), a string whose EXPIRE has not (see MarkedValue), or the general state of a key whose history has not settled. Or it owns a collection. Guarded
 /// by its partition's lock.
 import Base
 import CIntrinsics
@@ -18,7 +18,7 @@ public struct Entry {
     public let address: UnsafeMutableRawPointer
 
     public enum Kind: UInt8 {
-        case bytes, integer, shared, collection, general, counter
+        case bytes, integer, shared, collection, general, counter, marked
     }
 
     static let headerBytes = 20
@@ -112,7 +112,7 @@ public struct Entry {
     @inline(__always)
     var mayBeHidden: Bool { flags & (Self.flagDeadline | Self.flagGone) != 0 || isUnsettled }
 
-    /// A history that has not settled, in either form.
+    /// A history that has not settled, in any form.
     @inline(__always)
     var isUnsettled: Bool { kind.rawValue >= Kind.general.rawValue }
 

@@ -13,6 +13,12 @@ final class GeneralState {
     /// `shown` is the value at any time before this.
     private var shownUntilMilliseconds = Int64.min
 
+    /// Of an element: the flagged horizon of its collection (see `CollectionLifetime`).
+    fileprivate(set) var horizon: Int64 = 0 { didSet { shownUntilMilliseconds = .min } }
+
+    /// The state without what that horizon hides.
+    var unhidden: KeyState { state.hiding(before: horizon) }
+
     init(_ state: KeyState) {
         self.state = state
         stateBytes = 48 + state.footprintBytes
@@ -26,8 +32,8 @@ final class GeneralState {
     /// The string a reader sees at a time. Valid until the next call or write.
     fileprivate func text(at unixMilliseconds: Int64) -> ByteView? {
         if unixMilliseconds < shownUntilMilliseconds { return shown.view }
-        guard let value = state.visible(at: unixMilliseconds) else { return nil }
-        let deadline = state.effectiveDeadline ?? .max
+        guard let value = unhidden.visible(at: unixMilliseconds) else { return nil }
+        let deadline = unhidden.effectiveDeadline ?? .max
         shownUntilMilliseconds = unixMilliseconds < deadline ? deadline : .min
         shown.removeAll()
         shown.append(value)
@@ -35,7 +41,7 @@ final class GeneralState {
     }
 
     func length(at unixMilliseconds: Int64) -> Int {
-        unixMilliseconds < shownUntilMilliseconds ? shown.count : state.visible(at: unixMilliseconds)?.count ?? 0
+        unixMilliseconds < shownUntilMilliseconds ? shown.count : unhidden.visible(at: unixMilliseconds)?.count ?? 0
     }
 
     fileprivate func mergeRaise(_ delta: Delta, stamp: Stamp) -> Bool {
@@ -81,6 +87,8 @@ extension Partition {
         shownBytes += general.shownBytes
         entry.setGeneral(.passRetained(general))
     }
+
+    func setHorizon(_ horizon: Int64, of entry: Entry) { entry.general.takeUnretainedValue().horizon = horizon }
 
     mutating func take(_ general: Unmanaged<GeneralState>) {
         ownedBytes -= general.takeUnretainedValue().stateBytes

@@ -39,7 +39,10 @@ extension Entry {
     func isExpired(at unixMilliseconds: Int64) -> Bool {
         if isDeletedByDraft { return true }
         if kind == .collection { return collection.count == 0 || collection.isExpired(at: unixMilliseconds) }
-        if let state = unsettledState { return !state.exists(at: unixMilliseconds) }
-        return hasDeadline && deadlineMilliseconds <= unixMilliseconds
+        if kind == .general { return !general.takeUnretainedValue().unhidden.exists(at: unixMilliseconds) }
+        let hasEnded = hasDeadline && deadlineMilliseconds <= unixMilliseconds
+        guard kind == .counter else { return hasEnded }
+        guard hasEnded, stamp.unixMilliseconds >= deadlineMilliseconds else { return hasEnded || !counterExists }
+        return !CompactCounter(self).state.exists(at: unixMilliseconds)
     }
 }

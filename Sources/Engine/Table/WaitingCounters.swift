@@ -1,4 +1,4 @@
-/// Compact counters on their way back to plain integers.
+/// Compact counters and marked values on their way back to plain ones.
 ///
 /// A counter is put in line once, with the increment that makes it one, by its hash alone; a bit in its entry
 /// says that it stands there. When the cut has passed what it was written with, it settles, or goes to the end
@@ -80,6 +80,19 @@ struct WaitingCounters {
     }
 }
 
+extension KeyHandle {
+    /// Returns false, with nothing changed, where the general rules are needed.
+    fileprivate func settleCompactly(_ position: SlotPosition) -> Bool {
+        guard position.entry.kind == .counter else {
+            var value = MarkedValue(position.entry)
+            return value.settleAndStore(at: position, for: self)
+        }
+        var counter = CompactCounter(position.entry)
+        let cut = partition.pointee.isSole ? counter.modified : partition.pointee.settleCut
+        return !isKeptUnsettled && counter.settle(cut) && partition.pointee.store(counter, at: position, for: self)
+    }
+}
+
 extension Partition {
     /// One slice.
     mutating func settleCounters(_ context: inout ExecutionContext) {
@@ -125,7 +138,7 @@ extension Partition {
             hash, where: { $0.waits && (isDeadline ? $0.keyLength == 0 : self.hash(of: $0.key) == hash) })
         {
             position.entry.waits = false
-            guard position.entry.kind == .counter else { continue }
+            guard position.entry.kind == .counter || position.entry.kind == .marked else { continue }
             if position.entry.stamp <= cut {
                 settle(position, table, place, &context)
             } else {
@@ -147,20 +160,14 @@ extension Partition {
         let name = context.text.view
         if let collection = collection(of: table) {
             touch(collection)
-            leaveOrder(of: collection, name, place.hash)
+            if place.hash != table.pointee.deadlineHash { leaveOrder(of: collection, name, place.hash) }
         }
-        var counter = CompactCounter(entry)
-        let cut = isSole ? counter.modified : settleCut
         withUnsafeMutablePointer(to: &self) { partition in
             withUnsafeMutablePointer(to: &context) { context in
                 let handle = KeyHandle(
                     partition: partition, context: context, database: Int(place.database),
                     collection: partition.pointee.collection(of: table), hash: place.hash, name: name)
-                if !handle.hasRival, counter.settle(cut), let shown = counter.shown {
-                    partition.pointee.store(counter, shown: shown, at: position, for: handle)
-                } else {
-                    partition.pointee.store(CompactCounter(entry).state, for: handle)
-                }
+                if !handle.settleCompactly(position) { partition.pointee.store(handle.state, for: handle) }
                 handle.noteNeighbours()
             }
         }
@@ -168,9 +175,10 @@ extension Partition {
 
     /// Makes a counter the key's state, in the most compact form that says it all.
     mutating func store(_ counter: CompactCounter, shown: Int64, at position: SlotPosition?, for handle: KeyHandle) {
+        let deadline = counter.deadline
         if counter.isPlain {
             handle.shape(
-                position, kind: .integer, valueLength: 8, deadline: counter.deadline, stamp: counter.modified
+                position, kind: .integer, valueLength: 8, deadline: deadline, stamp: counter.modified
             ).integer = counter.base
             return
         }
@@ -181,15 +189,15 @@ extension Partition {
         let needed = counter.bytesNeeded
         let entry: Entry
         if let present = position?.entry, present.kind == .counter, present.storedValueLength >= needed,
-            present.hasDeadline == (counter.deadline != nil)
+            present.hasDeadline == (deadline != nil)
         {
             entry = present
             entry.stamp = counter.modified
-            if let deadline = counter.deadline { handle.setDeadline(entry, deadline) }
+            if let deadline { handle.setDeadline(entry, deadline) }
             handle.noteAccess(entry)
         } else {
             entry = handle.shape(
-                position, kind: .counter, valueLength: needed, deadline: counter.deadline, stamp: counter.modified)
+                position, kind: .counter, valueLength: needed, deadline: deadline, stamp: counter.modified)
         }
         counter.write(to: entry, shown: shown)
         handle.collection?.pointee.mayHaveHistories = true

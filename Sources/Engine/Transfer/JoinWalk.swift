@@ -137,9 +137,9 @@ public final class JoinWalk {
             && plain.stamp > max(own.stamp, known.settleCut, slice.context.settleCut)
     }
 
-    /// Nil for a string and for a collection that is small on both sides.
+    /// Nil for a string, for lifetime marks, and for a collection that is small on both sides.
     private func collection(of place: CellPlace) -> JoinedCollection? {
-        guard place.isInCollection, place.type != .quota else { return nil }
+        guard place.isInCollection, place.part == .element, place.type != .quota else { return nil }
         if let recent, recent.key.withPlace({ $0.isOfOneValue(with: place) }) { return recent.collection }
         let key = DatabaseKey(CellPlace(database: place.database, key: place.key, type: place.type, part: .whole))
         let ownCount = partition.pointee.findCollection(of: place)?.pointee.table.count ?? 0

@@ -108,7 +108,7 @@ extension Entry {
             return Fingerprint.ofString(text.view, place, deadline: deadline, key: clusterKey)
         case .shared:
             return Fingerprint.ofString(block.view, place, deadline: deadline, key: clusterKey)
-        case .bytes, .general, .counter:
+        case .bytes, .general, .counter, .marked:
             return Fingerprint.ofString(inlineBytes, place, deadline: deadline, key: clusterKey)
         case .collection: return nil
         }

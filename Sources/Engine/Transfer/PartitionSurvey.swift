@@ -80,7 +80,7 @@ public struct PartitionSurvey {
     }
 
     private mutating func add(_ place: CellPlace, _ entry: Entry, _ exported: inout ByteBuffer) {
-        if place.part == .deadline, let deadline = entry.collectionDeadline { noteChange(at: deadline) }
+        if place.part == .deadline, let deadline = entry.firstEndOfMarks { noteChange(at: deadline) }
         if entry.hasDeadline { noteChange(at: entry.deadlineMilliseconds) }
         // Writes that outlive a deadline may have deadlines of their own.
         if entry.hasDeadline, entry.isUnsettled, entry.deadlineMilliseconds <= milliseconds {
@@ -102,7 +102,7 @@ public struct PartitionSurvey {
             open.begin(place)
             openModified = .zero
         }
-        open.add(fingerprint, place, deadline: place.part == .deadline ? entry.collectionDeadline : nil)
+        open.add(fingerprint, place, deadline: place.part == .deadline ? entry.firstEndOfMarks : nil)
         openModified = max(openModified, entry.stamp)
     }
 

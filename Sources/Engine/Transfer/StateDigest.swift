@@ -75,18 +75,16 @@ public struct StateDigest: Equatable, Sendable {
     }
 
     public mutating func add(_ entry: StateEntry) {
-        if case .general = entry { unsettledKeys += 1 }
+        if case .general(let place, _) = entry, place.part == .element { unsettledKeys += 1 }
         guard let fingerprint = entry.fingerprint(at: beforeMilliseconds, key: (key0, key1)) else {
+            if case .general(let place, _) = entry, place.part == .deadline { return }
             hiddenEntries += 1
             return
         }
         switch entry {
         case .plain(let entry):
             valueBytes += entry.integer == nil ? entry.value.count : 8
-            add(
-                fingerprint, entry.place,
-                deadline: entry.place.part == .deadline ? entry.integer ?? entry.value.canonicalInteger : entry.deadline
-            )
+            add(fingerprint, entry.place, deadline: entry.deadline)
         case .general(let place, let state):
             let value = state.visible(place, at: beforeMilliseconds) ?? []
             valueBytes += value.count

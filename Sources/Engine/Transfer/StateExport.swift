@@ -3,7 +3,7 @@
 ///     state    = head slice … end(2)
 ///     head     = version(1) salt(8) versions fences cut(8) settleCut(8) chains deferred clears flushes
 ///     chains   = count, then replica(varint) versions: what the last frame of each origin depends on
-///     deferred = count, then place count, then stamp(8)     place: see `CellPlace`
+///     deferred = count, then place count, then stamp(8) roles(1)     place: see `CellPlace`
 ///     clears   = count, then place count, then clear     flushes = count, then database clear
 ///     clear    = stamp(8) prev(8) cut(8) versions
 ///     slice    = 1 versions fences settleCut(8) entry … 0
@@ -227,10 +227,10 @@ extension ByteBuffer {
     fileprivate mutating func append(_ deferred: Deferred) {
         let sorted = deferred.sorted
         append(varint: sorted.count)
-        for (key, dots) in sorted {
+        for (key, removals) in sorted {
             append(key)
-            append(varint: dots.count)
-            for dot in dots { append(dot) }
+            append(varint: removals.count)
+            for removal in removals { RecordCodec.append(removal, to: &self) }
         }
     }
 

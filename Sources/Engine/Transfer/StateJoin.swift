@@ -134,8 +134,8 @@ extension Partition {
             if isNews, !hasChain { dependencyChain.forget(stamp.replica) }
         }
         if !receiver.faults.contains(.joinForgetsPending) {
-            for (key, dots) in there.deferred.sorted {
-                for dot in dots { receiver.deferred.insert(dot, of: key) }
+            for (key, removals) in there.deferred.sorted {
+                for removal in removals { receiver.deferred.insert(removal, of: key) }
             }
             for (key, clears) in there.pendingClears.sortedKeys {
                 for clear in clears { receiver.pendingClears.insert(clear, of: key) }

@@ -179,7 +179,7 @@ extension ByteReader {
         case StateExport.Tag.endOfSlice: return nil
         case StateExport.Tag.general:
             guard let place = cellPlace(databases: databases), let state = KeyState.decode(&self), !state.isBlank,
-                place.admitsDeadline || state.deadline.isBlank && state.cell.bases.allSatisfy({ $0.deadline == nil })
+                place.admits(state)
             else {
                 fail()
                 return nil
@@ -204,7 +204,7 @@ extension ByteReader {
         } else {
             entry.value = boundedString()
         }
-        guard isValid, !entry.stamp.isZero, entry.deadline != DeadlineRegister.persist,
+        guard isValid, !entry.stamp.isZero, entry.deadline != Lifetime.never, place.part == .element,
             entry.deadline == nil || place.admitsDeadline
         else {
             fail()
@@ -256,9 +256,8 @@ extension ByteReader {
         for _ in 0..<count() {
             guard let databaseKey = anyPlace(databases: databases).map({ names.key(of: $0) }) else { return false }
             for _ in 0..<count() {
-                let stamp = stamp()
-                guard isValid, !stamp.isZero else { return false }
-                deferred.insert(stamp, of: databaseKey)
+                guard let removal = RecordCodec.decodeRemoval(&self) else { return false }
+                deferred.insert(removal, of: databaseKey)
             }
         }
         return isValid

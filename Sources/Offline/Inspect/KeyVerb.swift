@@ -87,9 +87,8 @@ enum KeyPage {
         }
         if !state.cell.epoch.isZero { rows.append(("epoch", "since the DEL at \(state.cell.epoch)")) }
         for reset in state.cell.resets { rows.append(("reset", "\(StampText.amount(reset.sum))  up to \(reset.dot)")) }
-        for entry in state.deadline.entries {
-            let what = entry.deadline == DeadlineRegister.persist ? "persist" : TimeText.utc(entry.deadline)
-            rows.append(("deadline", "\(what)  \(entry.dot)"))
+        for mark in state.lifetime.marks {
+            rows.append(("lifetime", "\(mark.flags.shown(deadline: mark.deadline))  \(mark.dot)"))
         }
         return rows
     }

@@ -46,7 +46,7 @@ extension Record {
         if delta.clears || !delta.resets.isEmpty { types.append("clear") }
         if delta.base != nil { types.append("set") }
         if delta.increment != nil { types.append("increment") }
-        if delta.deadline != nil { types.append("deadline") }
+        if delta.newDeadline != nil { types.append("deadline") }
         if delta.patches != nil { types.append("patch") }
         return types
     }
@@ -67,10 +67,10 @@ extension Record {
         }
         for stamp in delta.seenAhead.stamps { parts.append("seen up to \(stamp)") }
         for reset in delta.resets { parts.append("reset \(StampText.amount(reset.sum)) up to \(reset.dot)") }
-        if let deadline = delta.deadline {
-            parts.append(
-                deadline.deadline == DeadlineRegister.persist ? "persist" : "expire" + LogText.until(deadline.deadline))
+        if let change = delta.lifetime, !change.flags.isDisjoint(with: .roles) {
+            parts.append(change.flags.shown(deadline: change.deadline))
         }
+        if delta.horizon != 0 { parts.append("clear before " + TimeText.utc(delta.horizon)) }
         if let patches = delta.patches { parts += patches.operations.map(LogText.shown) }
         return name.shown + " " + parts.joined(separator: ", ")
     }
@@ -109,14 +109,11 @@ extension Record {
                 }
             }
         }
-        if let deadline = delta.deadline {
-            json.object("deadline") { json in
-                if deadline.deadline == DeadlineRegister.persist {
-                    json.field("persist", true)
-                } else {
-                    json.field("expires-ms", deadline.deadline)
-                }
-                json.array("removes") { json in for dot in deadline.removed { json.value(dot.description) } }
+        if let change = delta.lifetime {
+            json.object(delta.newDeadline == nil ? "lifetime" : "deadline") { json in
+                json.mark(LifetimeMark(dot: .zero, flags: change.flags, deadline: change.deadline, life: change.life))
+                json.removals(delta.removedMarks)
+                if delta.horizon != 0 { json.field("clears-before-ms", delta.horizon) }
             }
         }
         if let patches = delta.patches {

@@ -31,7 +31,7 @@ final class StateFromJSON {
         }
         for key in try object.objects("deferred") {
             let name = try key.cellPlace()
-            for dot in try key.stamps("dots") { head.context.deferred.insert(dot, of: name) }
+            for removal in try key.removals() { head.context.deferred.insert(removal, of: name) }
         }
         for key in try object.objects("clears") {
             let name = try key.cellPlace()
@@ -166,25 +166,12 @@ extension JSONObject {
             cut: try stamp("cut"))
     }
 
-    fileprivate func stamps(_ name: String) throws(ToolFailure) -> [Stamp] {
-        var stamps: [Stamp] = []
-        for text in try texts(name) {
-            guard let stamp = StampText.stamp(text) else { throw wrong(name, "a list of stamps") }
-            stamps.append(stamp)
-        }
-        return stamps
-    }
-
     fileprivate func keyState() throws(ToolFailure) -> KeyState {
-        var deadlines: [DeadlineRegister.Entry] = []
-        for entry in try objects("deadlines") {
-            deadlines.append(
-                DeadlineRegister.Entry(
-                    dot: try entry.stamp("stamp"), deadline: Int64(try entry.integer("expires-ms"))))
-        }
+        var marks: [LifetimeMark] = []
+        for mark in try objects("lifetime") { marks.append(try mark.mark()) }
         return KeyState(
             modified: try stamp("modified"), cell: has("cell") ? try object("cell").cell() : Cell(),
-            deadline: DeadlineRegister(entries: deadlines))
+            lifetime: Lifetime(marks: marks))
     }
 
     private func cell() throws(ToolFailure) -> Cell {

@@ -75,10 +75,10 @@ extension JSONOutput {
             }
         }
         array("deferred") { json in
-            for (key, dots) in head.context.deferred.sorted {
+            for (key, removals) in head.context.deferred.sorted {
                 json.object { json in
                     json.place(key)
-                    json.array("dots") { json in for dot in dots { json.value(dot.description) } }
+                    json.removals(removals)
                 }
             }
         }
@@ -151,15 +151,8 @@ extension JSONOutput {
         if let value = state.visible(at: .min) { field("shows", value) }
         field("modified", state.modified)
         if !state.cell.isBlank { object("cell") { $0.cell(state.cell) } }
-        guard !state.deadline.isBlank else { return }
-        array("deadlines") { json in
-            for entry in state.deadline.entries {
-                json.object { json in
-                    json.field("stamp", entry.dot)
-                    json.field("expires-ms", entry.deadline)
-                }
-            }
-        }
+        guard !state.lifetime.isBlank else { return }
+        array("lifetime") { json in for mark in state.lifetime.marks { json.object { $0.mark(mark) } } }
     }
 
     private mutating func cell(_ cell: Cell) {

@@ -151,9 +151,8 @@ private final class ImportedSections {
             let cell = Cell(
                 bases: [], patches: [], runs: [Run(start: stamp, last: stamp, sum: Amount(counter))], resets: [],
                 settledSum: nil)
-            let deadlines = key.deadline.map { [DeadlineRegister.Entry(dot: stamp, deadline: $0)] } ?? []
-            let state = KeyState(
-                modified: stamp, cell: cell, deadline: DeadlineRegister(entries: deadlines))
+            let marks = key.deadline.map { [LifetimeMark(expireAt: max($0, 0), dot: stamp)] } ?? []
+            let state = KeyState(modified: stamp, cell: cell, lifetime: Lifetime(marks: marks))
             return StateEntry.general(CellPlace(database: key.database, key: key.name), state).encode(
                 to: &section.bytes)
         }
@@ -186,7 +185,8 @@ private final class ImportedSections {
         guard let deadline = key.deadline else { return }
         element.part = .deadline
         element.element = .empty
-        Array("\(deadline)".utf8).withView { section.append(element, $0, stamp) }
+        StateEntry.general(element, KeyState(collectionDeadline: max(deadline, 1), stamp: stamp)).encode(
+            to: &section.bytes)
     }
 
     /// The whole state of a partition, whose entries are given up.

@@ -170,11 +170,13 @@ struct Comparison {
                 case .slice(let context): settledUpTo = context.settleCut
                 case .endOfSlice: break
                 case .entry(let entry):
-                    guard let (key, state) = take(entry, settledUpTo), state.exists(at: now) else { continue }
-                    // What PERSIST leaves of a collection's deadline says the same as no cell.
-                    if !comparesMeta, key.part == .deadline, state.withLongestDeadline.visible(at: now) == [48] {
-                        continue
+                    guard case (let key, var state)? = take(entry, settledUpTo) else { continue }
+                    if key.part == .deadline {
+                        // Compared as a value, so that marks which mean the same are the same.
+                        guard let end = key.withPlace({ state.visible($0, at: now) }) else { continue }
+                        state = KeyState(settledValue: end, dot: state.modified, deadline: nil)
                     }
+                    guard state.exists(at: now) else { continue }
                     var encoded = ByteBuffer()
                     state.named().encode(to: &encoded)
                     found[key] = KeyedState(state: state, encoded: encoded.array)

@@ -7,16 +7,11 @@ extension VisibleKeys {
     static func hiddenValues(in state: ByteView, partition: Int, at now: Int64) throws(ToolFailure) -> Set<DatabaseKey>
     {
         var written: [DatabaseKey: Stamp] = [:]
-        var expired: Set<DatabaseKey> = []
         var losses = Losses()
         try forEachCell(in: state, partition: partition, at: .min, &losses) { cell in
             let key = DatabaseKey(cell.place)
             let value = key.collection ?? key
-            if cell.place.part != .deadline {
-                written[value] = max(written[value] ?? .zero, cell.written)
-            } else if let deadline = cell.collectionDeadline, deadline <= now {
-                expired.insert(value)
-            }
+            if cell.place.part != .deadline { written[value] = max(written[value] ?? .zero, cell.written) }
         }
         let byName = Dictionary(grouping: written) { DatabaseKey(database: $0.key.database, key: $0.key.key) }
         let contests = byName.values.filter { $0.count > 1 }
@@ -26,7 +21,6 @@ extension VisibleKeys {
             let key = DatabaseKey(cell.place)
             if cell.place.part != .deadline { living.insert(key.collection ?? key) }
         }
-        living.subtract(expired)
         var hidden: Set<DatabaseKey> = []
         for values in contests {
             let contenders = values.map {

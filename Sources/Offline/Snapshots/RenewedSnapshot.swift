@@ -64,27 +64,36 @@ struct RenewedSnapshot: SnapshotSource {
         func isShown(_ place: CellPlace) -> Bool {
             hidden.isEmpty || !hidden.contains(DatabaseKey(place).collection ?? DatabaseKey(place))
         }
-        do throws(StateFailure) {
-            var reader = try StateReader(state)
-            var entries = ByteBuffer(capacity: state.count + 128)
-            while let item = try reader.next() {
-                if case .entry(let entry) = item { renew(entry, isShown)?.encode(to: &entries) }
-            }
-            return StateExport.ofOneMoment(entries.view, stamp, partition: partition)
-        } catch { throw .state(error, partition: partition) }
+        var horizons = try CollectionHorizons(in: state, partition: partition, at: now)
+        var entries = ByteBuffer(capacity: state.count + 128)
+        _ = try CollectionHorizons.forEachEntry(in: state, partition: partition) {
+            renew($0, &horizons, isShown)?.encode(to: &entries)
+        }
+        return StateExport.ofOneMoment(entries.view, stamp, partition: partition)
     }
 
     /// Nil for what does not show any more.
-    private func renew(_ entry: StateEntry, _ isShown: (CellPlace) -> Bool) -> StateEntry? {
+    private func renew(
+        _ entry: StateEntry, _ horizons: inout CollectionHorizons, _ isShown: (CellPlace) -> Bool
+    ) -> StateEntry? {
         switch entry {
         case .plain(var plain):
-            if let deadline = plain.deadline, deadline <= now { return nil }
+            guard plain.deadline ?? .max > now, plain.stamp.unixMilliseconds >= horizons.horizon(of: plain.place) else {
+                return nil
+            }
             plain.stamp = stamp
             return isShown(plain.place) ? .plain(plain) : nil
-        case .general(let place, let state):
-            guard isShown(place), let value = state.visible(at: now) else { return nil }
-            return .general(
-                place, KeyState(value: value, stamp: stamp, deadline: state.deadline(at: now), isSettled: false))
+        case .general(let place, let whole):
+            guard isShown(place) else { return nil }
+            let state = whole.hiding(before: horizons.horizon(of: place))
+            if place.part == .deadline {
+                return state.lifetime.deadline(of: nil).map {
+                    .general(place, KeyState(collectionDeadline: $0, stamp: stamp))
+                }
+            }
+            return state.visible(at: now).map {
+                .general(place, KeyState(value: $0, stamp: stamp, deadline: state.deadline(at: now), isSettled: false))
+            }
         case .name: return nil
         }
     }

@@ -60,10 +60,11 @@ enum VisibleKeys {
             // A ledger shows as what is left of its quota.
             if key.database == QuotaLedger.database { continue }
             guard let value = key.type == .quota ? collection.quota(key, gathered, at: now) : collection.value(key.type)
-            else { continue }
-            if let deadline = collection.deadline, deadline <= now {
-                losses.expired += 1
-            } else if hidden.contains(key) {
+            else {
+                if collection.hasEnded { losses.expired += 1 }
+                continue
+            }
+            if hidden.contains(key) {
                 losses.concurrentValues += 1
             } else {
                 try key.key.withView { (name) throws(ToolFailure) in
@@ -89,41 +90,47 @@ enum VisibleKeys {
         in state: ByteView, partition: Int, at now: Int64, _ losses: inout Losses,
         _ body: (VisibleCell) throws(ToolFailure) -> Void
     ) throws(ToolFailure) {
-        var reader: StateReader
-        do throws(StateFailure) { reader = try StateReader(state) } catch { throw .state(error, partition: partition) }
-        let pending = reader.head.context
+        var horizons =
+            now == .min ? CollectionHorizons() : try CollectionHorizons(in: state, partition: partition, at: now)
+        let pending = try CollectionHorizons.forEachEntry(in: state, partition: partition) {
+            (entry) throws(ToolFailure) in
+            if let cell = cell(entry, at: now, &horizons, &losses) { try body(cell) }
+        }.context
         losses.pendingRemoves += pending.deferred.keyCount + pending.pendingClears.count
-        while true {
-            let item: StateReader.Item?
-            do throws(StateFailure) { item = try reader.next() } catch { throw .state(error, partition: partition) }
-            guard let item else { return }
-            if case .entry(let entry) = item, let cell = cell(entry, at: now, &losses) { try body(cell) }
-        }
     }
 
+    /// For the lifetime marks of a collection the value is empty, and the deadline is the collection's.
     struct VisibleCell {
         let place: CellPlace
         let value: [UInt8]
         let deadline: Int64?
         let written: Stamp
-
-        /// What the cell of a collection's deadline says; nil for never.
-        var collectionDeadline: Int64? { value.withView { $0.canonicalInteger }.flatMap { $0 > 0 ? $0 : nil } }
+        /// Of the marks of a collection: a deadline has passed.
+        var hasEnded = false
     }
 
-    private static func cell(_ entry: StateEntry, at now: Int64, _ losses: inout Losses) -> VisibleCell? {
+    private static func cell(
+        _ entry: StateEntry, at now: Int64, _ horizons: inout CollectionHorizons, _ losses: inout Losses
+    ) -> VisibleCell? {
         switch entry {
         case .plain(let plain):
+            if plain.stamp.unixMilliseconds < horizons.horizon(of: plain.place) { return nil }
             if let deadline = plain.deadline, deadline <= now {
                 losses.expired += 1
                 return nil
             }
             let value = plain.integer.map { Array(String($0).utf8) } ?? plain.value.array
             return VisibleCell(place: plain.place, value: value, deadline: plain.deadline, written: plain.stamp)
-        case .general(let place, let state):
+        case .general(let place, let whole):
+            let horizon = horizons.horizon(of: place)
+            let state = whole.hiding(before: horizon)
+            guard place.part == .element else {
+                let deadline = state.lifetime.deadline(of: nil)
+                return VisibleCell(place: place, value: [], deadline: deadline, written: .zero, hasEnded: horizon != 0)
+            }
             losses.unsettled += 1
             losses.concurrentValues += max(state.cell.bases.count - 1, 0)
-            guard let value = state.visible(place, at: now) else {
+            guard let value = state.visible(at: now) else {
                 losses.expired += state.visible(at: .min) == nil ? 0 : 1
                 return nil
             }
@@ -138,11 +145,12 @@ enum VisibleKeys {
 private struct GatheredCollection {
     private var elements: [[UInt8]: [UInt8]] = [:]
     private(set) var deadline: Int64?
+    private(set) var hasEnded = false
     private(set) var fieldDeadlines: [[UInt8]: Int64] = [:]
 
     mutating func add(_ cell: VisibleKeys.VisibleCell) {
         if cell.place.part == .deadline {
-            deadline = cell.collectionDeadline
+            (deadline, hasEnded) = (cell.deadline, cell.hasEnded)
         } else {
             elements[cell.place.element.array] = cell.value
             if let deadline = cell.deadline { fieldDeadlines[cell.place.element.array] = deadline }

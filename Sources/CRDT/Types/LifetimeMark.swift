@@ -1,0 +1,106 @@
+/// The facts from which a key's expiry follows: who created it, and which deadlines its writers set or saw.
+///
+/// A frame leaves at most one mark on a key, under the frame's stamp. The mark may have several roles, and later frames
+/// remove them one by one. `LifetimeRules` says what a set of marks means.
+import Base
+
+public struct LifetimeMark: Equatable, Sendable {
+    public struct Flags: OptionSet, Hashable, Sendable {
+        public let rawValue: UInt8
+        public init(rawValue: UInt8) { self.rawValue = rawValue }
+
+        /// The frame created the key.
+        public static let birth = Flags(rawValue: 1)
+        /// EXPIRE or PERSIST. It replaces the EXPIREs that its author had seen.
+        public static let expire = Flags(rawValue: 2)
+        /// The deadline that was in force after the replica's last write. It outlives a concurrent DEL, as the write does.
+        public static let kept = Flags(rawValue: 4)
+        /// The author saw that the key had been created more than once, so the deadline is that of the earlier lives too.
+        public static let spansLives = Flags(rawValue: 8)
+        /// The author held no EXPIRE at or below the frame's cut. Receivers may get this frame before the EXPIRE that
+        /// replaced those, and must not tell a settled deadline from an unsettled one meanwhile.
+        public static let replacesSettled = Flags(rawValue: 16)
+
+        public static let deadlines: Flags = [.expire, .kept]
+        public static let roles: Flags = [.birth, .expire, .kept]
+        public static let all = Flags(rawValue: 31)
+    }
+
+    public var dot: Stamp
+    public private(set) var flags: Flags
+    /// Unix milliseconds, or `Lifetime.never`.
+    public private(set) var deadline: Int64
+    /// The latest birth that the author had seen, or the frame's cut if that is later. The deadline applies to the births up
+    /// to it.
+    public private(set) var life: Stamp
+
+    /// A mark without a deadline role has neither deadline nor life, so that equal marks have equal fields.
+    @inline(__always)
+    public init(dot: Stamp, flags: Flags, deadline: Int64 = Lifetime.never, life: Stamp = .zero) {
+        let hasDeadline = !flags.isDisjoint(with: .deadlines)
+        self.dot = dot
+        self.flags = hasDeadline ? flags : flags.intersection(.birth)
+        self.deadline = hasDeadline ? deadline : Lifetime.never
+        self.life = hasDeadline ? life : .zero
+    }
+
+    /// An EXPIRE that applies to everything written up to its own stamp.
+    public init(expireAt deadline: Int64, dot: Stamp) {
+        self.init(dot: dot, flags: .expire, deadline: deadline, life: dot)
+    }
+
+    @inline(__always)
+    public var hasDeadline: Bool { !flags.isDisjoint(with: .deadlines) }
+
+    /// Nil if no role is left.
+    @inline(__always)
+    func without(_ roles: Flags) -> LifetimeMark? {
+        let left = flags.subtracting(roles)
+        return left.isDisjoint(with: .roles) ? nil : LifetimeMark(dot: dot, flags: left, deadline: deadline, life: life)
+    }
+}
+
+/// What a record says about the key's expiry. Any such record replaces the kept deadline of its own replica, and those up to
+/// the frame's cut.
+public struct LifetimeChange: Equatable, Sendable {
+    public var flags: LifetimeMark.Flags
+    public var deadline: Int64
+    /// Zero where it is the frame's cut, or the frame itself.
+    public var life = Stamp.zero
+
+    public init(flags: LifetimeMark.Flags = [], deadline: Int64 = Lifetime.never) {
+        self.flags = flags
+        self.deadline = deadline
+    }
+
+    /// EXPIRE, or PERSIST with `Lifetime.never`.
+    @inline(__always)
+    public init(expireAt deadline: Int64) {
+        self.init(flags: deadline == Lifetime.never ? .expire : .deadlines, deadline: deadline)
+    }
+}
+
+/// Roles of a mark that a record removes by name.
+public struct MarkRemoval: Equatable, Sendable {
+    public var dot: Stamp
+    public var roles: LifetimeMark.Flags
+
+    public init(dot: Stamp, roles: LifetimeMark.Flags) {
+        self.dot = dot
+        self.roles = roles
+    }
+}
+
+/// The SET whose value a string shows. It is a birth, and its own deadline counts as an EXPIRE until another applies to it.
+public struct WinningSet {
+    public var dot: Stamp
+    public var deadline: Int64?
+
+    /// Nil for the zero stamp, which names no SET.
+    @inline(__always)
+    public init?(dot: Stamp, deadline: Int64?) {
+        if dot.isZero { return nil }
+        self.dot = dot
+        self.deadline = deadline
+    }
+}

@@ -1,0 +1,221 @@
+/// When a collection expires.
+///
+/// Its lifetime marks are one more cell of its table, without a name or a value, so transfer, clears and digests treat them as
+/// they treat elements. No element carries anything for the deadline. The marks get one record at the end of a frame.
+///
+/// Usually a horizon hides all elements or none. If it hides a part, a reader first flags those elements as gone. The flags last
+/// until the next change of the collection, since a peer's frame can move the horizon back. A client's write or the sweep then
+/// removes the elements by a frame.
+import Base
+import CRDT
+
+extension UnsafeMutablePointer<Collection> {
+    var marksCell: SlotPosition? {
+        pointee.mayHaveMarks ? pointee.table.find(.empty, pointee.table.deadlineHash) : nil
+    }
+
+    /// The first time at which readers no longer see all elements, as the last frame left it.
+    var firstEnd: Int64? { marksCell?.entry.firstEndOfMarks }
+
+    /// The deadline that readers see, in Unix milliseconds; nil for never.
+    var deadline: Int64? {
+        if pointee.draftedDeadline != 0 {
+            return pointee.draftedDeadline == Lifetime.never ? nil : pointee.draftedDeadline
+        }
+        if pointee.flaggedHorizon == 0 { return firstEnd }
+        return marksCell?.entry.unsettledState?.hiding(before: pointee.flaggedHorizon).lifetime.deadline(of: nil)
+    }
+
+    /// Readers see no write before this; zero while nothing has expired.
+    func horizon(at unixMilliseconds: Int64) -> Int64 {
+        guard pointee.owner.hasDeadline, pointee.owner.deadlineMilliseconds <= unixMilliseconds,
+            let entry = marksCell?.entry
+        else { return 0 }
+        if entry.kind == .marked { return MarkedValue(entry).marks.horizon(at: unixMilliseconds) }
+        return entry.unsettledState?.lifetime.horizon(at: unixMilliseconds) ?? 0
+    }
+
+    /// Whether readers see nothing here any more at a time.
+    func isExpired(at unixMilliseconds: Int64) -> Bool {
+        let horizon = horizon(at: unixMilliseconds)
+        if horizon == 0 { return false }
+        if horizon == pointee.flaggedHorizon { return count == 0 }
+        if horizon > pointee.latest.unixMilliseconds, pointee.draftedCells.isEmpty { return true }
+        var position: UInt64? = 0
+        var hasSurvivor = false
+        while let at = position, !hasSurvivor {
+            position = pointee.table.visit(at) { slot in
+                if !pointee.table.isNameless(slot), slot.entry.outlives(horizon) { hasSurvivor = true }
+            }
+        }
+        return !hasSurvivor
+    }
+
+    /// Whether the flagged horizon hides all of an element.
+    @inline(__always)
+    func hides(_ entry: Entry) -> Bool { pointee.flaggedHorizon != 0 && !entry.outlives(pointee.flaggedHorizon) }
+}
+
+extension Entry {
+    /// Of the cell with a collection's marks.
+    var firstEndOfMarks: Int64? {
+        kind == .marked ? MarkedValue(self).marks.firstEnd(of: nil) : unsettledState?.lifetime.firstEnd(of: nil)
+    }
+
+    fileprivate func outlives(_ horizon: Int64) -> Bool {
+        if isDrafted { return !isGone }
+        if stamp.unixMilliseconds < horizon { return false }
+        return unsettledState?.hiding(before: horizon).cell.exists ?? true
+    }
+
+    fileprivate func hasValue(before horizon: Int64) -> Bool {
+        guard let state = unsettledState else { return stamp.unixMilliseconds < horizon }
+        return state.hiding(before: horizon).cell != state.cell
+    }
+}
+
+/// The work on a collection's lifetime that needs its partition.
+struct CollectionLifetime {
+    let collection: UnsafeMutablePointer<Collection>
+    let partition: UnsafeMutablePointer<Partition>
+    let context: UnsafeMutablePointer<ExecutionContext>
+
+    private func cell(_ name: ByteView, _ hash: UInt64) -> KeyHandle {
+        KeyHandle(
+            partition: partition, context: context, database: collection.pointee.database, collection: collection,
+            hash: hash, name: name)
+    }
+
+    // MARK: before a reader looks
+
+    func flagExpiredElements() {
+        let now = context.pointee.nowMilliseconds
+        var horizon = collection.horizon(at: now)
+        // Then `isExpired` hides the whole collection.
+        if horizon > collection.pointee.latest.unixMilliseconds, collection.pointee.draftedCells.isEmpty { horizon = 0 }
+        if horizon == collection.pointee.flaggedHorizon || collection.pointee.isFlushed { return }
+        partition.pointee.flagElements(of: collection, before: horizon)
+        // Only the general form can show a part of a counter.
+        partition.pointee.visitCells(of: collection) { place, slot in
+            guard slot.entry.kind == .counter, !slot.entry.isGone, slot.entry.hasValue(before: horizon) else { return }
+            place.element.array.withView { name in
+                partition.pointee.generalize(slot, cell(name, partition.pointee.hash(of: name)))
+            }
+            partition.pointee.setHorizon(horizon, of: slot.entry)
+        }
+    }
+
+    // MARK: at the end of a frame
+
+    /// Writes the record of the marks, if the frame has created the collection, set its deadline, or written under one.
+    func writeRecord() {
+        guard collection.count > 0, collection.pointee.database < Limits.databasesMax else { return }
+        let isSole = partition.pointee.isSole
+        let isBirth = !isSole && (collection.pointee.isFlushed || collection.pointee.isRefilled)
+        var deadline = collection.pointee.draftedDeadline == 0 ? nil : collection.pointee.draftedDeadline
+        let marks = cell(.empty, collection.pointee.table.deadlineHash)
+        let position = collection.marksCell
+        if position == nil, deadline == nil, !isBirth { return }
+        let isPartlyExpired = collection.horizon(at: context.pointee.nowMilliseconds) != 0
+        if isPartlyExpired { removeExpiredElements() }
+        if isSole, deadline == nil, !isPartlyExpired {
+            // A node without peers keeps one mark. It must be as late as a write whose stamp has passed the deadline.
+            deadline = collection.firstEnd
+            guard deadline ?? .max <= partition.pointee.draftStamp.unixMilliseconds else { return }
+        }
+        collection.pointee.mayHaveMarks = true
+        if !isPartlyExpired, !isBirth || position == nil, writePlainly(marks, position, isBirth, deadline) { return }
+        marks.compose([.markCollection(isBirth: isBirth, deadline: deadline)])
+    }
+
+    private func writePlainly(_ marks: KeyHandle, _ position: SlotPosition?, _ isBirth: Bool, _ deadline: Int64?)
+        -> Bool
+    {
+        var record = PlainRecord(marks.place)
+        guard marks.addLifetime(setting: deadline, to: &record, position?.entry) else { return false }
+        if isBirth {
+            record.lifetime = record.lifetime ?? LifetimeChange()
+            record.lifetime?.flags.insert(.birth)
+        }
+        return record.lifetime == nil || marks.write(record, position)
+    }
+
+    private func removeExpiredElements() {
+        flagExpiredElements()
+        let horizon = collection.pointee.flaggedHorizon
+        if partition.pointee.receiver.faults.contains(.keepsHiddenParts) { return }
+        var names: [[UInt8]] = []
+        partition.pointee.visitCells(of: collection) { place, slot in
+            if place.part == .element, slot.entry.hasValue(before: horizon) { names.append(place.element.array) }
+        }
+        for name in names {
+            name.withView { name in
+                let element = cell(name, partition.pointee.hash(of: name))
+                partition.pointee.leaveOrder(of: collection, name, element.hash)
+                collection.noteWritten(element.hash)
+                element.compose([.removeExpired])
+            }
+        }
+    }
+
+    /// For the sweep. Waits until the collection has settled, because a frame on its way could still extend the deadline.
+    /// Leaves an element that is hidden in part: its removal would write a value, which could replace a client's.
+    func removeExpiredPart() {
+        let (cut, now) = (partition.pointee.settleCut, context.pointee.nowMilliseconds)
+        let horizon = collection.horizon(at: now)
+        guard horizon != 0, collection.pointee.latest <= cut, collection.horizon(at: cut.unixMilliseconds) == horizon,
+            !collection.isExpired(at: now), !collection.pointee.isContested
+        else { return }
+        var isDivided = false
+        partition.pointee.visitCells(of: collection) { _, slot in
+            if slot.entry.isUnsettled, slot.entry.hasValue(before: horizon), slot.entry.outlives(horizon) {
+                isDivided = true
+            }
+        }
+        if isDivided { return }
+        _ = partition.pointee.stampForWrite(&context.pointee)
+        partition.pointee.touch(collection)
+        collection.pointee.writes = .renewals
+    }
+}
+
+extension Partition {
+    /// After the other records of a frame.
+    @inline(never)
+    mutating func writeLifetimeRecords(_ context: inout ExecutionContext) {
+        for index in collections.touched.indices {
+            let collection = collections.touched[index]
+            if isSole, !collection.pointee.mayHaveMarks, collection.pointee.draftedDeadline == 0 { continue }
+            if collection.pointee.writes == .none { continue }
+            withLifetime(of: collection, &context) { $0.writeRecord() }
+        }
+    }
+
+    /// What it writes goes past the draft, and counts as no use of a key.
+    mutating func withLifetime(
+        of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext,
+        _ body: (CollectionLifetime) -> Void
+    ) {
+        let (yields, leavesAccessAlone) = (context.draftYields, context.leavesAccessAlone)
+        (context.draftYields, context.leavesAccessAlone) = (false, true)
+        withUnsafeMutablePointer(to: &self) { partition in
+            withUnsafeMutablePointer(to: &context) { context in
+                body(CollectionLifetime(collection: collection, partition: partition, context: context))
+            }
+        }
+        (context.draftYields, context.leavesAccessAlone) = (yields, leavesAccessAlone)
+    }
+
+    /// Flags the elements that a horizon hides, and no others. Zero takes the flags away.
+    mutating func flagElements(of collection: UnsafeMutablePointer<Collection>, before horizon: Int64) {
+        collection.pointee.flaggedHorizon = horizon
+        let now = collection.pointee.order?.pointee.hiddenUpToMilliseconds ?? .min
+        forgetOrder(of: collection)
+        var elements: [Entry] = []
+        visitCells(of: collection) { if $0.part == .element, !$1.entry.isDrafted { elements.append($1.entry) } }
+        for entry in elements {
+            if entry.kind == .general { setHorizon(horizon, of: entry) }
+            collection.table.pointee.setGone(entry, entry.isExpired(at: now) || collection.hides(entry))
+        }
+    }
+}

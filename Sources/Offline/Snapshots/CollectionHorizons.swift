@@ -1,0 +1,52 @@
+/// The collections of a state of which something has expired. A collection's lifetime marks may come after its elements, so
+/// finding them takes a pass of its own.
+import Base
+import CRDT
+import Engine
+
+struct CollectionHorizons {
+    private var horizons: [DatabaseKey: Int64] = [:]
+    /// The cells of a collection follow each other: this one was asked for last.
+    private var recent: (key: DatabaseKey, horizon: Int64)?
+
+    init() {}
+
+    init(in state: ByteView, partition: Int, at unixMilliseconds: Int64) throws(ToolFailure) {
+        var horizons: [DatabaseKey: Int64] = [:]
+        _ = try Self.forEachEntry(in: state, partition: partition) { entry in
+            guard case .general(let place, let marks) = entry, place.part == .deadline,
+                let key = DatabaseKey(place).collection
+            else { return }
+            let horizon = marks.lifetime.horizon(at: unixMilliseconds)
+            if horizon != 0 { horizons[key] = horizon }
+        }
+        self.horizons = horizons
+    }
+
+    /// Readers see no write of this cell before the result; zero while its collection has not expired.
+    mutating func horizon(of place: CellPlace) -> Int64 {
+        if horizons.isEmpty || !place.isInCollection { return 0 }
+        if let recent, recent.key.type == place.type, recent.key.database == place.database,
+            recent.key.key.withView({ $0 == place.key })
+        {
+            return recent.horizon
+        }
+        let key = DatabaseKey(CellPlace(database: place.database, key: place.key, type: place.type, part: .whole))
+        recent = (key, horizons[key] ?? 0)
+        return horizons[key] ?? 0
+    }
+
+    /// Returns the head of the state.
+    static func forEachEntry(
+        in state: ByteView, partition: Int, _ body: (StateEntry) throws(ToolFailure) -> Void
+    ) throws(ToolFailure) -> StateHead {
+        var reader: StateReader
+        do throws(StateFailure) { reader = try StateReader(state) } catch { throw .state(error, partition: partition) }
+        while true {
+            let item: StateReader.Item?
+            do throws(StateFailure) { item = try reader.next() } catch { throw .state(error, partition: partition) }
+            guard let item else { return reader.head }
+            if case .entry(let entry) = item { try body(entry) }
+        }
+    }
+}
