@@ -17,7 +17,7 @@ public enum MonitoringFiles {
         ("PeerDown", "a2_peer_up == 0", 2, "warning", "has no link with node {{ $labels.peer }}. A2.PEERS says why."),
         ("Lag", "a2_replication_lag_seconds > 10", 1, "warning", "is more than 10 s behind node {{ $labels.peer }}."),
         (
-            "StabilityFrozen", "a2_stability_lag_seconds > 3600", 0, "warning",
+            "StabilityFrozen", "a2_stability_lag_seconds > 120", 1, "warning",
             "keeps history for a silent member. Bring that back, or run A2.EXPEL."
         ),
         (
