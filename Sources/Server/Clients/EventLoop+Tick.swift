@@ -12,7 +12,7 @@ struct Upkeep {
     var nextTickMilliseconds: Int64 = 0
     /// Work is left from the last tick: the loop goes on between turns, up to a quarter of the time.
     var isBehind = false
-    var nextPartition = 0
+    var nextPartition = Slots.partitionCount
     var spentMicroseconds: Int64 = 0
 }
 
@@ -26,7 +26,8 @@ extension EventLoop {
         let now = steadyMilliseconds
         upkeep.nextTickMilliseconds = now + Self.tickMilliseconds
         upkeep.spentMicroseconds = 0
-        upkeep.nextPartition = index
+        // A round that has run out of time goes on, or the last partitions would never be swept.
+        if upkeep.nextPartition >= Slots.partitionCount { upkeep.nextPartition = index }
         upkeep.isBehind = true
         let pausedUntil = shared.pausedUntil.load(ordering: .relaxed)
         if pausedUntil > 0, pausedUntil <= now {
