@@ -65,6 +65,11 @@ extension UnsafeMutablePointer<Partition> {
             append(bench, name + "p")
             append(bench, name + "p")
         }
+        // The reset of a peer's increment stays until that peer has applied it.
+        let peer = PartitionBench(node: 2)
+        peer.partition.pointee.startCounting()
+        peer.with(Array("a".utf8)) { _ = try? $0.increment(by: 1) }
+        #expect(peer.commit().map { bench.receive($0.frame, $0.records) } == .applied)
         #expect(counts(bench) == [6, 0])
         for name in ["a", "as", "ap"] { delete(bench, name) }
         #expect(counts(bench) == [3, 0])

@@ -55,6 +55,7 @@ extension Cluster {
                 note("\(slots[index].number) remembers \(text(node.core.run([Array("A2.META".utf8), watchedKey])))")
             }
         }
+        if plan.hasShortLivedKeys { renewSessions() }
         compareEquals(when)
         checkCuts()
     }
@@ -238,7 +239,7 @@ extension Cluster {
     }
 
     private func compare(_ one: ClusterNode, _ other: ClusterNode, _ partition: Int, _ start: Int64, _ when: String) {
-        for key in Workload.keys + Workload.pair + Self.bigKeys
+        for key in Workload.keys + Workload.pair + Self.bigKeys + shortLived.names
         where key.withView({ Slots.partition(of: $0) }) == partition {
             for later: Int64 in [0, 12, 45, 100_000] {
                 let left = one.core.view(key, at: start + later)
@@ -369,6 +370,7 @@ extension Cluster {
         note("all is quiet")
         let start = now
         check("at rest")
+        checkSessions()
         // Comparing all data finds nothing.
         for index in members {
             slots[index].node?.replicator.request(.sync(node: nil), moment(index))

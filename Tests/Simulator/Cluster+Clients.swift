@@ -56,6 +56,7 @@ extension Cluster {
         counts.commands += 1
         switch plan.replaces && chance(40) ? -1 : random.below(100) {
         case -1: replace(index, node)
+        case 40..<100 where plan.hasShortLivedKeys: useShortLivedKey(index, node)
         case 80..<90 where plan.undoes: _ = workload.putBack(on: node.core)
         case 90..<100 where plan.undoes: changeStream(node)
         case 0..<30: count(index, node)

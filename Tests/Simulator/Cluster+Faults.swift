@@ -19,6 +19,7 @@ extension Cluster {
         case .halfOpen: if let number = anyConnection { halfOpen(number) }
         case .cut: cut(random.below(plan.nodes), random.below(plan.nodes), for: someMilliseconds)
         case .isolate: isolate()
+        case .absence: keepAway(random.below(plan.nodes), for: 25_000 + Int64(random.below(20_000)))
         case .slowDown: slowDown()
         case .twice: connectTwice()
         case .crash: if members.count > 1 { crash(pick(members), returns: true) }
@@ -71,6 +72,13 @@ extension Cluster {
                 cut(inside, outside, for: milliseconds)
                 if chance(90) { cut(outside, inside, for: milliseconds) }
             }
+        }
+    }
+
+    private func keepAway(_ index: Int, for milliseconds: Int64) {
+        for other in 0..<plan.nodes {
+            cut(index, other, for: milliseconds)
+            cut(other, index, for: milliseconds)
         }
     }
 

@@ -48,6 +48,8 @@ public final class Cluster {
         public var batchesLost = 0
         public var snapshots = 0
         public var setBack = 0
+        /// Short-lived keys that a sweep has removed by a frame.
+        public var sweptKeys = 0
 
         public static func += (left: inout Counts, right: Counts) {
             left.milliseconds += right.milliseconds
@@ -74,6 +76,7 @@ public final class Cluster {
             left.batchesLost += right.batchesLost
             left.snapshots += right.snapshots
             left.setBack += right.setBack
+            left.sweptKeys += right.sweptKeys
         }
     }
 
@@ -114,6 +117,7 @@ public final class Cluster {
     var cuts: [[Bool]]
     var delays: [[Int64]]
     var ledger = Ledger()
+    var shortLived = ShortLivedKeys()
     /// Values that clients have seen and replaced or deleted, with the stamps of that.
     var replaced: [[UInt8]: [Stamp]] = [:]
     var chains = Chains()
@@ -306,11 +310,13 @@ public final class Cluster {
         node.core.setClock(moment(index).unixMilliseconds)
         renewLease(index)
         let end = node.core.node.window.end
+        let sentBefore = node.core.sent.count
         var left = 20
         while node.core.executor.maintain(partition, bucketsMax: 4), left > 0 { left -= 1 }
         guard node.core.node.window.end != end else { return }
         amendedAt = now
         drain(index)
+        if plan.hasShortLivedKeys { checkSweep(index, node, node.core.sent[sentBefore...]) }
         planTurn(index, in: 1)
     }
 

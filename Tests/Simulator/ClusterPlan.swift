@@ -47,6 +47,8 @@ public struct ClusterPlan: Sendable {
         case diskEverything
         /// Three nodes and no faults. One link is much slower than the others, so removes overtake the writes that they remove.
         case unequalDelays
+        /// Members are cut off for half a minute, while keys expire and counters are deleted.
+        case absences
     }
 
     public var profile: Profile
@@ -87,6 +89,8 @@ public struct ClusterPlan: Sendable {
     public var undoes = false
     /// How many nodes of a hundred keep a log.
     public var durablePercent = 0
+    /// See `ShortLivedKeys`.
+    public var hasShortLivedKeys = false
     /// Otherwise expired keys stay until the end, as on a node whose sweep lags.
     public var sweepsMeanwhile = false
     /// About how long between two snapshots; 0: none.
@@ -125,6 +129,7 @@ public struct ClusterPlan: Sendable {
             windowBytes = 1 << 15
             bigValues = true
             startsApart = true
+        case .absences: setUpAbsences()
         case .crashes: faults = [(.crash, 2), (.reset, 1), (.cut, 2), (.isolate, 1)]
         case .churn: faults = [(.join, 2), (.leave, 1), (.expel, 1), (.crash, 1), (.reset, 1), (.cut, 1)]
         case .clocks: faults = [(.step, 4), (.reset, 1), (.isolate, 1), (.crash, 1)]
@@ -164,6 +169,17 @@ public struct ClusterPlan: Sendable {
 
     /// Every link begins with proofs, and is sealed from then on.
     var hasSecret: Bool { [.churn, .flips, .everything, .diskEverything].contains(profile) }
+
+    private mutating func setUpAbsences() {
+        faults = [(.absence, 3), (.reset, 1)]
+        milliseconds = 50_000
+        clientMilliseconds = 20
+        disturbMilliseconds = 15_000
+        // Some members return by frames, and some by states.
+        windowBytes = 1 << 15
+        hasShortLivedKeys = true
+        sweepsMeanwhile = true
+    }
 
     private mutating func setUpDisks() {
         durablePercent = profile == .mixed ? 60 : 100
@@ -228,6 +244,8 @@ public enum ClusterFault: Sendable {
     case cut
     /// A node, or a group, is cut off from all others.
     case isolate
+    /// One node is cut off from all others in both directions, for so long that they remove expired keys without it.
+    case absence
     case slowDown
     /// A second connection where there is one.
     case twice

@@ -226,12 +226,15 @@ public final class SimNode {
     public func hear(_ beat: Beat, from other: Replica) {
         fences.advance(to: beat.fences[other])
         stability.note(applied: beat.fences, cut: beat.cut, by: other)
+        stability.confirm(applied: beat.fences, by: other)
         adopt()
     }
 
     private func adopt() {
         for partition in Workload.partitions {
-            executor.adopt(partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences)
+            executor.adopt(
+                partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences,
+                members: stability.progress)
         }
     }
 

@@ -93,6 +93,7 @@ public struct Simulation {
         }
         #if DEBUG
             for node in nodes where !plan.faults.isEmpty { node.leaveOut(plan.faults) }
+            nodes.last?.leaveOut(plan.faults.union(.resetsWaitForAll))
         #endif
     }
 

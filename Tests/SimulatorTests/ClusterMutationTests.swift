@@ -32,6 +32,7 @@
             Rule(name: "the past comes before writes", profile: .disks, replication: .noGate),
             Rule(name: "a frame follows the one before", profile: .partitions, replication: .ignoresPrevious),
             Rule(name: "who cannot be reached is counted", profile: .partitions, replication: .countsReachableOnly),
+            Rule(name: "the sweep removes only young keys", profile: .absences, merge: .removesOldExpired),
             Rule(name: "history is forgotten at the lowest announced cut", profile: .flaky, merge: .settlesAtOwnCut),
             Rule(
                 name: "a restart looks at how far stamps were reserved", profile: .diskEverything, disk: .ignoresLease,
@@ -51,6 +52,7 @@
         @Test("A rule left out is caught", arguments: rules.indices)
         func caught(index: Int) {
             let rule = Self.rules[index]
+            if let wanted = getenv("A2_SIM_PROFILE"), String(cString: wanted) != "\(rule.profile)" { return }
             for seed: UInt64 in 0..<60 {
                 var plan = ClusterTests.plan(rule.profile, seed: seed)
                 if rule.needsBacklog {

@@ -20,7 +20,7 @@ private func environment(_ name: String) -> UInt64? {
     static func plan(_ profile: ClusterPlan.Profile, seed: UInt64) -> ClusterPlan {
         var random = SeededRandom(seed: seed ^ 0x5EED)
         var plan = ClusterPlan(profile, nodes: [2, 3, 3, 3, 4, 5][random.below(6)])
-        plan.sweepsMeanwhile = seed % 5 == 2
+        if seed % 5 == 2 { plan.sweepsMeanwhile = true }
         return plan
     }
 
@@ -41,6 +41,7 @@ private func environment(_ name: String) -> UInt64? {
         }
         print("\(profile): \(runs) clusters, \(counts.namesReused) names used again")
         if getenv("A2_SIM_COUNTS") != nil { print(profile, counts) }
+        if profile == .absences, wanted > 2 { #expect(counts.sweptKeys > 0) }
         if needsName { #expect(counts.namesFreed > 0 && counts.namesTaken > 0) }
     }
 

@@ -140,6 +140,18 @@ public struct Faults: OptionSet, Sendable {
     public static let comparesForgottenEpochs = Faults(rawValue: 1 << 29)
     /// A node forgets an expired value although another type stands behind it.
     public static let reclaimsContested = Faults(rawValue: 1 << 30)
+
+    // Bits 40 to 47 switch off the rules for the time in which a member is away.
+    /// Every expired key waits for the settle cut.
+    public static let keepsYoungExpired = Faults(rawValue: 1 << 40)
+    /// The sweep also removes expired keys that an absent member has seen.
+    public static let removesOldExpired = Faults(rawValue: 1 << 41)
+    /// A key counts as young by the cut alone, whichever members have fallen silent since.
+    public static let judgesYouthByCut = Faults(rawValue: 1 << 42)
+    /// Every reset waits for the settle cut.
+    public static let resetsWaitForAll = Faults(rawValue: 1 << 43)
+    /// A reset goes before the author of its run has applied it.
+    public static let dropsResetsEarly = Faults(rawValue: 1 << 44)
 }
 
 /// The receiver's side of a merge: what it has applied in the partition, and what it remembers of removes

@@ -50,7 +50,15 @@ public struct StampQueue<Item: Sendable>: Sendable {
 
     /// Removes one item whose stamp is covered. With a stamp, `covers` must also accept the earlier ones of its replica.
     public mutating func pop(where covers: (Stamp) -> Bool) -> (stamp: Stamp, item: Item)? {
-        guard let index = heaps.firstIndex(where: { covers($0.items[0].stamp) }) else { return nil }
+        heaps.firstIndex { covers($0.items[0].stamp) }.map { removeFirst(ofHeap: $0) }
+    }
+
+    /// Removes one item that is due and the first of its replica.
+    public mutating func pop(whereItem isDue: (Item) -> Bool) -> (stamp: Stamp, item: Item)? {
+        heaps.firstIndex { isDue($0.items[0].item) }.map { removeFirst(ofHeap: $0) }
+    }
+
+    private mutating func removeFirst(ofHeap index: Int) -> (stamp: Stamp, item: Item) {
         let first = heaps[index].removeFirst()
         if heaps[index].items.isEmpty { heaps.remove(at: index) }
         count -= 1

@@ -111,7 +111,29 @@ public struct KeyState: Equatable, Sendable {
         return lifetime.firstEnd(of: nil).map { Array(String($0).utf8) }
     }
 
+    /// The oldest write that is still part of the state. A run counts from its start. Zero where settling has left no stamp,
+    /// and `distantFuture` where only resets are left.
+    public var earliestStamp: Stamp {
+        if cell.settledSum != nil { return .zero }
+        var earliest = cell.runs.reduce(Stamp.distantFuture) { min($0, $1.start) }
+        _ = hasPart { stamp in
+            earliest = min(earliest, stamp)
+            return false
+        }
+        return earliest
+    }
+
     // MARK: settling
+
+    /// The dots of the resets of whose runs no part is live.
+    public var spentResets: [Stamp] {
+        cell.resets.map(\.dot).filter { dot in
+            !cell.runs.contains { $0.last.replica == dot.replica && $0.start <= dot }
+        }
+    }
+
+    /// For a spent reset whose run will not go on.
+    public mutating func dropReset(_ dot: Stamp) { cell.resets.removeAll { $0.dot == dot } }
 
     /// Drops what no frame still in flight can ask for. `cut` is the settle cut: the lowest stable cut any member has
     /// announced, so that the author of any later frame had seen everything up to it.

@@ -275,8 +275,8 @@ extension ReplicationPage {
         ),
         (
             "Expiry and eviction",
-            "Redis' replicas wait for the master's DEL. Here expiry needs no message, and every node evicts by its "
-                + "own maxmemory, which removes the key everywhere."
+            "Redis' replicas wait for the master's DEL. Here expiry needs a message only while a member is away "
+                + "or at maxmemory. Every node evicts by its own maxmemory, which removes the key everywhere."
         ),
         (
             "Full synchronization",

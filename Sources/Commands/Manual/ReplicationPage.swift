@@ -151,7 +151,7 @@ public enum ReplicationPage {
                 "The others go on. Its clients can go to any other node. What it had sent to one of them but not to "
                     + "all is passed on by the peers that have it; what it had sent to no peer is gone with it, unless it "
                     + "comes back with it. WAIT tells a client how many peers have its writes.",
-                "While it is a member the cut stands still, so that memory grows with what is written: INFO a2 has "
+                "While it is a member the cut stands still, and data takes more memory, as described below. INFO a2 has "
                     + "one a2_silent line for it, with what waits for it in bytes. A node that is to come back "
                     + "should be let come back. One that is not is expelled: A2.EXPEL with its number, on any node. "
                     + "The others first give each other what they have of it. Where another member is away too and "
@@ -160,6 +160,27 @@ public enum ReplicationPage {
                     + "for.",
                 "An expelled node that turns up again is refused and takes no writes; started empty, it joins anew. A "
                     + "node that a single member refuses writes on while another one counts on it.",
+            ]
+        ),
+        (
+            "While a member is away",
+            [
+                "Memory holds the live data, the data from the moment when the member left, and the keys that expired in the "
+                    + "last 10 to 20 seconds. It does not grow with the number of writes. Counters keep their larger, mergeable "
+                    + "form until the member is back. The alerts of a2-generate(1) report a cut that has stood still for three minutes.",
+                "A key or hash field is young if all of its writes came more than 10 seconds after the last sign of life of "
+                    + "every absent member, so that none of them has seen it. Its last writer deletes a young key on all nodes "
+                    + "10 seconds after it has expired; any other node does so after 20 seconds. Older expired keys stay in memory, "
+                    + "unseen by clients, because the absent member may have extended them.",
+                "At maxmemory a node first deletes expired keys, under every policy and without waiting: young ones, then the "
+                    + "others. It evicts a live key or refuses a write only when a short search finds too few of them.",
+                "A deleted, evicted or expired counter leaves nothing behind once each node that had incremented it has seen "
+                    + "the removal. The same holds for HINCRBY and ZINCRBY. A counter that the absent member was incrementing keeps "
+                    + "its name and about 100 bytes, so that the removed amount does not count again.",
+                "Two guarantees are given up. A concurrent EXPIRE or PERSIST does not bring back an expired key that was deleted at "
+                    + "maxmemory, nor a young key that the absent member received over a link that worked in one direction only. "
+                    + "And the DEL or eviction of a young HyperLogLog removes only what its node had seen, so the elements of a "
+                    + "concurrent PFADD stay.",
             ]
         ),
         (

@@ -1,6 +1,6 @@
 /// maxmemory: client writes are gated, peers' frames always apply.
 ///
-/// An eviction is an observed delete like any other, with its own frame. Keys are sampled from random
+/// Expired keys go first, under every policy. An eviction is an observed delete like any other, with its own frame. Keys are sampled from random
 /// partitions, as Redis samples its table; the best candidate of a round goes.
 import Base
 import Commands
@@ -12,24 +12,62 @@ extension Executor {
     mutating func isOutOfMemory() -> Bool {
         guard node.isOverMemoryLimit else { return false }
         let policy = node.evictionPolicy
-        guard policy != .noEviction else { return true }
         // An eviction is no client's own write.
         let client = writer.take()
         defer { writer = client }
+        if freesExpired(canEvict: policy != .noEviction) { return false }
+        guard policy != .noEviction else { return true }
         let start = lending.ticks()
         defer {
             node.noteEvent(
                 .evictionCycle, ticks: lending.ticks() &- start, nowMilliseconds: context.pointee.nowMilliseconds)
         }
         // Bounded: a write waits for a few evictions at most, and the next one goes on.
+        var delayed = 0
         for _ in 0..<128 {
-            guard node.evictableBytes > 0, evictOne(policy) else { return true }
+            guard node.evictableBytes > 0, let freedBytes = evictOne(policy) else { return true }
             if !node.isOverMemoryLimit { return false }
+            // A peer's counter is freed with that peer's next heartbeat. Evicting until then would empty the cache.
+            if freedBytes <= 0 { delayed += 1 }
+            let limit = node.memoryLimitBytes.load(ordering: .relaxed)
+            if delayed >= 2, node.usedBytes() - limit < limit / 32 { return false }
         }
         return false
     }
 
-    private mutating func evictOne(_ policy: EvictionPolicy) -> Bool {
+    /// Returns whether the write may go ahead: there is room now, or more expired keys for the next write to remove.
+    private mutating func freesExpired(canEvict: Bool) -> Bool {
+        let now = context.pointee.nowMilliseconds
+        for index in expiredSearches.indices where !expiredSearches[index].isPaused(at: now) && takesWrites {
+            var search = expiredSearches[index]
+            defer { expiredSearches[index] = search }
+            if run(&search) { return true }
+            let hasRoom = !node.isOverMemoryLimit
+            // Without eviction a pause means refused writes, so a search that has made room is worth its cost.
+            if canEvict || !hasRoom { search.pause(at: now) }
+            if hasRoom { return true }
+        }
+        return false
+    }
+
+    /// Removes expired keys until there is room. Returns whether the search was worth its cost.
+    private mutating func run(_ search: inout ExpiredSearch) -> Bool {
+        var (partitionsSeen, buckets, removed) = (0, 0, 0)
+        while node.isOverMemoryLimit, partitionsSeen < Slots.partitionCount, buckets < ExpiredSearch.bucketsMax {
+            partitionsSeen += 1
+            let index = search.nextPartition()
+            if reserved.contains(index) { continue }
+            lending.acquire(index)
+            buckets += partitions[index].pointee.searchExpired(
+                search.selection, bucketsMax: ExpiredSearch.bucketsPerPartition, &context.pointee)
+            removed += removeSelected(index)
+            lending.release(index)
+        }
+        return removed * ExpiredSearch.stepsPerKeyMax >= partitionsSeen + buckets
+    }
+
+    /// Returns the bytes that it has freed, nil if there is nothing to evict.
+    private mutating func evictOne(_ policy: EvictionPolicy) -> Int? {
         var best: EvictionCandidate?
         var bestPartition = 0
         var sampled = 0
@@ -45,11 +83,12 @@ extension Executor {
             sampled += found.sampled
             if sampled >= node.evictionSamples { break }
         }
-        guard let best else { return false }
+        guard let best else { return nil }
         lending.acquire(bestPartition)
+        defer { lending.release(bestPartition) }
+        let before = partitions[bestPartition].pointee.usedBytes
         partitions[bestPartition].pointee.evict(best, &context.pointee)
         commitOne(bestPartition)
-        lending.release(bestPartition)
-        return true
+        return before - partitions[bestPartition].pointee.usedBytes
     }
 }

@@ -15,8 +15,11 @@ extension Executor {
     }
 
     /// Hands a partition the node's cuts and fences, and lets it forget what they allow.
-    public mutating func adopt(_ partition: Int, cut: Stamp, settleCut: Stamp, fences: Versions) {
+    public mutating func adopt(
+        _ partition: Int, cut: Stamp, settleCut: Stamp, fences: Versions, members: MemberProgress = MemberProgress()
+    ) {
         lending.acquire(partition)
+        partitions[partition].pointee.members = members
         partitions[partition].pointee.adopt(cut: cut, settleCut: settleCut, fences: fences)
         partitions[partition].pointee.settleWhatIsStable(&context.pointee)
         lending.release(partition)

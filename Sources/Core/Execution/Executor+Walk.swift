@@ -39,11 +39,14 @@ extension Executor {
         if reserved.contains(index) { return false }
         lending.acquire(index)
         writeAmendments(index)
+        let mayWrite = !partitions[index].pointee.isSole && takesWrites
         // DEBUG SET-ACTIVE-EXPIRE 0 leaves expired keys where they are; no reader sees them either way.
         let sweeps =
             node.sweepsExpired.load(ordering: .relaxed)
-            && partitions[index].pointee.sweepExpired(bucketsMax: bucketsMax, &context.pointee)
+            && partitions[index].pointee.sweepExpired(bucketsMax: bucketsMax, mayWrite: mayWrite, &context.pointee)
+        removeSelected(index)
         partitions[index].pointee.settleWhatIsStable(&context.pointee)
+        let drops = partitions[index].pointee.dropSpentResets(hasOwnPast: mayWrite, &context.pointee)
         let moves = partitions[index].pointee.moveTables(bucketsMax: bucketsMax)
         let frees = partitions[index].pointee.freeAbandoned(bucketsMax: bucketsMax)
         node.report(partitions[index])
@@ -51,6 +54,20 @@ extension Executor {
         tellListeners()
         node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)
         lending.release(index)
-        return sweeps || moves || frees
+        return sweeps || drops || moves || frees
+    }
+
+    var takesWrites: Bool { node.shutGate == nil && !node.isLoading }
+
+    /// Writes the frames that remove the expired cells which a walk has selected, and returns how many cells those are. The
+    /// partition is held.
+    @discardableResult
+    mutating func removeSelected(_ index: Int) -> Int {
+        var removed = 0
+        while case let count = partitions[index].pointee.removeSelected(&context.pointee), count > 0 {
+            commitOne(index)
+            removed += count
+        }
+        return removed
     }
 }

@@ -30,6 +30,8 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     var held = PartitionSet()
     var interruption: Interruption?
     var growth = DraftGrowth()
+    /// Young keys go first: an absent member may have extended the others.
+    var expiredSearches = [ExpiredSearch(.young), ExpiredSearch(.all)]
     let scratch: StandIn
     /// Blocked clients that the draft under way has served.
     var served: [(waiter: Waiter, reply: [UInt8])] = []

@@ -141,6 +141,7 @@ extension Replicator {
         promoteJoiners()
         closeDepartures()
         stability.note(applied: applied, cut: heartbeat.cut, by: peer.replica)
+        if heartbeat.fenceTick > 0 { stability.confirm(applied: applied, by: peer.replica) }
         adoptsCuts = true
         // Without a fence it says nothing of how far its stream has come, and one that has waited is older than its time.
         let behind = fences[peer.replica]
@@ -189,8 +190,10 @@ extension Replicator {
         guard adoptsCuts else { return }
         adoptsCuts = false
         enterSettleCut()
+        let progress = stability.progress
         for partition in 0..<Slots.partitionCount {
-            executor.adopt(partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences)
+            executor.adopt(
+                partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences, members: progress)
         }
         if !held.isEmpty {
             let now = Moment(unixMilliseconds: executor.context.pointee.nowMilliseconds, monotonicMilliseconds: 0)

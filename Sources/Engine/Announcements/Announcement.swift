@@ -70,9 +70,13 @@ extension Partition {
         context.notify(ofFields ? .hash : .expired, ofFields ? "hexpired" : "expired", database, key)
     }
 
-    /// After a collection's table was replaced. The sweep empties one that another type hides.
+    /// After a collection's table was replaced. The sweep empties one that has expired, or that another type hides.
     mutating func announceClear(of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext) {
-        let removed = collection.pointee.isContested && collection.count == 0 ? collection.pointee.type : nil
+        let hadExpired =
+            collection.pointee.writes == .none
+            && collection.pointee.owner.effectiveDeadline ?? .max <= context.nowMilliseconds
+        let wasHidden = collection.pointee.isContested || hadExpired
+        let removed = wasHidden && collection.count == 0 ? collection.pointee.type : nil
         announce(collection.pointee.database, collection.pointee.owner.key, removing: removed, &context)
     }
 

@@ -18,6 +18,8 @@ struct Collection: ~Copyable {
     var owner: Entry
     /// No cell here has been written later.
     var latest = Stamp.zero
+    /// `Entry.earliestStamp`, or zero if that has not been worked out since the last change.
+    var earliest = Stamp.zero
     /// What the frame under way has set by EXPIRE, or `Lifetime.never` by PERSIST; zero for neither.
     var draftedDeadline: Int64 = 0
     /// The elements that this horizon hides are flagged as gone; zero for none.

@@ -109,7 +109,8 @@ struct CollectionLifetime {
 
     /// Writes the record of the marks, if the frame has created the collection, set its deadline, or written under one.
     func writeRecord() {
-        guard collection.count > 0, collection.pointee.database < Limits.databasesMax else { return }
+        guard collection.pointee.database < Limits.databasesMax else { return }
+        guard collection.count > 0 else { return clearMarks() }
         let isSole = partition.pointee.isSole
         let isBirth = !isSole && (collection.pointee.isFlushed || collection.pointee.isRefilled)
         var deadline = collection.pointee.draftedDeadline == 0 ? nil : collection.pointee.draftedDeadline
@@ -126,6 +127,17 @@ struct CollectionLifetime {
         collection.pointee.mayHaveMarks = true
         if !isPartlyExpired, !isBirth || position == nil, writePlainly(marks, position, isBirth, deadline) { return }
         marks.compose([.markCollection(isBirth: isBirth, deadline: deadline)])
+    }
+
+    /// The frame has removed the last element without a clear of the whole.
+    private func clearMarks() {
+        guard let position = collection.marksCell, position.entry.stamp < partition.pointee.draftStamp,
+            collection.pointee.flaggedHorizon == 0, !collection.pointee.owner.hasDeadline
+        else { return }
+        let marks = cell(.empty, collection.pointee.table.deadlineHash)
+        var record = PlainRecord(marks.place)
+        record.clears = true
+        if !marks.write(record, position) { marks.compose([.clear]) }
     }
 
     private func writePlainly(_ marks: KeyHandle, _ position: SlotPosition?, _ isBirth: Bool, _ deadline: Int64?)

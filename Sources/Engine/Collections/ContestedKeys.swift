@@ -31,7 +31,7 @@ extension Partition {
         entry.kind == .collection ? latestWrite(in: entry.collection) : entry.written
     }
 
-    private func entries(_ database: Int, _ key: ByteView, _ hash: UInt64) -> [Entry] {
+    func entries(_ database: Int, _ key: ByteView, _ hash: UInt64) -> [Entry] {
         var entries: [Entry] = []
         _ = tables[database].find(hash) {
             if $0.matches(key) { entries.append($0) }
@@ -163,7 +163,12 @@ extension KeyHandle {
     }
 
     func deleteHiddenString() {
-        guard let position = slot, position.entry.hasAnythingToRemove else { return }
+        if slot?.entry.hasAnythingToRemove == true { deleteHiddenCell() }
+    }
+
+    /// Removes a cell that readers do not see. No client has asked for that, so it begins no epoch of a HyperLogLog.
+    func deleteHiddenCell() {
+        guard let position = slot else { return }
         context.pointee.drafts = true
         draftDelete(position)
         context.pointee.draft.keys[position.entry.draftNumber].pointee.keepsEpoch = true
@@ -175,7 +180,7 @@ extension Entry {
     var valueType: ValueType { kind == .collection ? collection.pointee.type : .string }
 
     /// A remove would find something here, shown or expired.
-    fileprivate var hasAnythingToRemove: Bool {
+    var hasAnythingToRemove: Bool {
         kind == .collection ? collection.hasAnythingToRemove : !isDeletedByDraft && holdsValue
     }
 

@@ -105,7 +105,7 @@ extension CollectionHandle {
 }
 
 extension OrderedTree {
-    fileprivate func countBefore(upTo deadlineMilliseconds: Int64) -> Int {
+    func countBefore(upTo deadlineMilliseconds: Int64) -> Int {
         let rank = UInt64(clamping: deadlineMilliseconds)
         return count == 0 ? 0 : countBefore { $0.rank <= rank }
     }

@@ -143,6 +143,7 @@ extension Partition {
             collection.pointee.draftedCells = Chain()
             collection.pointee.isFlushed = false
             collection.pointee.writes = .none
+            collection.pointee.earliest = .zero
             collection.pointee.latest = max(collection.pointee.latest, stamp)
             collection.pointee.draftedDeadline = 0
             collection.pointee.isRefilled = false
@@ -197,6 +198,11 @@ extension Partition {
         let marks = collection.marksCell?.entry
         let deadline = marks?.firstEndOfMarks
         collection.pointee.mayHaveMarks = marks != nil
+        if let marks, deadline == nil, collection.count == 0 {
+            let place = CellPlace(
+                database: collection.pointee.database, key: old.key, type: collection.pointee.type, part: .deadline)
+            noteOrphan(place, modified: marks.stamp)
+        }
         if deadline == (old.hasDeadline ? old.deadlineMilliseconds : nil) { return }
         let table = changeableTable(collection.pointee.database)
         guard let position = table.pointee.find(hash(of: old.key), where: { $0.address == old.address }) else {

@@ -3,7 +3,7 @@
 /// A read never shows a key past its deadline, whether or not it was reclaimed. A sweep walks the partitions in slices
 /// and frees what has expired and is stable. Each partition knows the earliest deadline in it, and how well the last
 /// sweep paid, so idle partitions cost nothing and a million keys expiring at once are freed in slices that no client
-/// notices.
+/// notices. While a member is away nothing becomes stable, and the sweep selects keys for `ExpiredRemoval`.
 import Base
 import CRDT
 
@@ -111,8 +111,12 @@ extension Partition {
     }
 
     /// One slice of the sweep: at most `bucketsMax` buckets. Returns whether there is more to do now.
-    public mutating func sweepExpired(bucketsMax: Int, _ context: inout ExecutionContext) -> Bool {
+    /// With `mayWrite` the caller has to follow with `removeSelected`.
+    public mutating func sweepExpired(
+        bucketsMax: Int, mayWrite: Bool = false, _ context: inout ExecutionContext
+    ) -> Bool {
         let now = context.nowMilliseconds
+        if mayWrite { selectOrphans(at: now) }
         if !sweep.isUnderWay {
             guard earliestDeadlineMilliseconds <= now else { return false }
             let haste =
@@ -128,8 +132,10 @@ extension Partition {
             earliestDeadlineMilliseconds = .max
         }
         sweep.lookedMilliseconds = now
+        let selects = mayWrite && mayHaveYoungKeys(at: now)
         var left = bucketsMax
-        while left > 0 {
+        // A hash with expired fields may fill a slice alone.
+        while left > 0, removal.selected.count < ExpiredRemoval.fieldsMax {
             while sweep.database < databaseCount, tables[sweep.database].volatileCount == 0,
                 collections.expiringHashes == 0 || tables[sweep.database].count == 0
             {
@@ -140,7 +146,10 @@ extension Partition {
                 finishSweep(now)
                 return false
             }
+            let (database, position, selected) = (sweep.database, sweep.position, removal.selected.count)
             sweepBucket(now, &context)
+            if selects { _ = selectExpired(.overdue, database, from: position, &context) }
+            sweep.reclaimed += removal.selected.count - selected
             left -= 1
         }
         return true

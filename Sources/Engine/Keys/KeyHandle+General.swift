@@ -13,6 +13,9 @@ extension KeyHandle {
         var author = partition.pointee.author(&context.pointee)
         author.keepsEpoch = keepsEpoch
         if let collection, place.part == .element { author.horizon = collection.pointee.flaggedHorizon }
+        if !keepsEpoch, case .clear? = operations.first, let entry = slot?.entry {
+            author.keepsEpoch = partition.pointee.skipsEpoch(deleting: entry, at: author.nowMilliseconds)
+        }
         var before = partition.pointee.state(of: self)
         var delta = Delta()
         for operation in operations {
@@ -161,6 +164,8 @@ extension Partition {
         } else if !isHeld {
             state.settle(settleCut)
         }
+        let spent = state.spentResets
+        if let own = ownReset(among: spent) { state.dropReset(own) }
         if state.isBlank {
             // A remove that came ahead of all it removes finds nothing, and is one all the same.
             returns.noteVanishing(state.modified)
@@ -176,6 +181,10 @@ extension Partition {
         if isMarks || waits && state.cell.exists, MarkedValue.with(state, { $0.store(at: position, for: handle) }) {
             return
         }
+        if !spent.isEmpty {
+            enqueue(spent: state.spentResets, of: handle, modified: state.modified, former: position?.entry)
+        }
+        if !state.cell.exists, !state.lifetime.isBlank, !isMarks { noteOrphan(handle.place, modified: state.modified) }
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
         give(state, to: entry)

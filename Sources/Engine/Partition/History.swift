@@ -30,7 +30,7 @@ extension Partition {
         var history = History()
         history.deferredKeys = receiver.deferred.keyCount
         history.pendingClears = receiver.pendingClears.count
-        history.waitingKeys = unsettled.count + waitingCounters.count
+        history.waitingKeys = unsettled.count + waitingCounters.count + spentResets.count
         for database in 0..<databaseCount {
             var position: UInt64? = 0
             while let at = position {

@@ -29,6 +29,8 @@ public struct Partition: ~Copyable {
     var announcedByAll = Stamp.zero
     /// For each replica the stamp up to which everything of it has been applied, be it written here or not.
     var fences = Versions()
+    /// Handed down with the cuts.
+    public var members = MemberProgress()
     var dependencyChain = Dependencies()
     /// Keys whose stamps do not tell of a remove that came before.
     var returns = Returns()
@@ -36,6 +38,7 @@ public struct Partition: ~Copyable {
     var unsettled = WaitingKeys()
     /// Counters that have not settled.
     var waitingCounters = WaitingCounters()
+    var spentResets = SpentResets()
     var collections = CollectionList()
     /// This partition's part of the draft.
     var draftedKeys = Chain()
@@ -76,6 +79,7 @@ public struct Partition: ~Copyable {
     public internal(set) var earliestDeadlineMilliseconds = Int64.max
     /// Where the expiry sweep stands.
     var sweep = ExpirySweep()
+    var removal = ExpiredRemoval()
     var sample = DeadlineSample()
     public var quotas = QuotaBook()
 
@@ -134,7 +138,7 @@ public struct Partition: ~Copyable {
     /// The same with it.
     public var footprintBytes: Int {
         arena.liveBytes + tableBytes + ownedBytes + shownBytes + unsettled.footprintBytes
-            + waitingCounters.footprintBytes + quotas.footprintBytes
+            + waitingCounters.footprintBytes + spentResets.footprintBytes + quotas.footprintBytes
     }
 
     /// What the footprint has changed by since this was last asked: what is to be added to the node's sum.

@@ -215,6 +215,19 @@ extension Partition {
         settleHistories(&context)
         settleCounters(&context)
         settleTouched(.zero)
+        dropSpentResets(hasOwnPast: false, &context)
+        guard !isSole, momentMilliseconds > settleCut.unixMilliseconds + PruningPace.stallMilliseconds else { return }
+        pruneWaitingCounters()
+        pruneUnsettled()
+    }
+
+    private mutating func pruneUnsettled() {
+        guard unsettled.pruning.isDue(count: unsettled.count, liveMax: owningEntries) else { return }
+        var waiting = WaitingKeys()
+        swap(&waiting, &unsettled)
+        waiting.removeAll { key in key.withPlace { entry(at: $0)?.kind != .general } }
+        waiting.pruning.note(kept: waiting.count)
+        swap(&waiting, &unsettled)
     }
 
     private mutating func settleHistories(_ context: inout ExecutionContext) {
@@ -238,6 +251,7 @@ struct WaitingKeys {
     /// Where the cut stood when they were last looked through: before it moves there is nothing to do.
     private(set) var cut = Stamp.zero
     private var names = SharedKeyNames()
+    var pruning = PruningPace()
     /// A key takes an array of its own, and a place in the order and in the set.
     private static let placeBytes = 32 + 3 * MemoryLayout<DatabaseKey>.stride
 
@@ -252,6 +266,12 @@ struct WaitingKeys {
         let key = names.share(key)
         members.insert(key)
         order.append(key)
+    }
+
+    mutating func removeAll(where isStale: (DatabaseKey) -> Bool) {
+        let kept = order.filter { !isStale($0) }
+        (order, members, names) = ([], [], SharedKeyNames())
+        for key in kept { insert(key) }
     }
 
     mutating func take(at cut: Stamp) -> [DatabaseKey] {

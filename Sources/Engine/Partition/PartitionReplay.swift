@@ -53,7 +53,10 @@ extension Partition {
         _ frame: borrowing FrameContext, _ records: ByteView, _ context: inout ExecutionContext
     ) -> MergeOutcome {
         let outcome = mergeNext(frame, records, &context)
-        if outcome == .applied { latestOwnStamp = frame.stamp }
+        guard outcome == .applied else { return outcome }
+        latestOwnStamp = frame.stamp
+        // The node had its whole past when it wrote this frame.
+        dropSpentResets(hasOwnPast: true, &context)
         return outcome
     }
 

@@ -178,6 +178,26 @@ struct CompactCounter {
         return true
     }
 
+    var hasResets: Bool {
+        for index in 0..<count where parts[index].isReset { return true }
+        return false
+    }
+
+    /// As `KeyState.spentResets`.
+    var spentResets: [Stamp] {
+        var spent: [Stamp] = []
+        for index in 0..<count where parts[index].isReset {
+            let dot = parts[index].last
+            let isInUse = (0..<count).contains { parts[$0].last.replica == dot.replica && parts[$0].start <= dot }
+            if !isInUse { spent.append(dot) }
+        }
+        return spent
+    }
+
+    mutating func dropReset(_ dot: Stamp) {
+        if let index = reset(of: dot.replica), parts[index].last == dot { remove(index) }
+    }
+
     /// Forgets what no frame can ask for any more.
     mutating func settle(_ cut: Stamp) -> Bool {
         let deadline = deadline

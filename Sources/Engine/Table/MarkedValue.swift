@@ -112,7 +112,7 @@ struct MarkedValue {
         writeHead(to: entry.valueAddress, bytes: headBytes)
         if !entry.waits, !partition.pointee.isSole, modified > partition.pointee.settleCut {
             entry.waits = true
-            partition.pointee.waitingCounters.append(handle, stamp: modified)
+            partition.pointee.waitingCounters.append(WaitingCounters.Place(handle, tick: modified.tick))
         }
     }
 

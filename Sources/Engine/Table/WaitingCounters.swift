@@ -16,6 +16,10 @@ struct WaitingCounters {
         /// Of the collection that it stands in, and the hash of that one's key; `.string` for a key's own value.
         let type: ValueType
         let keyHash: UInt64
+
+        func written(at stamp: Stamp) -> Place {
+            Place(hash: hash, tick: stamp.tick, database: database, type: type, keyHash: keyHash)
+        }
     }
 
     /// What a slice takes: a share of the line, so that a counter in use is mostly found settled by its next
@@ -27,32 +31,22 @@ struct WaitingCounters {
 
     private var line: [Place] = []
     private var head = 0
+    var pruning = PruningPace()
 
     var isEmpty: Bool { head == line.count }
     var count: Int { line.count - head }
     var footprintBytes: Int { line.capacity * MemoryLayout<Place>.stride }
 
     @inline(__always)
-    mutating func append(_ handle: KeyHandle, stamp: Stamp) {
+    mutating func append(_ place: Place) {
         if head > 64, head * 2 > line.count { compact() }
-        let database = UInt8(truncatingIfNeeded: handle.database)
-        guard let collection = handle.collection else {
-            line.append(Place(hash: handle.hash, tick: stamp.tick, database: database, type: .string, keyHash: 0))
-            return
-        }
-        line.append(
-            Place(
-                hash: handle.hash, tick: stamp.tick, database: database, type: collection.pointee.type,
-                keyHash: handle.partition.pointee.hash(of: collection.pointee.owner.key)))
+        line.append(place)
     }
 
-    /// Written since it came to wait.
-    mutating func appendAgain(_ place: Place, stamp: Stamp) {
-        if head > 64, head * 2 > line.count { compact() }
-        line.append(
-            Place(
-                hash: place.hash, tick: stamp.tick, database: place.database, type: place.type,
-                keyHash: place.keyHash))
+    mutating func removeAll(where isStale: (Place) -> Bool) {
+        compact()
+        line.removeAll(where: isStale)
+        if line.capacity > 4 * line.count { line = line.map { $0 } }
     }
 
     @inline(never)
@@ -93,7 +87,39 @@ extension KeyHandle {
     }
 }
 
+extension WaitingCounters.Place {
+    @inline(__always)
+    init(_ handle: KeyHandle, tick: UInt64) {
+        let collection = handle.collection
+        self.init(
+            hash: handle.hash, tick: tick, database: UInt8(truncatingIfNeeded: handle.database),
+            type: collection?.pointee.type ?? .string,
+            keyHash: collection.map { handle.partition.pointee.hash(of: $0.pointee.owner.key) } ?? 0)
+    }
+}
+
 extension Partition {
+    /// Drops the places of counters that are gone, and all but the first of a counter that was made anew.
+    mutating func pruneWaitingCounters() {
+        guard waitingCounters.pruning.isDue(count: waitingCounters.count, liveMax: owningEntries) else { return }
+        var waiting = WaitingCounters()
+        swap(&waiting, &waitingCounters)
+        var counters: [Entry] = []
+        waiting.removeAll { place in
+            guard let table = table(of: place) else { return true }
+            let before = counters.count
+            // Without its mark the counter is not found again from a later place.
+            while let entry = waitingSlot(place, table)?.entry {
+                entry.waits = false
+                if entry.kind == .counter || entry.kind == .marked { counters.append(entry) }
+            }
+            return counters.count == before
+        }
+        for entry in counters { entry.waits = true }
+        waiting.pruning.note(kept: waiting.count)
+        swap(&waiting, &waitingCounters)
+    }
+
     /// One slice.
     mutating func settleCounters(_ context: inout ExecutionContext) {
         if waitingCounters.isEmpty { return }
@@ -119,7 +145,7 @@ extension Partition {
     }
 
     /// Nil where its collection has gone since.
-    private func table(of place: WaitingCounters.Place) -> UnsafeMutablePointer<Table>? {
+    func table(of place: WaitingCounters.Place) -> UnsafeMutablePointer<Table>? {
         let table = changeableTable(Int(place.database))
         if place.type == .string { return table }
         return table.pointee.find(place.keyHash) {
@@ -127,23 +153,26 @@ extension Partition {
         }?.entry.collection.table
     }
 
+    private func waitingSlot(_ place: WaitingCounters.Place, _ table: UnsafeMutablePointer<Table>) -> SlotPosition? {
+        // The cell of a collection's deadline has no name. Its tag differs from that of an element with an empty name.
+        let isDeadline = place.type != .string && place.hash == table.pointee.deadlineHash
+        return table.pointee.find(place.hash) {
+            $0.waits && (isDeadline ? $0.keyLength == 0 : hash(of: $0.key) == place.hash)
+        }
+    }
+
     private mutating func settleNext(
         _ place: WaitingCounters.Place, _ table: UnsafeMutablePointer<Table>, _ cut: Stamp,
         _ context: inout ExecutionContext
     ) {
-        let hash = place.hash
-        // The cell of a collection's deadline has no name. Its tag differs from that of an element with an empty name.
-        let isDeadline = place.type != .string && hash == table.pointee.deadlineHash
-        while let position = table.pointee.find(
-            hash, where: { $0.waits && (isDeadline ? $0.keyLength == 0 : self.hash(of: $0.key) == hash) })
-        {
+        while let position = waitingSlot(place, table) {
             position.entry.waits = false
             guard position.entry.kind == .counter || position.entry.kind == .marked else { continue }
             if position.entry.stamp <= cut {
                 settle(position, table, place, &context)
             } else {
                 position.entry.waits = true
-                waitingCounters.appendAgain(place, stamp: position.entry.stamp)
+                waitingCounters.append(place.written(at: position.entry.stamp))
                 return
             }
         }
@@ -153,10 +182,20 @@ extension Partition {
         _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ place: WaitingCounters.Place,
         _ context: inout ExecutionContext
     ) {
-        let entry = position.entry
+        rewrite(position, table, place, &context) { handle in
+            if !handle.settleCompactly(position) { handle.partition.pointee.store(handle.state, for: handle) }
+        }
+    }
+
+    /// Lends the handle of a cell that `body` stores in another form, with the same value.
+    @inline(__always)
+    mutating func rewrite(
+        _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ place: WaitingCounters.Place,
+        _ context: inout ExecutionContext, _ body: (KeyHandle) -> Void
+    ) {
         // The name lies in the entry, which is about to be freed.
         context.text.removeAll()
-        context.text.append(entry.key)
+        context.text.append(position.entry.key)
         let name = context.text.view
         if let collection = collection(of: table) {
             touch(collection)
@@ -167,7 +206,7 @@ extension Partition {
                 let handle = KeyHandle(
                     partition: partition, context: context, database: Int(place.database),
                     collection: partition.pointee.collection(of: table), hash: place.hash, name: name)
-                if !handle.settleCompactly(position) { partition.pointee.store(handle.state, for: handle) }
+                body(handle)
                 handle.noteNeighbours()
             }
         }
@@ -175,6 +214,16 @@ extension Partition {
 
     /// Makes a counter the key's state, in the most compact form that says it all.
     mutating func store(_ counter: CompactCounter, shown: Int64, at position: SlotPosition?, for handle: KeyHandle) {
+        if counter.hasResets {
+            let spent = counter.spentResets
+            if let own = ownReset(among: spent) {
+                var counter = counter
+                counter.dropReset(own)
+                return store(counter, shown: shown, at: position, for: handle)
+            }
+            enqueue(spent: spent, of: handle, modified: counter.modified, former: position?.entry)
+        }
+        if !counter.exists, !counter.marks.isBlank { noteOrphan(handle.place, modified: counter.modified) }
         let deadline = counter.deadline
         if counter.isPlain {
             handle.shape(
@@ -204,7 +253,7 @@ extension Partition {
         handle.table.pointee.setGone(entry, !entry.counterExists)
         if !entry.waits {
             entry.waits = true
-            waitingCounters.append(handle, stamp: counter.modified)
+            waitingCounters.append(WaitingCounters.Place(handle, tick: counter.modified.tick))
         }
     }
 

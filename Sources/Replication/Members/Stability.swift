@@ -6,12 +6,15 @@
 /// has applied of any other is the cut; the lowest announced cut is the settle cut, the one history is forgotten at:
 /// the author of a later frame had, when it was written, seen everything up to it. Neither ever goes back.
 import Base
+import CRDT
 
 public struct Stability: Sendable {
     private struct Member: Sendable {
         let replica: Replica
         /// Fences: for each replica the stamp up to which this member has everything.
         var applied = Versions()
+        /// The same from heartbeats with a fence. Without one, frames of the member's former run may still come.
+        var appliedWithFence = Versions()
         var announcedCut = Stamp.zero
     }
 
@@ -47,6 +50,14 @@ public struct Stability: Sendable {
         members[index].announcedCut = max(members[index].announcedCut, cut)
         recompute()
     }
+
+    /// The same announcement came with a fence, so everything that the member wrote before it is here.
+    public mutating func confirm(applied: Versions, by replica: Replica) {
+        guard let index = members.firstIndex(where: { $0.replica == replica }) else { return }
+        members[index].appliedWithFence.formUnion(applied)
+    }
+
+    public var progress: MemberProgress { MemberProgress(members.map { ($0.replica, $0.appliedWithFence) }) }
 
     /// The fences a member has announced.
     public func applied(by replica: Replica) -> Versions {

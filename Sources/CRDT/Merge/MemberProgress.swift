@@ -1,0 +1,29 @@
+/// How far each member has come, according to its heartbeats.
+///
+/// The cuts are minima over all members, so they stand still while one is away. The rules that free memory meanwhile need
+/// to know the members one by one.
+import Base
+
+public struct MemberProgress: Sendable {
+    private var members: [(replica: Replica, applied: Versions)]
+
+    /// Every frame that a member wrote before it announced `applied` must have been applied here.
+    public init(_ members: [(replica: Replica, applied: Versions)] = []) { self.members = members }
+
+    /// True until replication has said who the members are.
+    public var isEmpty: Bool { members.isEmpty }
+
+    /// The fences that a member has applied.
+    public func applied(by replica: Replica) -> Versions {
+        members.first { $0.replica == replica }?.applied ?? Versions()
+    }
+
+    /// The latest fence of `replica` that any member has applied.
+    public func latestFence(of replica: Replica) -> Stamp {
+        members.reduce(.zero) { max($0, $1.applied[replica]) }
+    }
+
+    public func forEachMember(_ body: (Replica) -> Void) {
+        for member in members { body(member.replica) }
+    }
+}

@@ -1,0 +1,234 @@
+/// Removes expired keys by a frame, as a DEL does, where they cannot wait for the settle cut.
+///
+/// Nodes forget an expired key without a message once the settle cut has passed its deadline. While a member is away that
+/// never happens. That member may have extended the keys that it knew, so those wait for it. A key is young if it was written
+/// too late for any absent member to have seen it, and the sweep removes those. At maxmemory every expired key may go.
+///
+/// Removal has two steps within one hold of the partition: a walk selects cells, then `removeSelected` drafts their frames.
+import Base
+import CRDT
+
+public enum ExpiredSelection: Sendable {
+    /// Young keys whose grace period is over: what the sweep removes.
+    case overdue
+    case young
+    case all
+}
+
+struct ExpiredRemoval {
+    /// Strings, fields and whole collections. The values of a key with several types follow each other.
+    var selected: [DatabaseKey] = []
+    /// Cells of which a concurrent DEL has left only an EXPIRE, by their latest stamp. No walk finds them: they have no
+    /// deadline of their own.
+    var orphans = StampQueue<DatabaseKey>()
+    /// Where the search for memory goes on.
+    var database = 0
+    var position: UInt64 = 0
+
+    /// A member is taken to have seen whatever was written until this long after its last sign of life.
+    static let hearingMilliseconds: Int64 = 10_000
+    /// After the deadline. Nodes other than the last writer wait twice as long, so that usually one frame is sent.
+    static let graceMilliseconds: Int64 = 10_000
+    /// Keeps each hold of a peer's partition short.
+    static let frameBytesMax = 2048
+    /// Of one hash in one step of a walk.
+    static let fieldsMax = 4096
+}
+
+// MARK: which keys
+
+extension Partition {
+    /// Whether the cut has stood still for long enough that a key may be young.
+    func mayHaveYoungKeys(at nowMilliseconds: Int64) -> Bool {
+        if isSole || members.isEmpty || receiver.faults.contains(.keepsYoungExpired) { return false }
+        return nowMilliseconds > cut.unixMilliseconds + ExpiredRemoval.hearingMilliseconds
+    }
+
+    /// Whether no member can have changed the entry before `untilMilliseconds` without this node's knowledge. Each member's
+    /// fence has passed that time, or the member fell silent well before the entry's first write.
+    ///
+    /// The cut alone would not do. It stays where the first member left, and says nothing of a second one that has left since,
+    /// or of the members with which this node is still catching up.
+    func isYoung(_ entry: Entry, untilMilliseconds: Int64) -> Bool {
+        if receiver.faults.contains(.removesOldExpired) { return true }
+        var known = cut
+        members.forEachMember { member in
+            guard member != replica, fences[member].unixMilliseconds < untilMilliseconds,
+                !receiver.faults.contains(.judgesYouthByCut)
+            else { return }
+            known = max(known, fences[member], receiver.versions[member], members.latestFence(of: member))
+        }
+        let limit = known.unixMilliseconds + ExpiredRemoval.hearingMilliseconds
+        return entry.stamp.unixMilliseconds > limit && entry.earliestStamp.unixMilliseconds > limit
+    }
+
+    /// Whether the DEL of this entry may leave out the epoch of a HyperLogLog, which would stay until every member is back.
+    func skipsEpoch(deleting entry: Entry, at nowMilliseconds: Int64) -> Bool {
+        !cut.isZero && mayHaveYoungKeys(at: nowMilliseconds)
+            && isYoung(entry, untilMilliseconds: nowMilliseconds - ExpiredRemoval.hearingMilliseconds)
+    }
+
+    private func waitMilliseconds(after stamp: Stamp) -> Int64 {
+        ExpiredRemoval.graceMilliseconds * (stamp.replica.node == replica.node ? 1 : 2)
+    }
+
+    /// `end`: when readers stopped seeing the entry.
+    private func takes(_ entry: Entry, end: Int64, _ selection: ExpiredSelection, _ now: Int64) -> Bool {
+        let wait = selection == .overdue ? waitMilliseconds(after: entry.stamp) : 0
+        guard end <= now - wait else { return false }
+        return selection == .all || isYoung(entry, untilMilliseconds: end)
+    }
+
+    /// Selects in one bucket. Returns where the next begins, nil behind the last.
+    mutating func selectExpired(
+        _ selection: ExpiredSelection, _ database: Int, from position: UInt64, _ context: inout ExecutionContext
+    ) -> UInt64? {
+        let now = context.nowMilliseconds
+        let hasExpiringHashes = collections.expiringHashes > 0
+        var keys: [(entry: Entry, end: Int64)] = []
+        var hashes: [UnsafeMutablePointer<Collection>] = []
+        let next = tables[database].visit(position) { slot in
+            let entry = slot.entry
+            if slot.hasDeadline, let end = entry.lastEnd(at: now), takes(entry, end: end, selection, now),
+                entry.isExpired(at: now)
+            {
+                keys.append((entry, end))
+            } else if hasExpiringHashes, entry.kind == .collection, entry.collection.pointee.type == .hash {
+                hashes.append(entry.collection)
+            }
+        }
+        for (entry, end) in keys { selectKey(entry, end: end, database, selection, &context) }
+        for hash in hashes { selectFields(of: hash, selection, &context) }
+        return next
+    }
+
+    /// An expired value that hides other types goes only with them.
+    private mutating func selectKey(
+        _ entry: Entry, end: Int64, _ database: Int, _ selection: ExpiredSelection, _ context: inout ExecutionContext
+    ) {
+        let now = context.nowMilliseconds
+        var values = [entry]
+        if keepsExpired(of: entry, database) {
+            let hash = hash(of: entry.key)
+            values = entries(database, entry.key, hash).filter(\.hasAnythingToRemove)
+            guard shownValue(database, entry.key, hash, at: now) == nil,
+                selection == .all || values.allSatisfy({ isYoung($0, untilMilliseconds: end) })
+            else { return }
+        }
+        if !entry.isGone { announceExpiry(database, entry.key, &context) }
+        context.expiredKeys &+= 1
+        for value in values {
+            var place = CellPlace(database: database, key: value.key)
+            if value.kind == .collection { (place.type, place.part) = (value.valueType, .whole) }
+            removal.selected.append(DatabaseKey(place))
+        }
+    }
+
+    private mutating func selectFields(
+        of collection: UnsafeMutablePointer<Collection>, _ selection: ExpiredSelection,
+        _ context: inout ExecutionContext
+    ) {
+        let now = context.nowMilliseconds
+        guard let order = collection.pointee.order else { return }
+        hideExpiredFields(collection, at: now)
+        let due = order.pointee.tree.countBefore(
+            upTo: now - (selection == .overdue ? ExpiredRemoval.graceMilliseconds : 0))
+        if due == 0 { return }
+        let (owner, database) = (collection.pointee.owner, collection.pointee.database)
+        // Without its latest field the hash could lose against another type.
+        if keepsExpired(of: owner, database) {
+            guard collection.count == 0,
+                let end = order.pointee.tree[order.pointee.tree.count - 1].entry.effectiveDeadline,
+                takes(owner, end: end, selection, now)
+            else { return }
+            return selectKey(owner, end: end, database, selection, &context)
+        }
+        var fields: [DatabaseKey] = []
+        // The latest ones: those that wait for an absent member gather at the front.
+        order.pointee.tree.visit(max(due - ExpiredRemoval.fieldsMax, 0)..<due) { item in
+            let field = item.entry
+            if let end = field.lastEnd(at: now), takes(field, end: end, selection, now), field.isExpired(at: now) {
+                let place = CellPlace(
+                    database: database, key: owner.key, type: .hash, part: .element, element: field.key)
+                fields.append(DatabaseKey(place))
+            }
+            return true
+        }
+        if !fields.isEmpty { announceExpiry(database, owner.key, ofFields: true, &context) }
+        removal.selected += fields
+    }
+
+    /// To be called when a cell is stored that has lifetime marks and no value, or the marks of an empty collection.
+    mutating func noteOrphan(_ place: CellPlace, modified: Stamp) {
+        guard !isSole, modified.unixMilliseconds > cut.unixMilliseconds + ExpiredRemoval.hearingMilliseconds else {
+            return
+        }
+        removal.orphans.insert(DatabaseKey(place), awaiting: modified)
+    }
+
+    /// A step of the sweep.
+    mutating func selectOrphans(at now: Int64) {
+        if removal.orphans.count == 0 { return }
+        var orphans = StampQueue<DatabaseKey>()
+        swap(&orphans, &removal.orphans)
+        while let (stamp, cell) = orphans.pop(where: { $0.unixMilliseconds <= now - waitMilliseconds(after: $0) }) {
+            guard mayHaveYoungKeys(at: now), let entry = cell.withPlace({ entry(at: $0) }), entry.stamp == stamp,
+                !entry.holdsValue, cell.part == .element || cell.withPlace({ findCollection(of: $0) })?.count == 0,
+                isYoung(entry, untilMilliseconds: stamp.unixMilliseconds)
+            else { continue }
+            removal.selected.append(cell)
+        }
+        swap(&orphans, &removal.orphans)
+    }
+
+    /// For a node at maxmemory: goes on where the last search has stopped. Returns how many buckets it has looked at.
+    public mutating func searchExpired(
+        _ selection: ExpiredSelection, bucketsMax: Int, _ context: inout ExecutionContext
+    ) -> Int {
+        let now = context.nowMilliseconds
+        guard sweep.isUnderWay || earliestDeadlineMilliseconds <= now, selection == .all || mayHaveYoungKeys(at: now)
+        else { return 0 }
+        var buckets = 0
+        while buckets < bucketsMax, removal.database < databaseCount {
+            var next: UInt64?
+            if tables[removal.database].volatileCount > 0
+                || collections.expiringHashes > 0 && tables[removal.database].count > 0
+            {
+                buckets += 1
+                next = selectExpired(selection, removal.database, from: removal.position, &context)
+            }
+            removal.position = next ?? 0
+            if next == nil { removal.database += 1 }
+        }
+        if removal.database == databaseCount { removal.database = 0 }
+        return buckets
+    }
+}
+
+// MARK: the frames
+
+extension Partition {
+    /// Drafts the removal of some of the selected cells; the caller commits the frame. Returns how many, 0 when none is left.
+    public mutating func removeSelected(_ context: inout ExecutionContext) -> Int {
+        var (count, bytes) = (0, 0)
+        while let cell = removal.selected.popLast() {
+            context.drafts = true
+            remove(cell, &context)
+            count += 1
+            bytes += 32 + cell.key.count + cell.element.count
+            // Between two frames a peer would show the type that was hidden.
+            let keyGoesOn = (cell.type == .string || cell.part == .whole) && removal.selected.last?.key == cell.key
+            if bytes >= ExpiredRemoval.frameBytesMax, !keyGoesOn { break }
+        }
+        if count > 0, removal.selected.isEmpty { removal.selected = [] }
+        return count
+    }
+
+    private mutating func remove(_ cell: DatabaseKey, _ context: inout ExecutionContext) {
+        guard cell.part == .whole else { return withHandle(cell, &context) { $0.deleteHiddenCell() } }
+        guard let collection = cell.withPlace({ findCollection(of: $0) }), collection.hasAnythingToRemove else {
+            return
+        }
+        flush(collection, &context)
+    }
+}
