@@ -151,7 +151,7 @@ struct Schedule {
     func expectation(_ operation: KeyOperation, _ state: KeyState, _ time: Int64) -> [UInt8]? {
         let value = state.visible(at: time)
         switch operation {
-        case .set(let bytes, _): return bytes
+        case .set(let bytes, _), .setScore(let bytes, _): return bytes
         case .clear: return nil
         case .setDeadline, .removeExpired, .markCollection: return value
         case .increment(let amount):

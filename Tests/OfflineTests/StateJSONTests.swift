@@ -48,6 +48,7 @@ struct RandomStates {
                 dot: stamp(), value: bytes(), deadline: random.below(2) == 0 ? Int64(random.below(1 << 40)) : nil,
                 isSettled: index == 0 && random.below(2) == 0)
             if random.below(2) == 0 { base.rank = stamp() }
+            base.scoreMark = ScoreMark(rawValue: UInt8(random.below(4)))
             bases.append(base)
         }
         var patches: [Patch] = []

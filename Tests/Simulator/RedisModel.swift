@@ -292,6 +292,11 @@ extension RedisModel {
 
     private mutating func writeOrdered(_ name: String, _ a: [Bytes]) throws -> ReplyValue {
         switch name {
+        case "ZADD" where a.count == 5:
+            let present = try pairs(a[1], .sortedSet).first { $0.name == a[4] }?.value.withView { Double(text: $0) }
+            let given = a[3].withView { Double(text: $0) } ?? 0
+            if let present, a[2] == Array("GT".utf8) ? given <= present : given >= present { return .integer(0) }
+            return try writeOrdered(name, [a[0], a[1], a[3], a[4]])
         case "ZADD", "ZINCRBY":
             var found = try pairs(a[1], .sortedSet)
             let present = found.first { $0.name == a[3] }?.value.withView { Double(text: $0) }

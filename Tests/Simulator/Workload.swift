@@ -85,8 +85,10 @@ struct Workload {
     private mutating func changeSortedSet(_ key: String) -> [String] {
         let member = pick(["x", "y", "z"])
         switch random.below(10) {
-        case 0..<3: return ["ZADD", key, pick(["1", "2", "1.5", "-3", "inf"]), member]
-        case 3..<7: return ["ZINCRBY", key, pick(["1", "2", "-3", "0.1", "0.7"]), member]
+        case 0..<5:
+            let comparison = chance(60) ? [pick(["GT", "LT"])] : []
+            return ["ZADD", key] + comparison + [pick(["1", "2", "1.5", "-3", "inf"]), member]
+        case 5..<8: return ["ZINCRBY", key, pick(["1", "2", "-3", "0.1", "0.7"]), member]
         default: return ["ZREM", key, member]
         }
     }

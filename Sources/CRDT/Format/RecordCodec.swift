@@ -4,6 +4,7 @@
 ///     flags    = 1 clear · 2 base · 4 base has a deadline · 8 increment · 16 lifetime · 32 patches
 ///                · 64 an extra byte follows the key · 128 the whole database (alone, and nothing follows it)
 ///     extra    = 1 resets · 2 seen ahead · 4 the base yields · 8 the clear begins an epoch · 16 the patches name one
+///                · 32 the base is a score of ZADD GT · 64 of ZADD LT
 ///     fields, in this order and only when flagged:
 ///       seen ahead count, stamps(8 each), one of a replica, in the order of replicas
 ///       resets     count, then dot(8) amount
@@ -46,7 +47,9 @@ public enum RecordCodec {
         static let yields = Extra(rawValue: 4)
         static let beginsEpoch = Extra(rawValue: 8)
         static let namesEpoch = Extra(rawValue: 16)
-        static let known: UInt8 = 31
+        static let highestScore = Extra(rawValue: 32)
+        static let lowestScore = Extra(rawValue: 64)
+        static let known: UInt8 = 127
     }
 
     /// Beside `LifetimeMark.Flags`, in the first byte of the field.
@@ -108,6 +111,7 @@ public enum RecordCodec {
         if !delta.resets.isEmpty { extra.insert(.resets) }
         if !delta.seenAhead.stamps.isEmpty { extra.insert(.seenAhead) }
         if delta.base?.yields == true { extra.insert(.yields) }
+        if let mark = delta.base?.scoreMark { extra.insert(mark == .highest ? .highestScore : .lowestScore) }
         if delta.beginsEpoch { extra.insert(.beginsEpoch) }
         if delta.patches?.epoch.isZero == false { extra.insert(.namesEpoch) }
         if !extra.isEmpty { flags.insert(.extra) }

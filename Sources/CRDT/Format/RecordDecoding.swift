@@ -19,7 +19,7 @@ extension RecordCodec {
         }
         let place = reader.cellPlace()
         guard reader.isValid, let delta = decodeDelta(flags, &reader), reader.isValid, !delta.isEmpty,
-            place.part != .whole || delta.isClear
+            delta.suits(place)
         else { return failed(&reader) }
         return .key(names.key(of: place), delta)
     }
@@ -37,7 +37,9 @@ extension RecordCodec {
             guard byte != 0, byte & ~Extra.known == 0 else { return nil }
             extra = Extra(rawValue: byte)
         }
-        if flags.contains(.baseDeadline) || extra.contains(.yields), !flags.contains(.base) { return nil }
+        let marks = extra.intersection([.yields, .highestScore, .lowestScore])
+        if marks.rawValue.nonzeroBitCount > 1 { return nil }
+        if flags.contains(.baseDeadline) || !marks.isEmpty, !flags.contains(.base) { return nil }
         delta.clears = flags.contains(.clear)
         delta.beginsEpoch = extra.contains(.beginsEpoch)
         if delta.beginsEpoch, !delta.clears { return nil }
@@ -56,6 +58,7 @@ extension RecordCodec {
             if deadline == Lifetime.never { return nil }
             delta.base = Delta.NewBase(value: value, deadline: deadline)
             delta.base?.yields = extra.contains(.yields)
+            delta.base?.scoreMark = marks == .highestScore ? .highest : marks == .lowestScore ? .lowest : nil
         }
         if flags.contains(.increment) {
             guard let increment = decodeIncrement(&reader) else { return nil }
@@ -194,6 +197,15 @@ extension RecordCodec {
         let offset = kind.hasOffset ? reader.varint() : 0
         guard offset <= UInt64(UInt32.max) else { return nil }
         return PatchOperation(kind, offset: Int(offset), bytes: kind.hasBytes ? reader.lengthPrefixed().array : [])
+    }
+}
+
+extension Delta {
+    /// Whether a command could have written this record for such a cell.
+    fileprivate func suits(_ place: CellPlace) -> Bool {
+        if place.part == .whole { return isClear }
+        if base?.scoreMark != nil { return place.type == .sortedSet && place.part == .element }
+        return true
     }
 }
 

@@ -3,7 +3,8 @@
 ///     state    = modified(8) parts(1) [cell] [lifetime]     parts: 1 cell · 2 lifetime
 ///     cell     = bases patches runs resets more(1) [amount] [epochs]     more: 1 a settled sum · 2 epochs
 ///     epochs   = the cell's(8), then each patch's(8)
-///     bases    = count, then dot(8) rank(8) flags(1: 1 settled, 2 deadline, 4 yields) bytes [deadline(8)]
+///     bases    = count, then dot(8) rank(8) flags(1) bytes [deadline(8)]
+///                flags: 1 settled · 2 deadline · 4 yields · 8 a score of ZADD GT · 16 of ZADD LT
 ///     patches  = count, then stamp(8) target(8) operations
 ///     runs     = count, then start(8) last(8) amount      resets = count, then dot(8) amount
 ///     lifetime = count, then flags(1: see `LifetimeMark`) dot(8) [deadline(8) life(8)]
@@ -45,7 +46,8 @@ extension Cell {
         for base in bases {
             out.append(littleEndian: base.dot.rawValue)
             out.append(littleEndian: base.rank.rawValue)
-            out.append(UInt8((base.isSettled ? 1 : 0) | (base.deadline == nil ? 0 : 2)) | (base.yields ? 4 : 0))
+            let marks: UInt8 = (base.yields ? 4 : 0) | (base.scoreMark?.rawValue ?? 0) << 3
+            out.append(UInt8((base.isSettled ? 1 : 0) | (base.deadline == nil ? 0 : 2)) | marks)
             RecordCodec.append(bytes: base.value, to: &out)
             if let deadline = base.deadline { out.append(littleEndian: deadline) }
         }
@@ -82,9 +84,11 @@ extension Cell {
             let flags = reader.byte()
             base.isSettled = flags & 1 != 0
             base.yields = flags & 4 != 0
+            base.scoreMark = ScoreMark(rawValue: flags >> 3)
+            if (flags >> 2).nonzeroBitCount > 1 { return nil }
             base.value = reader.boundedString().array
             if flags & 2 != 0 { base.deadline = reader.littleEndian(Int64.self) }
-            guard reader.isValid, flags < 8, base.rank >= dot, cell.bases.last.map({ $0.dot < dot }) ?? true,
+            guard reader.isValid, flags < 32, base.rank >= dot, cell.bases.last.map({ $0.dot < dot }) ?? true,
                 !base.isSettled || !cell.bases.contains(where: \.isSettled)
             else { return nil }
             cell.bases.append(base)

@@ -10,6 +10,7 @@ public struct Delta: Equatable, Sendable {
         public var deadline: Int64?
         /// See `CellBase.yields`.
         public var yields = false
+        public var scoreMark: ScoreMark?
 
         public init(value: [UInt8], deadline: Int64?) {
             self.value = value
@@ -184,6 +185,7 @@ extension KeyState {
         if admitted, let base = delta.base {
             var new = CellBase(dot: frame.stamp, value: base.value, deadline: base.deadline)
             new.yields = base.yields
+            new.scoreMark = base.scoreMark
             cell.insert(new)
         }
         if admitted, let patches = delta.patches, !cell.hasEnded(patches, in: frame, faults: receiver.faults) {

@@ -13,6 +13,8 @@ public enum KeyOperation: Equatable, Sendable {
     }
 
     case set([UInt8], Expiry)
+    /// ZADD with GT or LT, of a score that has passed the comparison.
+    case setScore([UInt8], ScoreMark)
     /// DEL, and every command that leaves the key empty.
     case clear
     case increment(Int64)
@@ -120,6 +122,9 @@ private struct Composer {
     mutating func apply(_ operation: KeyOperation) -> Bool {
         switch operation {
         case .set(let value, let expiry): set(value, expiry)
+        case .setScore(let score, let mark):
+            set(score, .none)
+            delta.base?.scoreMark = mark
         case .clear: clear()
         case .increment(let amount): return increment(Amount(amount))
         case .count(let amount): return increment(amount)

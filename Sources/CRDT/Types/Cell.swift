@@ -19,6 +19,10 @@ public struct CellBase: Equatable, Sendable {
     public var isSettled: Bool
     /// An undo has put the value back. It shows only where no client has written the cell at the same time.
     public var yields = false
+    public var scoreMark: ScoreMark?
+
+    /// The compact forms have no room for a mark.
+    public var isMarked: Bool { yields || scoreMark != nil }
 
     public init(dot: Stamp, value: [UInt8], deadline: Int64? = nil, isSettled: Bool = false) {
         self.dot = dot
@@ -116,7 +120,8 @@ public struct Cell: Equatable, Sendable {
                 ranks[index] = max(ranks[index], patch.stamp)
             }
         }
-        return ranks.indices.lazy.filter { allYield || !bases[$0].yields }.max { ranks[$0] < ranks[$1] }
+        let latest = ranks.indices.lazy.filter { allYield || !bases[$0].yields }.max { ranks[$0] < ranks[$1] }
+        return latest.map(applyingScoreMark)
     }
 
     // MARK: merging

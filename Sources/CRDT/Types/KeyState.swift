@@ -55,7 +55,7 @@ public struct KeyState: Equatable, Sendable {
             cell.epoch.isZero, lifetime.isBlank
         else { return nil }
         let base = cell.bases[0]
-        guard base.dot == modified, base.rank == base.dot, !base.yields else { return nil }
+        guard base.dot == modified, base.rank == base.dot, !base.isMarked else { return nil }
         return (value: base.value, dot: base.dot, deadline: base.deadline)
     }
 

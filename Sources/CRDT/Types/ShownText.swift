@@ -112,8 +112,10 @@ extension Cell {
 
     /// Folds what can be folded.
     mutating func settlePartly(_ cut: Stamp) {
-        // Every write that it could yield to has come. Without the mark a busy counter gets its compact form back.
-        if bases.count == 1, bases[0].yields, bases[0].dot <= cut, patches.isEmpty { bases[0].yields = false }
+        // Every concurrent write has come. Without the marks a busy counter gets its compact form back.
+        if bases.count == 1, bases[0].isMarked, bases[0].dot <= cut, patches.isEmpty {
+            (bases[0].yields, bases[0].scoreMark) = (false, nil)
+        }
         if patches.isEmpty { return settleRuns(cut) }
         if hasIncrements { return settleInOrder(cut) }
         guard let first = patches.first, first.stamp <= cut else { return }

@@ -6,7 +6,7 @@ import Options
 extension ReplicationPage {
     static let conflictIntroduction = [
         "Two writes are concurrent when neither node had seen the other's. What then happens by type is here, and by "
-            + "command in a2-commands(7). Conditions (NX, XX, GT, WATCH, a MULTI's reads) hold on the node that ran "
+            + "command in a2-commands(7). Conditions (NX, XX, the GT of EXPIRE, WATCH, a MULTI's reads) hold on the node that ran "
             + "them."
     ]
 
@@ -39,7 +39,8 @@ extension ReplicationPage {
         ),
         (
             "Sorted sets",
-            "Of two scores the later wins, and ZINCRBY adds up. Increments have 17 decimals: a node with peers rounds "
+            "Of concurrent scores the latest decides. If ZADD GT wrote it, the highest of them wins; if ZADD LT, the lowest; "
+                + "otherwise the latest itself. ZINCRBY adds up. Increments have 17 decimals: a node with peers rounds "
                 + "a sum below 0.1 to them, so its last digits may differ from those of Redis."
         ),
         (

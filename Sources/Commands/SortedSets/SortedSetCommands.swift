@@ -1,7 +1,7 @@
 /// Sorted sets, one member at a time. Ranges, pops, and sets beside sets have files of their own.
 ///
 /// A member is a cell whose value is its score. ZADD is a SET of that cell and ZINCRBY an increment, and concurrent uses merge by
-/// the rules of those.
+/// the rules of those. GT and LT also compare with concurrent scores: see `ScoreMark`.
 import Base
 import CRDT
 import Engine
@@ -16,7 +16,9 @@ let sortedSetCommands: [Command] = [
         since: "1.2.0", group: "sorted-set",
         complexity:
             "O(log N) per member, for a sorted set of N members.",
-        conflict: "of two scores the later wins, also with GT and LT; an addition wins over a removal", handler: add),
+        conflict:
+            "of two scores the later wins, or the higher if the later has GT and the lower if it has LT; an addition wins over a removal",
+        handler: add),
     Command(
         name: "ZINCRBY", arity: 4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key increment member",
@@ -71,12 +73,9 @@ struct ScoreOptions {
         case none, isNew, isThere
     }
 
-    enum Comparison {
-        case none, greater, less
-    }
-
     var condition = Condition.none
-    var comparison = Comparison.none
+    /// GT or LT.
+    var comparison: ScoreMark?
     var countsChanges = false
     var adds = false
 
@@ -85,9 +84,9 @@ struct ScoreOptions {
         guard let present else { return condition != .isThere }
         if condition == .isNew { return false }
         switch comparison {
-        case .none: return true
-        case .greater: return score > present
-        case .less: return score < present
+        case nil: return true
+        case .highest: return score > present
+        case .lowest: return score < present
         }
     }
 
@@ -122,7 +121,7 @@ struct ScoreOptions {
         }
         if options.adds, rest > 2 { throw .fixed("ERR INCR option supports a single increment-element pair") }
         options.condition = isNew ? .isNew : isThere ? .isThere : .none
-        options.comparison = isGreater ? .greater : isLess ? .less : .none
+        options.comparison = isGreater ? .highest : isLess ? .lowest : nil
         return (options, index)
     }
 }
@@ -153,7 +152,7 @@ extension Invocation {
             let present = members.score(of: name)
             guard options.admits(score, over: present) else { continue }
             if present == nil { added += 1 } else if present != score { changed += 1 }
-            members.setScore(score, of: name, isNews: present != score)
+            members.setScore(score, of: name, isNews: present != score, mark: options.comparison)
         }
         if added + changed > 0 { members.notify("zadd") }
         return options.countsChanges ? added + changed : added

@@ -62,10 +62,11 @@ extension CollectionHandle {
 
     /// ZADD of one member. One that has the score already (`isNews` is false) is written anew only where another node may be
     /// removing it.
-    public func setScore(_ score: Double, of name: ByteView, isNews: Bool = true) {
+    public func setScore(_ score: Double, of name: ByteView, isNews: Bool = true, mark: ScoreMark? = nil) {
         if !isNews, key.partition.pointee.isSole { return }
         let member = elementToChange(name, isNews: isNews)
-        spell(score) { member.set(.bytes($0)) }
+        guard let mark, !key.partition.pointee.isSole else { return spell(score) { member.set(.bytes($0)) } }
+        spell(score) { member.draftSet(.bytes($0), merging: .score(mark)) }
     }
 
     /// ZINCRBY: adds to whatever score the member has, concurrently with others. The sum is a number; returns it.

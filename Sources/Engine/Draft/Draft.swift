@@ -26,6 +26,15 @@ struct DraftedKey {
         static let deadline = Effect(rawValue: 16)
     }
 
+    /// How a value that the frame sets merges with concurrent writes.
+    enum MergeRule {
+        case latest
+        case score(ScoreMark)
+
+        @inline(__always)
+        var isLatest: Bool { if case .latest = self { true } else { false } }
+    }
+
     let hash: UInt64
     let table: UnsafeMutablePointer<Table>
     /// In the key's slot.
@@ -40,6 +49,7 @@ struct DraftedKey {
     var patches = Chain()
     let database: UInt8
     var effect: Effect = []
+    var mergeRule = MergeRule.latest
     var hasExactSum = false
     /// No client has asked to delete this very value, so the clear wins over no PFADD: see `CRDT/Merge/Epochs`.
     var keepsEpoch = false
@@ -56,12 +66,16 @@ struct DraftedKey {
 
     /// The value is the frame's own: whatever the frame did before is part of it.
     @inline(__always)
-    mutating func set() { effect = [.clears, .sets] }
+    mutating func set() {
+        effect = [.clears, .sets]
+        mergeRule = .latest
+    }
 
     /// Nothing is left of the key, and of what the frame did to it.
     @inline(__always)
     mutating func clear() {
         effect = .clears
+        mergeRule = .latest
         patches = Chain()
         hasExactSum = false
     }
@@ -260,6 +274,10 @@ struct Draft: ~Copyable {
 
     /// What the frame did to the key, as the general rules take it.
     func operations(of key: DraftedKey) -> [KeyOperation] {
+        switch key.mergeRule {
+        case .latest: break
+        case .score(let mark): return [.setScore(key.entry.text, mark)]
+        }
         let deadline = key.entry.hasDeadline ? key.entry.deadlineMilliseconds : nil
         if key.effect.contains(.sets) { return [.set(key.entry.text, deadline.map { .at($0) } ?? .none)] }
         var operations: [KeyOperation] = []

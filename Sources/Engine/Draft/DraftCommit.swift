@@ -109,7 +109,7 @@ extension UnsafeMutablePointer<Partition> {
         let key = context.pointee.draft.keys[number]
         if key.pointee.isDropped { return }
         if key.pointee.entry.isGone { return commitDelete(key, context) }
-        if !context.pointee.draftYields, isFinal(key.pointee) {
+        if !context.pointee.draftYields, key.pointee.mergeRule.isLatest, isFinal(key.pointee) {
             append(key, context)
             keep(key)
             return
@@ -267,7 +267,7 @@ extension KeyHandle {
     /// the general rules are needed.
     fileprivate func writePlainly(_ key: DraftedKey, _ position: SlotPosition?) -> Bool {
         guard key.effect.isSubset(of: [.clears, .sets, .adds, .deadline]), !key.hasExactSum, !key.effect.isEmpty,
-            !context.pointee.draftYields,
+            !context.pointee.draftYields, key.mergeRule.isLatest,
             !partition.pointee.receiver.faults.contains(.composesAll)
         else { return false }
         var record = PlainRecord(place)

@@ -137,6 +137,14 @@ extension KeyHandle {
         context.pointee.draft.keys[number].pointee.set()
     }
 
+    /// Sets an element under another rule than that of SET. The plain records cannot express one, so this begins a draft.
+    func draftSet(_ value: NewValue, merging rule: DraftedKey.MergeRule) {
+        context.pointee.drafts = true
+        draftSet(value, .none)
+        guard let entry = slot?.entry else { preconditionFailure("a drafted key without a slot") }
+        context.pointee.draft.keys[entry.draftNumber].pointee.mergeRule = rule
+    }
+
     /// Of a key that is there. Its entry stays in the slot, marked as gone.
     func draftDelete(_ position: SlotPosition) {
         _ = partition.pointee.stampForWrite(&context.pointee)

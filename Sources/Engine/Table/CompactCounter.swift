@@ -238,7 +238,7 @@ extension CompactCounter {
         modified = state.modified
         self.marks = marks
         if let only = state.cell.bases.first {
-            guard !only.dot.isZero, only.rank == only.dot, !only.yields,
+            guard !only.dot.isZero, only.rank == only.dot, !only.isMarked,
                 let value = only.value.withView({ $0.canonicalInteger })
             else { return nil }
             setBase(value, dot: only.dot, deadline: only.deadline)

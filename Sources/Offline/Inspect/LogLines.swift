@@ -62,6 +62,7 @@ extension Record {
         if delta.clears, delta.base == nil { parts.append("clear") }
         if delta.beginsEpoch { parts.append("new epoch") }
         if let base = delta.base { parts.append("= " + LogText.shown(base.value) + LogText.until(base.deadline)) }
+        if let mark = delta.base?.scoreMark { parts.append("the \(mark.name) wins") }
         if let increment = delta.increment {
             parts.append("+ \(StampText.amount(increment.amount)) (run \(StampText.amount(increment.sum)))")
         }
@@ -90,6 +91,7 @@ extension Record {
         if !delta.seenAhead.stamps.isEmpty { json.field("seen", delta.seenAhead) }
         if let base = delta.base {
             json.field("value", base.value)
+            if let mark = base.scoreMark { json.field(mark.name, true) }
             if let deadline = base.deadline { json.field("expires-ms", deadline) }
         }
         if let increment = delta.increment {

@@ -183,6 +183,7 @@ extension JSONObject {
                 isSettled: try base.flag("settled"))
             made.rank = try base.stamp("rank")
             made.yields = try base.flag("yields")
+            for mark in [ScoreMark.highest, .lowest] where try base.flag("\(mark.name)") { made.scoreMark = mark }
             bases.append(made)
         }
         var patches: [Patch] = []

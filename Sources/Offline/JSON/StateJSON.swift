@@ -163,6 +163,7 @@ extension JSONOutput {
                     json.field("rank", base.rank)
                     if base.isSettled { json.field("settled", true) }
                     if base.yields { json.field("yields", true) }
+                    if let mark = base.scoreMark { json.field(mark.name, true) }
                     json.field("value", base.value)
                     if let deadline = base.deadline { json.field("expires-ms", deadline) }
                 }
@@ -214,6 +215,10 @@ extension JSONOutput {
         case .raise(let registers): field("raise", registers)
         }
     }
+}
+
+extension ScoreMark {
+    var name: StaticString { self == .highest ? "highest" : "lowest" }
 }
 
 extension DatabaseKey {

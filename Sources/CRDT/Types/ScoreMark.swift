@@ -1,0 +1,23 @@
+/// ZADD GT and LT across regions: their comparison also applies to scores that were written concurrently.
+///
+/// The mark travels with the score until the cell settles. The latest of the concurrent scores decides: if it is marked, the
+/// highest or lowest of them all shows. Otherwise it shows itself, so a plain ZADD can still correct a score.
+import Base
+
+public enum ScoreMark: UInt8, Sendable {
+    case highest = 1
+    case lowest = 2
+}
+
+extension Cell {
+    /// The base that shows, given the latest one. Equal scores resolve to the same base on every node.
+    func applyingScoreMark(ofLatest latest: Int) -> Int {
+        guard let mark = bases[latest].scoreMark else { return latest }
+        func score(_ index: Int) -> Double { bases[index].value.withView { Double(text: $0) } ?? 0 }
+        var best = latest
+        for index in bases.indices where !bases[index].yields {
+            if mark == .highest ? score(index) > score(best) : score(index) < score(best) { best = index }
+        }
+        return best
+    }
+}
