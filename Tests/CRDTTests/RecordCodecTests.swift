@@ -122,7 +122,7 @@ private struct Generator {
             let isSmall =
                 delta.patches?.operations.allSatisfy {
                     switch $0 {
-                    case .append, .raise: true
+                    case .append, .raise, .replace: true
                     case .overwrite(let offset, _): offset < 1 << 16
                     case .setBit(let offset, _): offset < 1 << 19
                     }

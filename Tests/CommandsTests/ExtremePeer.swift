@@ -130,6 +130,9 @@ struct ExtremePeer {
             let flags = LifetimeMark.Flags(rawValue: UInt8(random.below(32)))
             delta.lifetime = LifetimeChange(flags: flags, deadline: random.extremeInteger())
             if random.below(3) == 0 { delta.horizon = random.extremeInteger() & .max }
+        case 2 where key.type == .list && random.below(2) == 0:
+            delta.patches = Delta.NewPatches(
+                target: random.pick([.base(stamp), .settled(stamp)]), operations: [.replace(value(key))])
         case 2:
             let operations: [PatchOperation] = [
                 .append(random.extremeText()), .raise([0x3F, 0xFF, 63]), .setBit(offset: 9, bit: true),

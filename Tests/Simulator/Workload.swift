@@ -73,10 +73,10 @@ struct Workload {
 
     private mutating func changeList(_ key: String) -> [String] {
         let value = pick(["a", "b", "c", "1"])
-        switch random.below(12) {
+        switch random.below(15) {
         case 0..<5: return [chance(50) ? "LPUSH" : "RPUSH", key, value]
         case 5..<8: return [chance(50) ? "LPOP" : "RPOP", key]
-        case 8: return ["LSET", key, "\(random.below(3))", value]
+        case 8, 12...: return ["LSET", key, "\(random.below(2))", value]
         case 9: return ["LREM", key, "1", value]
         default: return ["LINSERT", key, chance(50) ? "BEFORE" : "AFTER", value, pick(["i", "j"])]
         }

@@ -205,6 +205,7 @@ public enum RecordCodec {
         case .overwrite(let offset, let bytes): bytes.withView { append(.overwrite, at: offset, $0, to: &out) }
         case .setBit(let offset, let bit): append(bit ? .setBit : .clearBit, at: offset, .empty, to: &out)
         case .raise(let registers): registers.withView { append(.raise, at: 0, $0, to: &out) }
+        case .replace(let bytes): bytes.withView { append(.replace, at: 0, $0, to: &out) }
         }
     }
 

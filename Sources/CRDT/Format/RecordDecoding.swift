@@ -187,6 +187,7 @@ extension RecordCodec {
         var operations: [PatchOperation] = []
         for _ in 0..<count {
             guard let operation = decodeOperation(&reader), reader.isValid, operation.isWithinLimits else { return nil }
+            if case .replace = operation, count > 1 { return nil }
             operations.append(operation)
         }
         return operations
@@ -204,6 +205,9 @@ extension Delta {
     /// Whether a command could have written this record for such a cell.
     fileprivate func suits(_ place: CellPlace) -> Bool {
         if place.part == .whole { return isClear }
+        if let patches, patches.operations.replacesValue {
+            return place.type == .list && place.part == .element && patches.target != .empty && !clears && base == nil
+        }
         if base?.scoreMark != nil { return place.type == .sortedSet && place.part == .element }
         return true
     }

@@ -98,6 +98,7 @@ extension Cell {
                 stamp: reader.stamp(), target: reader.stamp(), operations: RecordCodec.decodeOperations(&reader) ?? [])
             guard reader.isValid, !patch.operations.isEmpty, cell.patches.last.map({ $0.stamp < patch.stamp }) ?? true
             else { return nil }
+            if patch.needsBase, patch.target.isZero { return nil }
             cell.patches.append(patch)
         }
         return cell.decodeCounters(&reader) && cell.decodeSumAndEpochs(&reader) ? cell : nil

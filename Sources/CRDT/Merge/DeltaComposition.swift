@@ -262,7 +262,7 @@ private struct Composer {
             var value = cell.visible ?? []
             for operation in operations { operation.apply(to: &value) }
             rebase(value)
-        } else if delta.patches != nil {
+        } else if delta.patches != nil, !operations.replacesValue {
             delta.patches?.operations += operations
         } else {
             let target = inherited.cell.patchTarget

@@ -82,7 +82,7 @@ public struct Cell: Equatable, Sendable {
         bases.isEmpty && patches.isEmpty && runs.isEmpty && resets.isEmpty && settledSum == nil && epoch.isZero
     }
 
-    public var exists: Bool { !bases.isEmpty || hasIncrements || !patches.isEmpty }
+    public var exists: Bool { !bases.isEmpty || hasIncrements || patches.contains { !$0.needsBase } }
 
     public var hasIncrements: Bool { !runs.isEmpty || settledSum != nil }
 
@@ -152,6 +152,12 @@ public struct Cell: Equatable, Sendable {
 
     mutating func insert(_ patch: Patch) {
         guard !patches.contains(where: { $0.stamp == patch.stamp }) else { return }
+        if patch.needsBase {
+            // It hides its author's earlier LSETs for good: a clear that removes it has seen them too.
+            patches.removeAll {
+                $0.stamp < patch.stamp && $0.stamp.replica == patch.stamp.replica && $0.target == patch.target
+            }
+        }
         patches.insert(patch, at: patches.firstIndex { $0.stamp > patch.stamp } ?? patches.count)
     }
 

@@ -24,7 +24,7 @@ extension Patch {
 extension PatchOperation {
     fileprivate var footprintBytes: Int {
         switch self {
-        case .append(let bytes), .overwrite(_, let bytes), .raise(let bytes): bytes.storageBytes
+        case .append(let bytes), .overwrite(_, let bytes), .raise(let bytes), .replace(let bytes): bytes.storageBytes
         case .setBit: 0
         }
     }

@@ -1,12 +1,13 @@
-/// APPEND, SETRANGE, SETBIT and PFADD as stamped changes of a value, so that concurrent ones all survive.
+/// APPEND, SETRANGE, SETBIT and PFADD as stamped changes of a value, so that concurrent ones all survive. LSET is one too,
+/// so that it does not keep an element that another region has popped.
 import Base
 
 /// As records spell it.
 public enum PatchKind: UInt8, Sendable {
-    case append, overwrite, clearBit, setBit, raise
+    case append, overwrite, clearBit, setBit, raise, replace
 
     @inline(__always)
-    var hasOffset: Bool { self != .append && self != .raise }
+    var hasOffset: Bool { self != .append && self != .raise && self != .replace }
 
     @inline(__always)
     var hasBytes: Bool { self != .clearBit && self != .setBit }
@@ -19,6 +20,8 @@ public enum PatchOperation: Equatable, Sendable {
     case setBit(offset: Int, bit: Bool)
     /// Registers of a HyperLogLog, as `HyperLogLog.raise` takes them.
     case raise([UInt8])
+    /// LSET. It is the only operation of its patch.
+    case replace([UInt8])
 
     public init(_ kind: PatchKind, offset: Int, bytes: [UInt8]) {
         self =
@@ -27,6 +30,7 @@ public enum PatchOperation: Equatable, Sendable {
             case .overwrite: .overwrite(offset: offset, bytes: bytes)
             case .clearBit, .setBit: .setBit(offset: offset, bit: kind == .setBit)
             case .raise: .raise(bytes)
+            case .replace: .replace(bytes)
             }
     }
 
@@ -37,6 +41,7 @@ public enum PatchOperation: Equatable, Sendable {
         case .overwrite(let offset, let bytes): bytes.isEmpty ? count : max(count, offset + bytes.count)
         case .setBit(let offset, _): max(count, offset / 8 + 1)
         case .raise: max(count, HyperLogLog.denseBytes)
+        case .replace(let bytes): bytes.count
         }
     }
 
@@ -62,12 +67,17 @@ public enum PatchOperation: Equatable, Sendable {
             let mask: UInt8 = 0x80 >> UInt8(offset % 8)
             if bit { value[offset / 8] |= mask } else { value[offset / 8] &= ~mask }
         case .raise(let registers): HyperLogLog.raise(registers, in: &value)
+        case .replace(let bytes): value = bytes
         }
     }
 
     private static func pad(_ value: inout [UInt8], to count: Int) {
         if value.count < count { value += repeatElement(0, count: count - value.count) }
     }
+}
+
+extension [PatchOperation] {
+    var replacesValue: Bool { if case .replace? = first { true } else { false } }
 }
 
 /// The value a patch was made on.
@@ -92,7 +102,7 @@ public enum PatchTarget: Equatable, Sendable {
 /// The patches one frame made on a cell.
 public struct Patch: Equatable, Sendable {
     public var stamp: Stamp
-    /// The dot of the base it belongs to; zero for none. When that base is gone the patch stands alone.
+    /// The dot of the base it belongs to; zero for none. When that base is gone the patch stands alone, unless it `needsBase`.
     public var target: Stamp
     public var operations: [PatchOperation]
     /// Of PFADDs: see `Epochs`.
@@ -104,4 +114,7 @@ public struct Patch: Equatable, Sendable {
         self.operations = operations
         self.epoch = epoch
     }
+
+    /// An LSET changes the value of a push. Before the push has arrived, and after a pop, there is no element.
+    var needsBase: Bool { operations.replacesValue }
 }

@@ -53,7 +53,7 @@ let listCommands: [Command] = [
         since: "1.0.0", group: "list",
         complexity:
             "O(log N) at any position of a list of N elements.",
-        conflict: "the later of two values stays; an element popped elsewhere at the same time comes back", handler: set
+        conflict: "the later of two values stays; a concurrent pop or removal of the element wins", handler: set
     ),
     Command(
         name: "LINSERT", arity: 5, flags: [.write, .denyOutOfMemory], keys: [.one("RW INSERT")],

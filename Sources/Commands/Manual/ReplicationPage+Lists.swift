@@ -45,7 +45,8 @@ extension ReplicationPage {
         ),
         (
             "Lists",
-            "Elements that two nodes push all stay, in the order of their time. Two nodes may pop the same element. An "
+            "Elements that two nodes push all stay, in the order of their time. Two nodes may pop the same element. Of two "
+                + "LSETs of an element the later wins, and a pop or any other removal of the element wins over both. An "
                 + "element that is inserted between the two latest insertions takes up to ten bytes more than they do."
         ),
         (

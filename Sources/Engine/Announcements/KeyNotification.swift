@@ -114,7 +114,7 @@ extension Delta {
         case .sortedSet: sets ? "zadd" : adds ? "zincr" : "zrem"
         case .stream: !cell.element.withView(StreamName.isOfEntry) ? nil : sets ? "xadd" : "xdel"
         case .quota: sets ? "quotaset" : nil
-        case .list: !sets ? "lrem" : cell.element.first == ListName.before ? "lpush" : "rpush"
+        case .list: patches != nil ? "lset" : !sets ? "lrem" : cell.element.first == ListName.before ? "lpush" : "rpush"
         }
     }
 }

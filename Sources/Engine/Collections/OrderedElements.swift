@@ -135,7 +135,16 @@ extension CollectionHandle {
 
     /// LSET.
     public func replace(at place: Int, with value: NewValue) {
-        withName(at: place) { elementToChange($0).set(value) }
+        withName(at: place) { name in
+            let element = elementToChange(name)
+            if key.partition.pointee.isSole || isPushedByDraft(element) { return element.set(value) }
+            element.draftSet(value, merging: .replacesPushed)
+        }
+    }
+
+    private func isPushedByDraft(_ element: KeyHandle) -> Bool {
+        guard let entry = element.slot?.entry, entry.isDrafted else { return false }
+        return key.context.pointee.draft.keys[entry.draftNumber].pointee.mergeRule.isLatest
     }
 
     /// Removes the elements of these places. With the last goes all that the key has.

@@ -30,6 +30,8 @@ struct DraftedKey {
     enum MergeRule {
         case latest
         case score(ScoreMark)
+        /// LSET: the value replaces that of an earlier frame's push, which stays the element's only base.
+        case replacesPushed
 
         @inline(__always)
         var isLatest: Bool { if case .latest = self { true } else { false } }
@@ -277,6 +279,7 @@ struct Draft: ~Copyable {
         switch key.mergeRule {
         case .latest: break
         case .score(let mark): return [.setScore(key.entry.text, mark)]
+        case .replacesPushed: return [.patches([.replace(key.entry.text)])]
         }
         let deadline = key.entry.hasDeadline ? key.entry.deadlineMilliseconds : nil
         if key.effect.contains(.sets) { return [.set(key.entry.text, deadline.map { .at($0) } ?? .none)] }

@@ -142,6 +142,7 @@ enum LogText {
         case .overwrite(let offset, let bytes): "at \(offset) " + shown(bytes)
         case .setBit(let offset, let bit): "bit \(offset) = \(bit ? 1 : 0)"
         case .raise(let registers): "raise \(registers.count / 3) registers"
+        case .replace(let bytes): "replace with " + shown(bytes)
         }
     }
 

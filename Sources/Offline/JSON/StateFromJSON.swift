@@ -212,6 +212,7 @@ extension JSONObject {
 
     private func operation() throws(ToolFailure) -> PatchOperation {
         if has("append") { return .append(try bytes("append")) }
+        if has("replace") { return .replace(try bytes("replace")) }
         let operation: PatchOperation =
             if has("raise") {
                 .raise(try bytes("raise"))

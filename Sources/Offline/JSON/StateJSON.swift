@@ -213,6 +213,7 @@ extension JSONOutput {
             field("bit", offset)
             field("to", bit)
         case .raise(let registers): field("raise", registers)
+        case .replace(let bytes): field("replace", bytes)
         }
     }
 }
