@@ -217,22 +217,3 @@ extension MergeContext {
         for removal in delta.removedMarks where !versions.covers(removal.dot) { deferred.insert(removal, of: key) }
     }
 }
-
-extension KeyState {
-    /// What `merge` does for a PFADD on the key's only value, without a look at the earlier patches. Returns the patch;
-    /// nil, and nothing changed, for any other record. No clear may be waiting for the record.
-    public mutating func mergeRaise(_ delta: Delta, stamp: Stamp) -> Patch? {
-        var rest = delta
-        rest.patches = nil
-        guard let new = delta.patches, rest.isEmpty, new.operations.count == 1, case .raise = new.operations[0],
-            cell.bases.count < 2, !cell.hasIncrements, new.target == cell.patchTarget, !hasSettled(stamp),
-            new.epoch >= cell.epoch
-        else { return nil }
-        let before = cell.patches.lastIndex { $0.stamp <= stamp }
-        if let before, cell.patches[before].stamp == stamp { return nil }
-        let patch = new.stamped(stamp)
-        cell.patches.insert(patch, at: before.map { $0 + 1 } ?? 0)
-        modified = max(modified, stamp)
-        return patch
-    }
-}

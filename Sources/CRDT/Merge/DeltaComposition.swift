@@ -78,8 +78,13 @@ extension KeyState {
     /// The author's own view of the key after `delta`: it has seen everything it depends on.
     public func applying(_ delta: Delta, author: Delta.Author) -> KeyState {
         var state = self
-        if delta.clears { state.clear { _ in true } }
-        if delta.horizon > author.announcedCut.unixMilliseconds { state = state.hiding(before: delta.horizon) }
+        state.apply(delta, author: author)
+        return state
+    }
+
+    public mutating func apply(_ delta: Delta, author: Delta.Author) {
+        if delta.clears { clear { _ in true } }
+        if delta.horizon > author.announcedCut.unixMilliseconds { self = hiding(before: delta.horizon) }
         var rest = delta
         rest.clears = false
         if delta.isBirth {
@@ -92,8 +97,7 @@ extension KeyState {
         #if DEBUG
             receiver.faults = lifetime.faults.subtracting(.dropsOrphanDeadlines)
         #endif
-        state.merge(rest, of: DatabaseKey(database: 0, key: []), in: frame, receiver: &receiver)
-        return state
+        merge(rest, of: DatabaseKey(database: 0, key: []), in: frame, receiver: &receiver)
     }
 }
 

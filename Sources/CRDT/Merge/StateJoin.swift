@@ -128,9 +128,9 @@ private struct Sides {
         if past.isZero { cell.settledSum = Cell.larger(high.cell.settledSum, low.cell.settledSum) }
         for reset in high.cell.resets + low.cell.resets { cell.raise(reset) }
         joinBases(highs, lows, into: &cell)
-        for patch in joined(
-            highs.patches, lows.patches, isSame: { $0.stamp == $1.stamp },
-            refused: { $1.refuses($0.stamp, of: key) })
+        for patch in highs.patches.joined(
+            with: lows.patches, refusedHere: { highContext.refuses($0, of: key) },
+            refusedThere: { lowContext.refuses($0, of: key) })
         {
             // Flattened into the value on the other side.
             if let index = cell.baseIndex(target: patch.target), patch.stamp <= cell.bases[index].rank { continue }

@@ -111,17 +111,20 @@ public struct Cell: Equatable, Sendable {
     /// The base that is visible: highest rank wins, one made of patches alone only without any other. One that yields
     /// stands behind all of these, and behind patches that have no base.
     func winnerIndex() -> Int? {
+        if bases.isEmpty { return nil }
         let allYield = bases.allSatisfy { $0.yields }
         if allYield, patches.contains(where: { $0.target.isZero }) { return nil }
-        guard bases.count > 1 else { return bases.indices.first }
-        var ranks = bases.map { $0.dot.isZero ? Stamp.zero : $0.rank }
-        for patch in patches {
-            if let index = baseIndex(target: patch.target), !bases[index].dot.isZero {
-                ranks[index] = max(ranks[index], patch.stamp)
-            }
+        if bases.count == 1 { return 0 }
+        func competes(_ index: Int) -> Bool { allYield || !bases[index].yields }
+        func rank(_ index: Int) -> Stamp { bases[index].dot.isZero ? .zero : bases[index].rank }
+        guard let latest = bases.indices.filter(competes).max(by: { rank($0) < rank($1) }) else { return nil }
+        // A patch raises the rank of its base, so the last one decides.
+        for patch in patches.reversed() {
+            countVisit()
+            if patch.stamp <= rank(latest) { break }
+            if let index = baseIndex(target: patch.target), !bases[index].dot.isZero, competes(index) { return index }
         }
-        let latest = ranks.indices.lazy.filter { allYield || !bases[$0].yields }.max { ranks[$0] < ranks[$1] }
-        return latest.map(applyingScoreMark)
+        return applyingScoreMark(ofLatest: latest)
     }
 
     // MARK: merging
@@ -148,17 +151,6 @@ public struct Cell: Equatable, Sendable {
     mutating func insert(_ base: CellBase) {
         guard !bases.contains(where: { $0.dot == base.dot }) else { return }
         bases.insert(base, at: bases.firstIndex { $0.dot > base.dot } ?? bases.count)
-    }
-
-    mutating func insert(_ patch: Patch) {
-        guard !patches.contains(where: { $0.stamp == patch.stamp }) else { return }
-        if patch.needsBase {
-            // It hides its author's earlier LSETs for good: a clear that removes it has seen them too.
-            patches.removeAll {
-                $0.stamp < patch.stamp && $0.stamp.replica == patch.stamp.replica && $0.target == patch.target
-            }
-        }
-        patches.insert(patch, at: patches.firstIndex { $0.stamp > patch.stamp } ?? patches.count)
     }
 
     /// Takes the run as its author has it now: the same start replaces, another start is another run.

@@ -1,8 +1,17 @@
 /// What the state of a key takes in memory: its arrays and the bytes in them, as far as they are known without asking the
 /// allocator.
+import Base
 
 extension KeyState {
     public var footprintBytes: Int {
+        cell.patches.reduce(footprintBytesWithoutOperations) { bytes, patch in
+            countVisit()
+            return bytes + patch.ownedBytes
+        }
+    }
+
+    /// The part that is known without a walk of the patches.
+    public var footprintBytesWithoutOperations: Int {
         MemoryLayout<KeyState>.size + cell.footprintBytes + lifetime.marks.storageBytes
     }
 }
@@ -11,7 +20,6 @@ extension Cell {
     fileprivate var footprintBytes: Int {
         var bytes = bases.storageBytes + patches.storageBytes + runs.storageBytes + resets.storageBytes
         for base in bases { bytes += base.value.storageBytes }
-        for patch in patches { bytes += patch.ownedBytes }
         return bytes
     }
 }

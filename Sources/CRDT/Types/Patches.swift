@@ -76,7 +76,38 @@ public enum PatchOperation: Equatable, Sendable {
     }
 }
 
+/// How the result of operations depends on their order.
+enum PatchFamily {
+    /// Each lands where the value ends.
+    case appends
+    /// Each writes bits at a fixed place; the last write of a bit counts.
+    case overwrites
+    /// The order does not matter.
+    case raises
+}
+
+extension PatchOperation {
+    var family: PatchFamily? {
+        switch self {
+        case .append: .appends
+        case .overwrite, .setBit: .overwrites
+        case .raise: .raises
+        case .replace: nil
+        }
+    }
+}
+
 extension [PatchOperation] {
+    /// Nil unless all belong to one.
+    var family: PatchFamily? {
+        let family = first?.family
+        return allSatisfy { $0.family == family } ? family : nil
+    }
+
+    var appendedBytes: Int {
+        reduce(0) { sum, operation in if case .append(let bytes) = operation { sum + bytes.count } else { sum } }
+    }
+
     var replacesValue: Bool { if case .replace? = first { true } else { false } }
 }
 

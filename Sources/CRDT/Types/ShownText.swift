@@ -79,6 +79,7 @@ extension Cell {
         }
         var later = runs.sorted { $0.start < $1.start }[...]
         for patch in patches where isShown(patch, winner) {
+            countVisit()
             while let run = later.first, run.start <= patch.stamp {
                 shown.count(remainder(of: run))
                 later.removeFirst()
@@ -90,7 +91,7 @@ extension Cell {
     }
 
     /// Patches whose base is gone show only where no base is left.
-    private func isShown(_ patch: Patch, _ winner: Int?) -> Bool {
+    func isShown(_ patch: Patch, _ winner: Int?) -> Bool {
         let index = baseIndex(target: patch.target)
         let standsAlone = winner.map { bases[$0].dot.isZero } ?? true
         return index == winner || standsAlone && index == nil

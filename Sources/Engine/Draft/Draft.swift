@@ -287,7 +287,10 @@ struct Draft: ~Copyable {
         if key.effect.contains(.clears) { operations.append(.clear) }
         if key.effect.contains(.adds) { operations.append(.count(amount(of: key))) }
         if key.effect.contains(.patches) { operations.append(.patches(patchOperations(of: key))) }
-        if key.effect.contains(.deadline) { operations.append(.setDeadline(deadline)) }
+        if key.effect.contains(.deadline) {
+            // Composing behind a patch copies the key's earlier patches. On a key that exists the order has no effect.
+            operations.insert(.setDeadline(deadline), at: key.effect == [.patches, .deadline] ? 0 : operations.count)
+        }
         return operations
     }
 }

@@ -24,10 +24,11 @@ extension KeyHandle {
         // What a restored quota notes in its ledger is no former value.
         if context.pointee.draftYields, database < Limits.databasesMax { delta.base?.yields = true }
         if author.dependencies != nil { partition.pointee.rememberUnseen(delta, of: DatabaseKey(place), by: author) }
-        if delta.patches != nil, slot?.entry.kind == .general {
+        if slot?.entry.kind == .general {
             // A second reference to the patches would make a copy of them.
             before = KeyState()
-            if !raiseInPlace(delta, stamp: author.stamp) { become(state.applying(delta, author: author)) }
+            let isMerged = mergeInPlace(delta, stamp: author.stamp) { $0.apply(delta, author: author) }
+            if !isMerged { become(state.applying(delta, author: author)) }
         } else {
             become(before.applying(delta, author: author))
         }

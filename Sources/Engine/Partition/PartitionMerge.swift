@@ -176,9 +176,12 @@ extension Partition {
             if delta.base == nil, let group = handle.place.groupName, let stream = handle.collection {
                 handle.partition.pointee.noteOvertaken(group.array, in: stream, by: frame)
             }
-            if handle.raiseInPlace(delta, stamp: frame.stamp) { return }
+            func merge(into state: inout KeyState) {
+                state.merge(delta, of: key, in: frame, receiver: &handle.partition.pointee.receiver)
+            }
+            if handle.mergeInPlace(delta, stamp: frame.stamp, merge) { return }
             var state = handle.partition.pointee.state(of: handle)
-            state.merge(delta, of: key, in: frame, receiver: &handle.partition.pointee.receiver)
+            merge(into: &state)
             handle.become(state)
         }
     }

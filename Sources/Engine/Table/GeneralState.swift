@@ -8,7 +8,7 @@ final class GeneralState {
     private(set) var state: KeyState
     private(set) var stateBytes: Int
     /// The value last shown, kept so that a view of it can be lent.
-    private var shown = ByteBuffer(capacity: 16)
+    private var shown: [UInt8]?
 
     /// `shown` is the value at any time before this.
     private var shownUntilMilliseconds = Int64.min
@@ -25,53 +25,57 @@ final class GeneralState {
     }
 
     /// Grows when the value is read.
-    var shownBytes: Int { shown.capacity }
+    var shownBytes: Int { shown?.capacity ?? 0 }
 
     var footprintBytes: Int { stateBytes + shownBytes }
 
     /// The string a reader sees at a time. Valid until the next call or write.
     fileprivate func text(at unixMilliseconds: Int64) -> ByteView? {
-        if unixMilliseconds < shownUntilMilliseconds { return shown.view }
-        guard let value = unhidden.visible(at: unixMilliseconds) else { return nil }
+        if unixMilliseconds >= shownUntilMilliseconds {
+            shown = unhidden.visible(at: unixMilliseconds)
+            noteShown(at: unixMilliseconds)
+        }
+        return shown?.withView { $0 }
+    }
+
+    private func noteShown(at unixMilliseconds: Int64) {
         let deadline = unhidden.effectiveDeadline ?? .max
-        shownUntilMilliseconds = unixMilliseconds < deadline ? deadline : .min
-        shown.removeAll()
-        shown.append(value)
-        return shown.view
+        shownUntilMilliseconds = shown != nil && unixMilliseconds < deadline ? deadline : .min
     }
 
     func length(at unixMilliseconds: Int64) -> Int {
-        unixMilliseconds < shownUntilMilliseconds ? shown.count : unhidden.visible(at: unixMilliseconds)?.count ?? 0
+        (unixMilliseconds < shownUntilMilliseconds ? shown : unhidden.visible(at: unixMilliseconds))?.count ?? 0
     }
 
-    fileprivate func mergeRaise(_ delta: Delta, stamp: Stamp) -> Bool {
-        guard let patch = state.mergeRaise(delta, stamp: stamp) else { return false }
-        stateBytes += MemoryLayout<Patch>.stride + patch.ownedBytes
-        guard shownUntilMilliseconds != .min, state.modified == stamp else {
-            shownUntilMilliseconds = .min
-            return true
-        }
-        var value = shown.array
-        patch.operations[0].apply(to: &value)
-        shown.removeAll()
-        shown.append(value)
-        return true
+    fileprivate func mergeInPlace(stamp: Stamp, at unixMilliseconds: Int64, _ merge: (inout KeyState) -> Void) {
+        if unixMilliseconds >= shownUntilMilliseconds { shown = nil }
+        stateBytes -= state.footprintBytesWithoutOperations
+        let patch = state.mergeInPlace(stamp: stamp, shown: &shown, merge)
+        stateBytes += state.footprintBytesWithoutOperations + (patch?.ownedBytes ?? 0)
+        noteShown(at: unixMilliseconds)
     }
 }
 
 extension KeyHandle {
-    /// A busy HyperLogLog has thousands of patches that wait to settle: one more goes in without a copy of them. False,
-    /// and nothing changed, where the general rules are needed.
-    func raiseInPlace(_ delta: Delta, stamp: Stamp) -> Bool {
-        guard delta.patches != nil, !partition.pointee.isSole, let entry = slot?.entry, entry.kind == .general,
-            !entry.isGone,
-            min(entry.stamp, stamp) > partition.pointee.settleCut, partition.pointee.receiver.pendingClears.isEmpty
+    /// Merges a patch or an EXPIRE into a string with patches, without a copy of these or of the value. `merge` applies the
+    /// record to a state. False, and nothing changed, where the state has to be stored anew.
+    func mergeInPlace(_ delta: Delta, stamp: Stamp, _ merge: (inout KeyState) -> Void) -> Bool {
+        guard collection == nil, !partition.pointee.isSole, let entry = slot?.entry, entry.kind == .general,
+            !entry.isGone, min(entry.stamp, stamp) > partition.pointee.settleCut, !hasRival
         else { return false }
         let general = entry.general.takeUnretainedValue()
+        let now = context.pointee.nowMilliseconds
+        guard general.state.mergesInPlace(delta), general.state.isWhole(at: now) else { return false }
         let before = (state: general.stateBytes, shown: general.shownBytes)
-        guard general.mergeRaise(delta, stamp: stamp) else { return false }
+        general.mergeInPlace(stamp: stamp, at: now, merge)
         partition.pointee.ownedBytes += general.stateBytes - before.state
         partition.pointee.shownBytes += general.shownBytes - before.shown
+        let deadline = general.state.effectiveDeadline
+        guard general.state.isWhole(at: now), entry.hasDeadline == (deadline != nil) else {
+            become(general.state)
+            return true
+        }
+        if let deadline { setDeadline(entry, deadline) }
         entry.stamp = general.state.modified
         noteAccess(entry)
         announceChange()

@@ -1,0 +1,67 @@
+/// Merging a record into a patched value at a cost that depends neither on the value's size nor on its earlier patches.
+///
+/// The state changes by the ordinary `merge`. This file says for which records that is cheap, and brings a copy of the shown
+/// value up to date.
+import Base
+
+extension KeyState {
+    /// Whether merging the record leaves the bases, the increments and the earlier patches as they are.
+    public func mergesInPlace(_ delta: Delta) -> Bool {
+        guard !cell.patches.isEmpty, !delta.isEmpty, !delta.clears, delta.base == nil, delta.increment == nil,
+            delta.resets.isEmpty, delta.patches?.operations.replacesValue != true
+        else { return false }
+        guard case .settled(let stamp)? = delta.patches?.target else { return true }
+        return cell.bases.contains { $0.isSettled && $0.dot >= stamp }
+    }
+
+    /// Whether the key exists and no deadline hides a part of it.
+    public func isWhole(at unixMilliseconds: Int64) -> Bool { cell.exists && living(at: unixMilliseconds) == self }
+
+    /// Runs `merge` for a record that `mergesInPlace`, and returns the patch that it added. `shown` is the visible value of the
+    /// cell, before and after. It becomes nil where it has to be computed anew.
+    public mutating func mergeInPlace(stamp: Stamp, shown: inout [UInt8]?, _ merge: (inout KeyState) -> Void) -> Patch?
+    {
+        let (winner, count) = (cell.winnerIndex(), cell.patches.count)
+        merge(&self)
+        guard cell.patches.count > count else { return nil }
+        let index = cell.patchIndex(from: stamp)
+        // Taken out of the optional, so that the bytes have one owner and are not copied.
+        if var value = shown.take(), cell.winnerIndex() == winner,
+            cell.apply(patchAt: index, winner: winner, to: &value)
+        {
+            shown = value
+        }
+        return cell.patches[index]
+    }
+}
+
+extension Cell {
+    /// A member that returns sends patches that stand before thousands of others. One recomputation serves many of these.
+    private static let repeatedPatchesMax = 1024
+
+    /// Adds one patch to a value that has all the others. A peer's patch usually stands before a few local ones, which are
+    /// then repeated. Returns false where that would give another result than the order of the stamps.
+    fileprivate func apply(patchAt index: Int, winner: Int?, to value: inout [UInt8]) -> Bool {
+        let patch = patches[index]
+        guard isShown(patch, winner) else { return true }
+        guard patches.count - index <= Self.repeatedPatchesMax, runs.allSatisfy({ $0.start <= patch.stamp }) else {
+            return false
+        }
+        var later: [PatchOperation] = []
+        for other in patches[(index + 1)...] where isShown(other, winner) {
+            countVisit()
+            later += other.operations
+        }
+        if later.family == .appends {
+            // Near the size limit an APPEND may have had no effect.
+            guard Limits.admitsValue(bytes: value.count + later.appendedBytes) else { return false }
+            value.removeLast(later.appendedBytes)
+        } else if !later.isEmpty {
+            guard let family = later.family, family == patch.operations.family else { return false }
+            if family == .raises { later = [] }
+        }
+        for operation in patch.operations { operation.apply(to: &value) }
+        for operation in later { operation.apply(to: &value) }
+        return true
+    }
+}

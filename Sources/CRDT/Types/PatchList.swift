@@ -1,0 +1,48 @@
+/// The patches of a cell, in stamp order. While a member is away none of them settles, so adding one must not walk them all.
+import Base
+
+extension Cell {
+    /// The position of the first patch that is not earlier than `stamp`.
+    func patchIndex(from stamp: Stamp) -> Int {
+        if patches.last?.stamp ?? .zero < stamp { return patches.count }
+        var (low, high) = (0, patches.count)
+        while low < high {
+            countVisit()
+            let middle = (low + high) / 2
+            if patches[middle].stamp < stamp { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    mutating func insert(_ patch: Patch) {
+        let index = patchIndex(from: patch.stamp)
+        if index < patches.count, patches[index].stamp == patch.stamp { return }
+        patches.insert(patch, at: index)
+        guard patch.needsBase else { return }
+        // An LSET hides its author's earlier ones for good: a clear that removes it has seen them too.
+        patches.removeAll {
+            $0.stamp < patch.stamp && $0.stamp.replica == patch.stamp.replica && $0.target == patch.target
+        }
+    }
+}
+
+extension [Patch] {
+    /// Joins two lists in one pass. A patch that only one list has stays unless the other side refuses it.
+    func joined(with others: [Patch], refusedHere: (Stamp) -> Bool, refusedThere: (Stamp) -> Bool) -> [Patch] {
+        var joined: [Patch] = []
+        var rest = others[...]
+        for patch in self {
+            while let other = rest.first, other.stamp < patch.stamp {
+                if !refusedHere(other.stamp) { joined.append(other) }
+                rest.removeFirst()
+            }
+            if rest.first?.stamp == patch.stamp {
+                rest.removeFirst()
+                joined.append(patch)
+            } else if !refusedThere(patch.stamp) {
+                joined.append(patch)
+            }
+        }
+        return joined + rest.filter { !refusedHere($0.stamp) }
+    }
+}

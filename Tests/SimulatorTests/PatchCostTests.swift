@@ -1,0 +1,72 @@
+/// The work of a patch does not grow with the patches before it, although nothing settles.
+#if DEBUG
+    import Base
+    import CRDT
+    import Core
+    import TestSupport
+    import Testing
+
+    @testable import Engine
+    @testable import Simulator
+
+    @Suite(.longRunning) struct PatchCostTests {
+        struct Load: Sendable, CustomStringConvertible {
+            let description: String
+            var setup: [String] = []
+            /// The steps of one round, as in a `Story`. "#" stands for a number that grows.
+            let round: [String]
+        }
+
+        static let loads = [
+            Load(description: "SETBIT", round: ["0 SETBIT k # 1"]),
+            Load(description: "SETRANGE", setup: ["0 SET k v", "settle"], round: ["0 SETRANGE k # ab"]),
+            Load(description: "BITFIELD", round: ["0 BITFIELD k INCRBY u8 # 1 SET u8 90000 1"]),
+            Load(description: "APPEND behind INCR", setup: ["0 INCR k"], round: ["0 APPEND k #"]),
+            Load(description: "PFADD", round: ["0 PFADD k #"]),
+            Load(description: "with EXPIRE", round: ["0 SETBIT k # 1", "0 EXPIRE k 900"]),
+            Load(description: "in a MULTI", round: ["0 MULTI", "0 SETBIT k # 1", "0 EXPIRE k 900", "0 EXEC"]),
+            Load(
+                description: "on concurrent SETs", setup: ["0 SET k a", "1 SET k b", "sync"], round: ["0 APPEND k #"]),
+            Load(description: "SETBIT in two regions", round: ["0 SETBIT k # 1", "1 SETBIT k # 0"]),
+            Load(description: "APPEND in two regions", round: ["0 APPEND k a#", "1 APPEND k b#"]),
+        ]
+
+        /// Node 2 is away. The work of the author, of its peer and of a reader on each counts.
+        @Test("Late rounds cost what early rounds cost", arguments: loads)
+        func cost(load: Load) {
+            var regions = Regions(3)
+            for step in load.setup { regions.play(step) }
+            var (visits, moves) = ([Int](), 0)
+            for number in 0..<400 {
+                let before = (visits: Table.visits, addresses: addresses(regions))
+                for step in load.round { regions.play(step.replacing("#", with: "\(number * 7)")) }
+                for step in ["0>1", "1>0", "0 GETBIT k 1", "1 GETBIT k 1"] { regions.play(step) }
+                visits.append(Table.visits - before.visits)
+                if addresses(regions) != before.addresses { moves += 1 }
+            }
+            #expect(visits.suffix(20).reduce(0, +) <= 2 * visits.prefix(20).reduce(0, +), "\(visits)")
+            // The list of patches moves when it outgrows its capacity, and whenever it is copied.
+            #expect(moves < 30)
+            regions.synchronize()
+            #expect(regions.answers("GET k").count == 1)
+        }
+
+        private func addresses(_ regions: Regions) -> [UInt] {
+            (0..<2).map { node in
+                regions.state(node).cell.patches.withUnsafeBufferPointer { UInt(bitPattern: $0.baseAddress) }
+            }
+        }
+    }
+
+    extension Regions {
+        func state(_ index: Int) -> KeyState {
+            let (node, partition) = (simulation.nodes[index], simulation.nodes[index].partition(Self.partition))
+            return Array(Self.key.utf8).withView { name in
+                KeyHandle(
+                    partition: partition, context: node.executor.context, database: 0,
+                    hash: partition.pointee.hash(of: name), name: name
+                ).state
+            }
+        }
+    }
+#endif
