@@ -39,6 +39,7 @@ struct TestNode {
     var known: [Replica: Versions] = [:]
     var announced: [Replica: Stamp] = [:]
     var settleActions = 0
+    var packsWritten = 0
 
     init(replica: Replica, members: [Replica]) {
         self.replica = replica
@@ -109,6 +110,24 @@ struct TestNode {
         return finish(TestFrame(context: context, records: records, fences: fences))
     }
 
+    /// Packs all own patches above the cut, whatever the other members have.
+    mutating func pack(now: Int64) -> TestFrame {
+        let (context, _) = begin(now)
+        var records: [[UInt8]] = []
+        for (key, state) in keys.sorted(by: { $0.key < $1.key }) {
+            var delta = Delta()
+            delta.packs = state.cell.packs(of: replica, above: context.cut, upTo: .distantFuture)
+            if delta.isEmpty { continue }
+            var buffer = ByteBuffer()
+            RecordCodec.append(.key(key, delta), to: &buffer)
+            records.append(buffer.array)
+            take(buffer.array, context)
+            packsWritten += 1
+            precondition(keys[key]?.cell.visible == state.cell.visible, "packing has changed \(state)")
+        }
+        return finish(TestFrame(context: context, records: records, fences: fences))
+    }
+
     mutating func flush(now: Int64) -> TestFrame {
         let (context, author) = begin(now)
         var records: [[UInt8]] = []
@@ -162,7 +181,17 @@ struct TestNode {
 
     private mutating func merge(_ delta: Delta, _ key: DatabaseKey, _ context: FrameContext) {
         var state = keys[key] ?? KeyState()
-        state.merge(delta, of: key, in: context, receiver: &receiver)
+        if state.mergesInPlace(delta) {
+            var shown = state.cell.visible
+            _ = state.mergeInPlace(stamp: context.stamp, shown: &shown) {
+                $0.merge(delta, of: key, in: context, receiver: &receiver)
+            }
+            precondition(
+                shown == nil || shown == state.cell.visible || !faults.merging.isEmpty, "\(state) is not \(text(shown))"
+            )
+        } else {
+            state.merge(delta, of: key, in: context, receiver: &receiver)
+        }
         keys[key] = state.isBlank ? nil : state
     }
 
@@ -201,7 +230,12 @@ struct TestNode {
     }
 }
 
-func testKey(_ name: String) -> DatabaseKey { DatabaseKey(database: 0, key: Array(name.utf8)) }
+/// A name that begins with "z:" is a member of a sorted set, and with "l:" an element of a list.
+func testKey(_ name: String) -> DatabaseKey {
+    var key = DatabaseKey(database: 0, key: Array(name.utf8))
+    key.type = name.hasPrefix("z:") ? .sortedSet : name.hasPrefix("l:") ? .list : .string
+    return key
+}
 
 /// Members, plus an observer that never settles, and every frame ever written.
 struct Cluster {

@@ -11,8 +11,26 @@ struct Schedule {
     let skew: [Int64]
     let speed: [Int]
     var failures: [String] = []
+    var workload = Workload.mixed
 
-    static let keys = ["c", "d", "e"]
+    enum Workload {
+        case mixed
+        /// Mostly patches, which their authors pack.
+        case packs
+        /// The commands of a sorted set's member.
+        case scores
+        /// The commands of a list's element. RENAME may push it again under the same name.
+        case listElements
+    }
+
+    var keys: [String] {
+        switch workload {
+        case .mixed: ["c", "d", "e"]
+        case .packs: ["c"]
+        case .scores: ["z:c", "z:d"]
+        case .listElements: ["l:c", "l:d"]
+        }
+    }
 
     init(seed: UInt64, members: Int = 3, faults: ClusterFaults = ClusterFaults()) {
         cluster = Cluster(members, faults: faults)
@@ -75,7 +93,7 @@ struct Schedule {
     }
 
     mutating func check(_ moment: String) {
-        for key in Self.keys {
+        for key in keys {
             for later: Int64 in [0, 12, 30, 100_000] {
                 let views = cluster.views(key, at: cluster.now + 10 + later)
                 if Set(views).count > 1 { failures.append("\(moment), \(key) at +\(later): \(views)") }
@@ -86,6 +104,10 @@ struct Schedule {
     // MARK: commands
 
     mutating func write(_ node: Int) {
+        if workload == .packs, chance(20) {
+            cluster.frames[node].append(cluster.nodes[node].pack(now: cluster.now + skew[node]))
+            return
+        }
         if chance(2) {
             cluster.frames[node].append(cluster.nodes[node].flush(now: cluster.now + skew[node]))
             return
@@ -94,9 +116,9 @@ struct Schedule {
         let now = cluster.now + skew[node]
         // What the frame has done so far, tried out on a copy: commands that would be refused are not written.
         var trial = cluster.nodes[node]
-        let key = Self.keys[random.below(Self.keys.count)]
+        let key = keys[random.below(keys.count)]
         for _ in 0..<[1, 1, 1, 2, 3][random.below(5)] {
-            let name = chance(80) ? key : Self.keys[random.below(Self.keys.count)]
+            let name = chance(80) ? key : keys[random.below(keys.count)]
             let state = trial.state(name)
             guard let operation = operation(on: state, time: now) else { continue }
             commands.append((name, operation))
@@ -114,7 +136,17 @@ struct Schedule {
 
     mutating func operation(on state: KeyState, time: Int64) -> KeyOperation? {
         let die = random.below(100)
+        if workload == .packs, chance(85) { return patch(continuing: state) }
         if die < 10 { return .clear }
+        if workload == .scores, die < 68 {
+            let score = bytes("\(random.below(200) - 100)")
+            return ScoreMark(rawValue: UInt8(random.below(3))).map { .setScore(score, $0) } ?? .set(score, .none)
+        }
+        if workload == .scores { return .increment(Int64(random.below(5))) }
+        if workload == .listElements {
+            let value = bytes("\(random.below(100))")
+            return die > 25 && state.cell.exists ? .patch(.replace(value)) : .set(value, .none)
+        }
         if die < 20 {
             guard state.exists(at: time) else { return nil }
             return .setDeadline(chance(30) ? nil : time + [1, 4, 15, 60, 50_000][random.below(5)])
@@ -139,7 +171,21 @@ struct Schedule {
             guard value.withView({ LongDouble(text: $0) }) != nil else { return nil }
             return .incrementFloat([0.1, 1.5, -2.25, 3.0e2][random.below(4)])
         }
-        switch random.below(5) {
+        return patch(kind: random.below(5))
+    }
+
+    /// Mostly of the family of the last patch, because only those pack together.
+    mutating func patch(continuing state: KeyState) -> KeyOperation {
+        switch chance(90) ? state.cell.patches.last?.operations.family : nil {
+        case .appends: patch(kind: 0)
+        case .overwrites: patch(kind: 2 + random.below(2))
+        case .raises: patch(kind: 4)
+        case nil: patch(kind: random.below(5))
+        }
+    }
+
+    mutating func patch(kind: Int) -> KeyOperation {
+        switch kind {
         case 4: return .patch(.raise([0, UInt8(random.below(3)), 1 + UInt8(random.below(4))]))
         case 0, 1: return .patch(.append(bytes(["a", "1", "."][random.below(3)])))
         case 2: return .patch(.overwrite(offset: random.below(3), bytes: bytes(["9", "Q"][random.below(2)])))
@@ -197,6 +243,22 @@ struct Schedule {
                 return
             }
         }
+    }
+
+    @Test("They agree on packs, marked scores and LSETs", arguments: [Schedule.Workload.packs, .scores, .listElements])
+    func workloads(workload: Schedule.Workload) {
+        var packs = 0
+        for seed: UInt64 in 0..<150 {
+            var schedule = Schedule(seed: seed, members: 2 + Int(seed % 2))
+            schedule.workload = workload
+            schedule.run(steps: 200)
+            packs += schedule.cluster.nodes.reduce(0) { $0 + $1.packsWritten }
+            guard schedule.failures.isEmpty else {
+                Issue.record("seed \(seed): \(schedule.failures.prefix(4).joined(separator: "\n"))")
+                return
+            }
+        }
+        #expect(workload != .packs || packs > 100, "packing hardly happened: \(packs)")
     }
 
     /// Each rule left out must be seen to diverge, or the tests above prove nothing about it. Rules that chance

@@ -18,6 +18,10 @@ private func decoded(_ bytes: [UInt8]) -> (record: Record?, offset: Int) {
     }
 }
 
+private func tick(_ tick: Int, node: UInt8 = 1) -> Stamp {
+    Stamp(tick: UInt64(tick), replica: Replica(node: node, generation: 0))
+}
+
 private struct Generator {
     var random: SeededRandom
 
@@ -35,8 +39,9 @@ private struct Generator {
     mutating func deadline() -> Int64 { coin() ? Int64(random.below(1 << 50)) : random.below(9) == 0 ? 0 : .max - 1 }
 
     mutating func operation() -> PatchOperation {
-        switch random.below(4) {
+        switch random.below(5) {
         case 0: .append(bytes())
+        case 3: .overwriteBits(offset: random.below(1000), pairs: bytes().flatMap { [$0, ~$0] } + [1, 1])
         case 1: .overwrite(offset: random.below(1000), bytes: bytes())
         case 2: .raise(registers())
         default: .setBit(offset: random.below(1 << 20), bit: coin())
@@ -51,6 +56,12 @@ private struct Generator {
 
     mutating func delta() -> Delta {
         var delta = Delta()
+        if random.below(10) == 0 {
+            delta.packs = (0...random.below(3)).map { index in
+                PatchPack(first: tick(2 * index + 1), last: tick(2 * index + 2), operations: [operation()])
+            }
+            return delta
+        }
         delta.clears = coin()
         delta.beginsEpoch = delta.clears && random.below(8) == 0
         if delta.clears, random.below(4) == 0 { delta.seenAhead = Versions(stamps()) }
@@ -99,6 +110,43 @@ private struct Generator {
         #expect(decoded(encoded(.clearDatabase(3))).record == .clearDatabase(3))
     }
 
+    @Test("Marked scores, LSETs and packs are read only as commands write them")
+    func marksAndPacks() {
+        func isRead(_ name: String, _ change: (inout Delta) -> Void) -> Bool {
+            var delta = Delta()
+            change(&delta)
+            let record = Record.key(testKey(name), delta)
+            let read = decoded(encoded(record)).record
+            #expect(read == nil || read == record)
+            return read != nil
+        }
+        func score(_ name: String, yields: Bool = false) -> Bool {
+            isRead(name) {
+                $0.base = Delta.NewBase(value: [49], deadline: nil)
+                $0.base?.scoreMark = .lowest
+                $0.base?.yields = yields
+            }
+        }
+        func listSet(_ name: String, _ target: PatchTarget, _ more: [PatchOperation] = []) -> Bool {
+            isRead(name) { $0.patches = Delta.NewPatches(target: target, operations: [.replace([1])] + more) }
+        }
+        func packs(_ ranges: [(Stamp, Stamp)], _ operations: [PatchOperation] = [.append([1])], in name: String = "k")
+            -> Bool
+        {
+            isRead(name) { $0.packs = ranges.map { PatchPack(first: $0, last: $1, operations: operations) } }
+        }
+        #expect(score("z:k") && !score("k") && !score("z:k", yields: true))
+        #expect(listSet("l:k", .base(tick(1))) && !listSet("k", .base(tick(1))) && !listSet("l:k", .empty))
+        #expect(!listSet("l:k", .base(tick(1)), [.append([1])]))
+        let range = (tick(1), tick(2))
+        #expect(packs([range, (tick(3), tick(4))]) && !packs([range], in: "l:k"))
+        #expect(!packs([(tick(2), tick(2))]) && !packs([range, (tick(2), tick(4))]))
+        #expect(!packs([(tick(1), tick(2, node: 2))]) && !packs([range, (tick(3, node: 2), tick(4, node: 2))]))
+        #expect(!packs([range], []) && !packs([range], [.replace([1])]))
+        #expect(!packs([range], [.overwriteBits(offset: 0, pairs: [1])]))
+        #expect(!packs([range], [.overwriteBits(offset: Limits.valueBytesMax, pairs: [1, 1])]))
+    }
+
     @Test("Hostile bytes are refused or mean what they say, and merging them does no harm")
     func fuzz() {
         var generator = Generator(random: SeededRandom(seed: 12))
@@ -125,6 +173,7 @@ private struct Generator {
                     case .append, .raise, .replace: true
                     case .overwrite(let offset, _): offset < 1 << 16
                     case .setBit(let offset, _): offset < 1 << 19
+                    case .overwriteBits(let offset, _): offset < 1 << 16
                     }
                 } ?? true
             guard isSmall else { continue }

@@ -133,6 +133,11 @@ struct ExtremePeer {
         case 2 where key.type == .list && random.below(2) == 0:
             delta.patches = Delta.NewPatches(
                 target: random.pick([.base(stamp), .settled(stamp)]), operations: [.replace(value(key))])
+        case 3 where key.type == .string && random.below(2) == 0:
+            let first = Stamp(tick: random.pick([1, stamp.tick - 2]), replica: replica)
+            let last = Stamp(tick: stamp.tick - 1, replica: replica)
+            let operation = PatchOperation.overwriteBits(offset: random.below(100), pairs: random.extremeText())
+            delta.packs = [PatchPack(first: first, last: last, operations: [operation])]
         case 2:
             let operations: [PatchOperation] = [
                 .append(random.extremeText()), .raise([0x3F, 0xFF, 63]), .setBit(offset: 9, bit: true),

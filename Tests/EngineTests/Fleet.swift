@@ -188,6 +188,8 @@ struct FleetPlan {
     var writesBetweenSlices = true
     /// Whether the receiver joins in slices, and writes between them.
     var walks = false
+    /// Whether most writes are patches, which their authors pack without waiting for other nodes.
+    var packs = false
 }
 
 struct Fleet {
@@ -205,6 +207,7 @@ struct Fleet {
     var failures: [String] = []
     var transfers = 0
     var keysChanged = 0
+    var packFrames = 0
     var losses = 0
     private var isQuiet = false
     /// A state has shown writes that the versions with it do not cover.

@@ -7,6 +7,7 @@ import CRDT
 extension Fleet {
     mutating func write(_ node: Int) {
         let time = now + skew[node]
+        if plan.packs, chance(85) { return patchOrPack(node, time) }
         let before = trace == nil ? [] : Self.keys.map { nodes[node].view($0, at: time) }
         var random = self.random
         var done: [String] = []
@@ -23,6 +24,21 @@ extension Fleet {
         }
         self.random = random
         trace?.append("\(node) writes \(nodes[node].sent.last?.stamp ?? .zero): \(done) on \(before)")
+    }
+
+    private mutating func patchOrPack(_ node: Int, _ time: Int64) {
+        let (die, offset, bit) = (random.below(100), random.below(16), chance(60))
+        let (author, framesBefore) = (nodes[node], nodes[node].sent.count)
+        author.write(time) { bench in
+            if die < 30 { return bench.with(Array("c".utf8)) { $0.setBit(at: offset, to: bit) } }
+            if die < 70 { return bench.with(Array("d".utf8)) { key in _ = [UInt8(97 + offset)].withView(key.append) } }
+            let shared = author.partition.pointee.latestOwnStamp
+            for key in PatchPacker.takeDueKeys(in: bench.partition, shared: shared) {
+                PatchPacker.pack(key, in: bench.partition, shared: shared, bench.context)
+            }
+        }
+        if die >= 70 { packFrames += author.sent.count - framesBefore }
+        trace?.append("\(node) patches or packs \(author.sent.last?.stamp ?? .zero): \(die)")
     }
 
     static func act(on handle: KeyHandle, _ key: String, _ time: Int64, _ random: inout SeededRandom) -> String {

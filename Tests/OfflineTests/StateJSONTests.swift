@@ -53,15 +53,19 @@ struct RandomStates {
         }
         var patches: [Patch] = []
         for _ in 0..<random.below(3) {
+            let first = stamp()
             let operations: [PatchOperation] = [
                 .append(bytes()), .overwrite(offset: random.below(100), bytes: bytes()),
                 .setBit(offset: random.below(100), bit: random.below(2) == 0),
                 .raise([UInt8(random.below(64)), UInt8(random.below(256)), 1 + UInt8(random.below(63))]),
+                .overwriteBits(offset: random.below(100), pairs: [UInt8(random.below(256)), 7]),
             ]
             patches.append(
                 Patch(
-                    stamp: stamp(), target: bases.first?.dot ?? .zero, operations: [operations[random.below(4)]],
+                    stamp: stamp(first.replica), target: bases.first?.dot ?? .zero,
+                    operations: [operations[random.below(5)]],
                     epoch: random.below(3) == 0 ? stamp() : .zero))
+            if random.below(2) == 0 { patches[patches.count - 1].first = first }
         }
         let resets = (0..<random.below(2)).map { _ in Reset(dot: stamp(), sum: amount()) }
         let runs = (0..<random.below(3)).map { _ -> Run in

@@ -170,6 +170,11 @@ extension Cluster {
             chain.latest = header.stamp
             chain.stamps.insert(header.stamp)
             chains[replica, header.partition] = chain
+            for pack in frame.packs {
+                if let key = Ledger.keys.firstIndex(of: pack.key.key) {
+                    ledger.packs.append((key, header.stamp, pack.range))
+                }
+            }
         }
         node.framesRead = node.core.sent.count
     }
@@ -194,6 +199,9 @@ extension Cluster {
             if latest > from, latest <= to {
                 fail("\(replica) goes on from \(from) in \(partition), and \(slots[index].number) has \(latest)")
             }
+        }
+        ledger.packs.removeAll {
+            Ledger.partitions[$0.key] == partition && $0.frame.replica == replica && $0.frame > from && $0.frame <= to
         }
         for index in ledger.entries.indices {
             let entry = ledger.entries[index]

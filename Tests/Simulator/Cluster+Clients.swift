@@ -29,6 +29,8 @@ struct Ledger {
     static let keys = counters + sets + texts
     static let partitions = keys.map { $0.withView { Slots.partition(of: $0) } }
     var entries: [Entry] = []
+    /// Packed words stand together where the last of them stands.
+    var packs: [(key: Int, frame: Stamp, range: ClosedRange<Stamp>)] = []
 
     static func isText(_ key: Int) -> Bool { key >= counters.count + sets.count }
 
@@ -40,7 +42,12 @@ struct Ledger {
         if key < Self.counters.count + Self.sets.count {
             return .collection(.set, seen.map(\.element).sorted { $0.lexicographicallyPrecedes($1) })
         }
-        return .string(seen.sorted { $0.stamp < $1.stamp }.flatMap(\.element))
+        let ranges = packs.filter { $0.key == key && versions.covers($0.frame) }.map(\.range)
+        func place(_ stamp: Stamp) -> (Stamp, Stamp) {
+            let ends = ranges.filter { $0.contains(stamp) && $0.upperBound.replica == stamp.replica }.map(\.upperBound)
+            return (ends.max() ?? stamp, stamp)
+        }
+        return .string(seen.sorted { place($0.stamp) < place($1.stamp) }.flatMap(\.element))
     }
 }
 

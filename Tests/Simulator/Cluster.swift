@@ -133,6 +133,7 @@ public final class Cluster {
         random = SeededRandom(seed: seed)
         prefersFreedNames = seed % 2 == 0
         workload = Workload(random: SeededRandom(seed: random.next()))
+        if plan.patchesMostly { workload.types = .patches }
         cuts = Array(repeating: Array(repeating: false, count: Self.nodesMax), count: Self.nodesMax)
         delays = []
         for number in 0..<Self.nodesMax {

@@ -74,6 +74,8 @@ public struct ClusterPlan: Sendable {
     /// FLUSHDB among the commands; then nothing is counted.
     public var flushes = false
     public var bigValues = false
+    /// Most commands patch a string.
+    public var patchesMostly = false
     /// More than the window holds is written at once, now and then.
     public var overruns = true
     /// Some are cut off from the others at first.

@@ -28,7 +28,9 @@ public struct SentFrame: Sendable {
     /// Which of the frames that stand there together.
     public let number: Int
     public let header: FrameHeader
+    /// Without those whose patches it only packs.
     public let keys: [DatabaseKey]
+    public let packs: [(key: DatabaseKey, range: ClosedRange<Stamp>)]
 }
 
 /// A heartbeat as it stands among its origin's frames.
@@ -66,9 +68,12 @@ public final class SimNode {
     public private(set) var stamps: [Int: Set<Stamp>] = [:]
     /// What went wrong while reading back the own window.
     public private(set) var failures: [String] = []
+    public var packsWritten: Int { sent.reduce(0) { $0 + $1.packs.count } }
     public private(set) var beats: [Beat] = []
     public private(set) var fences = Versions()
     private var stability = Stability()
+    /// The members that the node takes for linked when it packs patches; nil, and it packs none.
+    public var linked: [Replica]?
 
     private let memory: UnsafeMutableRawPointer
     private let windowMemory: UnsafeMutableRawPointer
@@ -231,11 +236,13 @@ public final class SimNode {
     }
 
     private func adopt() {
+        let shared = linked.map { stability.shared(by: replica, with: $0) } ?? .zero
         for partition in Workload.partitions {
             executor.adopt(
                 partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences,
-                members: stability.progress)
+                members: stability.progress, shared: shared)
         }
+        if linked != nil { drainWindow() }
     }
 
     // MARK: frames
@@ -297,6 +304,7 @@ public final class SimNode {
 
     private func note(_ header: FrameHeader, _ records: [UInt8], number: Int) {
         var keys: [DatabaseKey] = []
+        var packs: [(key: DatabaseKey, range: ClosedRange<Stamp>)] = []
         records.withView { bytes in
             var reader = ByteReader(bytes)
             while !reader.isAtEnd {
@@ -304,11 +312,13 @@ public final class SimNode {
                     failures.append("node \(replica) wrote a record that nobody can read")
                     return
                 }
-                if case .key(let key, _) = record { keys.append(key) }
+                guard case .key(let key, let delta) = record else { continue }
+                if delta.packs.isEmpty { keys.append(key) }
+                packs += delta.packs.map { (key, $0.first...$0.last) }
             }
         }
         if Set(keys).count != keys.count { failures.append("two records of one key in \(header)") }
-        sent.append(SentFrame(position: readPosition, number: number, header: header, keys: keys))
+        sent.append(SentFrame(position: readPosition, number: number, header: header, keys: keys, packs: packs))
         stamps[header.partition, default: []].insert(header.stamp)
     }
 

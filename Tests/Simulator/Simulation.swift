@@ -127,10 +127,24 @@ public struct Simulation {
                 heartbeat(writer)
                 if isCalm, chance(60) { calmDown() }
             }
+            if plan.types == .patches { leaveOrReturn(at: step) }
             if chance(10) { compareEquals("at step \(step)") }
         }
         if failures.isEmpty { quiesce() }
         for node in nodes { for text in node.failures { fail(text) } }
+    }
+
+    /// The last member is away for most of the run, and all nodes pack as if the other side were gone.
+    private mutating func leaveOrReturn(at step: Int) {
+        let absent = memberCount - 1
+        guard step == plan.steps / 8 || step == plan.steps * 3 / 4 else { return }
+        let isAway = step == plan.steps / 8
+        for node in 0..<absent {
+            links[node][absent].isCut = isAway
+            links[absent][node].isCut = isAway
+            nodes[node].linked = nodes[..<absent].map(\.replica)
+        }
+        nodes[absent].linked = []
     }
 
     private mutating func calmDown() {
@@ -272,6 +286,7 @@ public struct Simulation {
     }
 
     mutating func quiesce() {
+        for node in nodes { node.linked = nil }
         synchronize()
         compareAll("after delivery")
         settleAll()

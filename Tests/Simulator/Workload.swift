@@ -7,6 +7,8 @@ public enum CollectionTypes: Sendable, CaseIterable {
     case setsAndHashes, listsAndSortedSets
     /// Sets, and hashes whose fields have deadlines.
     case expiringFields
+    /// Sets and hashes, but most commands patch a string, so that there are patches to pack.
+    case patches
 }
 
 struct Workload {
@@ -44,7 +46,20 @@ struct Workload {
         words().map { Array($0.utf8) }
     }
 
+    /// Each key takes mostly one family of patches, because only those pack together.
+    private mutating func patch() -> [String] {
+        let family = random.below(4)
+        let key = ["{a}c", "{a}c", "{a}d", "{b}c"][chance(95) ? family : random.below(4)]
+        switch family {
+        case 0: return ["SETBIT", key, "\(random.below(24))", pick(["0", "1"])]
+        case 1: return ["SETRANGE", key, "\(random.below(4))", pick(["9", "QR"])]
+        case 2: return ["APPEND", key, pick(["a", "b", "1"])]
+        default: return ["PFADD", key, "\(random.below(50))"]
+        }
+    }
+
     private mutating func words() -> [String] {
+        if types == .patches, chance(75) { return patch() }
         let key = key()
         let kind = key.last
         let die = random.below(100)

@@ -4,7 +4,7 @@
 ///     flags    = 1 clear · 2 base · 4 base has a deadline · 8 increment · 16 lifetime · 32 patches
 ///                · 64 an extra byte follows the key · 128 the whole database (alone, and nothing follows it)
 ///     extra    = 1 resets · 2 seen ahead · 4 the base yields · 8 the clear begins an epoch · 16 the patches name one
-///                · 32 the base is a score of ZADD GT · 64 of ZADD LT
+///                · 32 the base is a score of ZADD GT · 64 of ZADD LT · 128 packs, and nothing else
 ///     fields, in this order and only when flagged:
 ///       seen ahead count, stamps(8 each), one of a replica, in the order of replicas
 ///       resets     count, then dot(8) amount
@@ -15,6 +15,7 @@
 ///                  [count, then dot(8) roles(1)] [horizon(varint)]
 ///       patches    target(1: 0 empty, 1 base, 2 settled) [stamp(8)] count, then operation(1) …
 ///       epoch      stamp(8)
+///       packs      count, then first(8) last(8) count operation(1) …; of one replica, ascending and disjoint
 ///     deadline = varint, 0 for none, else Unix milliseconds + 1
 ///     amount   = 0 and a zigzag integer, or 1 and sixteen bytes of 10⁻¹⁷ units
 ///
@@ -49,7 +50,7 @@ public enum RecordCodec {
         static let namesEpoch = Extra(rawValue: 16)
         static let highestScore = Extra(rawValue: 32)
         static let lowestScore = Extra(rawValue: 64)
-        static let known: UInt8 = 127
+        static let packs = Extra(rawValue: 128)
     }
 
     /// Beside `LifetimeMark.Flags`, in the first byte of the field.
@@ -114,6 +115,7 @@ public enum RecordCodec {
         if let mark = delta.base?.scoreMark { extra.insert(mark == .highest ? .highestScore : .lowestScore) }
         if delta.beginsEpoch { extra.insert(.beginsEpoch) }
         if delta.patches?.epoch.isZero == false { extra.insert(.namesEpoch) }
+        if !delta.packs.isEmpty { extra.insert(.packs) }
         if !extra.isEmpty { flags.insert(.extra) }
         if delta.base != nil { flags.insert(.base) }
         if delta.base?.deadline != nil { flags.insert(.baseDeadline) }
@@ -123,6 +125,16 @@ public enum RecordCodec {
         appendHeader(flags, place, to: &out)
         if !extra.isEmpty { out.append(extra.rawValue) }
         appendFields(delta, to: &out)
+        if !delta.packs.isEmpty { append(packs: delta.packs, to: &out) }
+    }
+
+    private static func append(packs: [PatchPack], to out: inout ByteBuffer) {
+        out.append(varint: packs.count)
+        for pack in packs {
+            out.append(littleEndian: pack.first.rawValue)
+            out.append(littleEndian: pack.last.rawValue)
+            append(operations: pack.operations, to: &out)
+        }
     }
 
     private static func appendFields(_ delta: Delta, to out: inout ByteBuffer) {
@@ -206,6 +218,7 @@ public enum RecordCodec {
         case .setBit(let offset, let bit): append(bit ? .setBit : .clearBit, at: offset, .empty, to: &out)
         case .raise(let registers): registers.withView { append(.raise, at: 0, $0, to: &out) }
         case .replace(let bytes): bytes.withView { append(.replace, at: 0, $0, to: &out) }
+        case .overwriteBits(let offset, let pairs): pairs.withView { append(.overwriteBits, at: offset, $0, to: &out) }
         }
     }
 

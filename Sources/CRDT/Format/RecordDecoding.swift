@@ -34,9 +34,10 @@ extension RecordCodec {
         var extra: Extra = []
         if flags.contains(.extra) {
             let byte = reader.byte()
-            guard byte != 0, byte & ~Extra.known == 0 else { return nil }
+            guard byte != 0 else { return nil }
             extra = Extra(rawValue: byte)
         }
+        if extra.contains(.packs) { return flags == .extra && extra == .packs ? decodePacks(&reader) : nil }
         let marks = extra.intersection([.yields, .highestScore, .lowestScore])
         if marks.rawValue.nonzeroBitCount > 1 { return nil }
         if flags.contains(.baseDeadline) || !marks.isEmpty, !flags.contains(.base) { return nil }
@@ -181,6 +182,19 @@ extension RecordCodec {
         return Delta.NewPatches(target: target, operations: operations)
     }
 
+    private static func decodePacks(_ reader: inout ByteReader) -> Delta? {
+        var delta = Delta()
+        for _ in 0..<reader.count() {
+            let (first, last) = (reader.stamp(), reader.stamp())
+            guard let operations = decodeOperations(&reader), operations.family != nil, first < last,
+                first > delta.packs.last?.last ?? .zero, first.replica == last.replica,
+                first.replica == (delta.packs.first?.first ?? first).replica
+            else { return nil }
+            delta.packs.append(PatchPack(first: first, last: last, operations: operations))
+        }
+        return delta
+    }
+
     static func decodeOperations(_ reader: inout ByteReader) -> [PatchOperation]? {
         let count = reader.count()
         guard count > 0 else { return nil }
@@ -205,6 +219,7 @@ extension Delta {
     /// Whether a command could have written this record for such a cell.
     fileprivate func suits(_ place: CellPlace) -> Bool {
         if place.part == .whole { return isClear }
+        if !packs.isEmpty { return !place.isInCollection }
         if let patches, patches.operations.replacesValue {
             return place.type == .list && place.part == .element && patches.target != .empty && !clears && base == nil
         }

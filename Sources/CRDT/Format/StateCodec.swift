@@ -1,7 +1,8 @@
 /// The general state of one key as bytes, for a snapshot's section and for moving a key whole.
 ///
 ///     state    = modified(8) parts(1) [cell] [lifetime]     parts: 1 cell · 2 lifetime
-///     cell     = bases patches runs resets more(1) [amount] [epochs]     more: 1 a settled sum · 2 epochs
+///     cell     = bases patches runs resets more(1) [amount] [epochs] [firsts]     more: 1 a settled sum · 2 epochs · 4 firsts
+///     firsts   = for each patch the first stamp that is packed into it(8)
 ///     epochs   = the cell's(8), then each patch's(8)
 ///     bases    = count, then dot(8) rank(8) flags(1) bytes [deadline(8)]
 ///                flags: 1 settled · 2 deadline · 4 yields · 8 a score of ZADD GT · 16 of ZADD LT
@@ -40,6 +41,7 @@ extension KeyState {
 
 extension Cell {
     private var hasEpochs: Bool { !epoch.isZero || patches.contains { !$0.epoch.isZero } }
+    private var hasPacks: Bool { patches.contains { $0.first != $0.stamp } }
 
     fileprivate func encode(to out: inout ByteBuffer) {
         out.append(varint: bases.count)
@@ -68,11 +70,14 @@ extension Cell {
             out.append(littleEndian: reset.dot.rawValue)
             RecordCodec.append(reset.sum, to: &out)
         }
-        out.append((settledSum == nil ? 0 : 1) | (hasEpochs ? 2 : 0) as UInt8)
+        let more: UInt8 = (settledSum == nil ? 0 : 1) | (hasEpochs ? 2 : 0)
+        out.append(more | (hasPacks ? 4 : 0))
         if let settledSum { RecordCodec.append(settledSum, to: &out) }
-        guard hasEpochs else { return }
-        out.append(littleEndian: epoch.rawValue)
-        for patch in patches { out.append(littleEndian: patch.epoch.rawValue) }
+        if hasEpochs {
+            out.append(littleEndian: epoch.rawValue)
+            for patch in patches { out.append(littleEndian: patch.epoch.rawValue) }
+        }
+        if hasPacks { for patch in patches { out.append(littleEndian: patch.first.rawValue) } }
     }
 
     fileprivate static func decode(_ reader: inout ByteReader) -> Cell? {
@@ -135,7 +140,14 @@ extension Cell {
             for index in patches.indices { patches[index].epoch = reader.stamp() }
             guard hasEpochs else { return false }
         }
-        return reader.isValid && more < 4
+        if more & 4 != 0, !decodeFirsts(&reader) { return false }
+        return reader.isValid && more < 8
+    }
+
+    private mutating func decodeFirsts(_ reader: inout ByteReader) -> Bool {
+        for index in patches.indices { patches[index].first = reader.stamp() }
+        return hasPacks && patches.allSatisfy { $0.first <= $0.stamp && $0.first.replica == $0.stamp.replica }
+            && patches.withoutPacked.count == patches.count
     }
 }
 

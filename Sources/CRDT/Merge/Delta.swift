@@ -61,6 +61,8 @@ public struct Delta: Equatable, Sendable {
     public var resets: [Reset] = []
     public var base: NewBase?
     public var patches: NewPatches?
+    /// A record with packs has nothing else.
+    public var packs: [PatchPack] = []
     public var increment: Increment?
     public var lifetime: LifetimeChange?
     /// Marks above the frame's cut that `lifetime` replaces.
@@ -86,7 +88,7 @@ public struct Delta: Equatable, Sendable {
     /// What an EXPIRE has set, or `Lifetime.never` for a PERSIST; nil for neither.
     public var newDeadline: Int64? { lifetime.flatMap { $0.flags.contains(.expire) ? $0.deadline : nil } }
 
-    var changesValue: Bool { !resets.isEmpty || base != nil || patches != nil || increment != nil }
+    var changesValue: Bool { !resets.isEmpty || !packs.isEmpty || base != nil || patches != nil || increment != nil }
 
     /// Whether the record creates the key other than by a SET, whose base is its birth.
     var isBirth: Bool { clears && base == nil && (increment != nil || patches != nil) }
@@ -101,6 +103,7 @@ extension KeyState {
         if hasSettled(frame.stamp), !receiver.faults.contains(.repeatsSettled) { return }
         let frame = frame.knowing(delta.seenAhead)
         modified = max(modified, frame.stamp)
+        if !delta.packs.isEmpty { return cell.merge(delta.packs, faults: receiver.faults) }
         foldForPatch(delta, of: key, in: frame, receiver: receiver)
         removeObserved(delta, of: key, in: frame, receiver: &receiver)
         mergeCell(delta, of: key, in: frame, receiver: receiver)

@@ -88,6 +88,21 @@ public struct Faults: OptionSet, Sendable {
     /// Only the general form of a state can leave these out.
     public static let lifetimeRules = Faults(rawValue: 0xFF << 56 | 1 << 47 | 1 << 18)
 
+    // Bits 32 to 39 are about the packing of patches.
+    /// No rule is left out, but patches are packed however few and however recent they are.
+    public static let packsEagerly = Faults(rawValue: 1 << 32)
+    public static let neverPacks = Faults(rawValue: 1 << 33)
+    /// A pack keeps the bits that other replicas have overwritten since.
+    public static let packsOverwritten = Faults(rawValue: 1 << 34)
+    /// A node that no longer has the last patch of a pack adds the packed one.
+    public static let packsWithoutLast = Faults(rawValue: 1 << 35)
+    /// Patches are packed that the absent member may have seen.
+    public static let packsOldPatches = Faults(rawValue: 1 << 36)
+    /// Patches are packed that a linked member lacks.
+    public static let packsUnshared = Faults(rawValue: 1 << 37)
+    /// APPENDs are packed although other patches stand between them.
+    public static let packsAppendsAcross = Faults(rawValue: 1 << 38)
+
     public static let noDeferred = Faults(rawValue: 1)
     public static let earlyLoserDrop = Faults(rawValue: 2)
     public static let noRunStart = Faults(rawValue: 4)

@@ -101,6 +101,13 @@ public enum HyperLogLog {
         return areValid
     }
 
+    /// The same raises with each register once.
+    static func highest(of raised: [UInt8]) -> [UInt8] {
+        var highest: [Int: UInt8] = [:]
+        forEachRaised(raised) { highest[$0] = max(highest[$0] ?? 0, $1) }
+        return highest.sorted { $0.key < $1.key }.flatMap { [UInt8($0.key >> 8), UInt8($0.key & 0xFF), $0.value] }
+    }
+
     private static func forEachRaised(_ raised: [UInt8], _ body: (Int, UInt8) -> Void) {
         for place in stride(from: 0, to: raised.count - 2, by: 3) {
             body(Int(raised[place]) << 8 | Int(raised[place + 1]), raised[place + 2])

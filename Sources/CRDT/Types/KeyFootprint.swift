@@ -25,6 +25,8 @@ extension Cell {
 }
 
 extension Patch {
+    public var footprintBytes: Int { MemoryLayout<Patch>.stride + ownedBytes }
+
     /// Outside the array of patches.
     public var ownedBytes: Int { operations.reduce(operations.storageBytes) { $0 + $1.footprintBytes } }
 }
@@ -33,6 +35,7 @@ extension PatchOperation {
     fileprivate var footprintBytes: Int {
         switch self {
         case .append(let bytes), .overwrite(_, let bytes), .raise(let bytes), .replace(let bytes): bytes.storageBytes
+        case .overwriteBits(_, let pairs): pairs.storageBytes
         case .setBit: 0
         }
     }

@@ -16,7 +16,9 @@ extension Cell {
 
     mutating func insert(_ patch: Patch) {
         let index = patchIndex(from: patch.stamp)
-        if index < patches.count, patches[index].stamp == patch.stamp { return }
+        // A snapshot or a peer's state may have the patch, also within a packed one, before its frame comes.
+        let next = patches[index...].first { $0.stamp.replica == patch.stamp.replica }
+        if let next, next.first <= patch.stamp { return }
         patches.insert(patch, at: index)
         guard patch.needsBase else { return }
         // An LSET hides its author's earlier ones for good: a clear that removes it has seen them too.
@@ -27,7 +29,8 @@ extension Cell {
 }
 
 extension [Patch] {
-    /// Joins two lists in one pass. A patch that only one list has stays unless the other side refuses it.
+    /// Joins two lists in one pass. A patch that only one list has stays unless the other side refuses it. Of two
+    /// forms of a patch the one that packs more stays.
     func joined(with others: [Patch], refusedHere: (Stamp) -> Bool, refusedThere: (Stamp) -> Bool) -> [Patch] {
         var joined: [Patch] = []
         var rest = others[...]
@@ -36,13 +39,25 @@ extension [Patch] {
                 if !refusedHere(other.stamp) { joined.append(other) }
                 rest.removeFirst()
             }
-            if rest.first?.stamp == patch.stamp {
+            if let other = rest.first, other.stamp == patch.stamp {
                 rest.removeFirst()
-                joined.append(patch)
+                joined.append(other.first < patch.first ? other : patch)
             } else if !refusedThere(patch.stamp) {
                 joined.append(patch)
             }
         }
-        return joined + rest.filter { !refusedHere($0.stamp) }
+        return (joined + rest.filter { !refusedHere($0.stamp) }).withoutPacked
+    }
+
+    /// Without the patches that a later one of the list has packed.
+    var withoutPacked: [Patch] {
+        guard contains(where: { $0.first != $0.stamp }) else { return self }
+        var packedFrom: [Replica: Stamp] = [:]
+        var kept: [Patch] = []
+        for patch in reversed() where patch.stamp < packedFrom[patch.stamp.replica] ?? .distantFuture {
+            packedFrom[patch.stamp.replica] = patch.first
+            kept.append(patch)
+        }
+        return kept.reversed()
     }
 }

@@ -4,7 +4,7 @@ import Base
 
 /// As records spell it.
 public enum PatchKind: UInt8, Sendable {
-    case append, overwrite, clearBit, setBit, raise, replace
+    case append, overwrite, clearBit, setBit, raise, replace, overwriteBits
 
     @inline(__always)
     var hasOffset: Bool { self != .append && self != .raise && self != .replace }
@@ -22,6 +22,8 @@ public enum PatchOperation: Equatable, Sendable {
     case raise([UInt8])
     /// LSET. It is the only operation of its patch.
     case replace([UInt8])
+    /// Packed SETBITs and SETRANGEs. For each byte from `offset` on: a mask of the bits that are written, and their values.
+    case overwriteBits(offset: Int, pairs: [UInt8])
 
     public init(_ kind: PatchKind, offset: Int, bytes: [UInt8]) {
         self =
@@ -31,6 +33,7 @@ public enum PatchOperation: Equatable, Sendable {
             case .clearBit, .setBit: .setBit(offset: offset, bit: kind == .setBit)
             case .raise: .raise(bytes)
             case .replace: .replace(bytes)
+            case .overwriteBits: .overwriteBits(offset: offset, pairs: bytes)
             }
     }
 
@@ -42,12 +45,14 @@ public enum PatchOperation: Equatable, Sendable {
         case .setBit(let offset, _): max(count, offset / 8 + 1)
         case .raise: max(count, HyperLogLog.denseBytes)
         case .replace(let bytes): bytes.count
+        case .overwriteBits(let offset, let pairs): max(count, offset + pairs.count / 2)
         }
     }
 
     /// Whether any value can take it: what no command writes is none.
     public var isWithinLimits: Bool {
         if case .raise(let registers) = self, !HyperLogLog.areRegisters(registers) { return false }
+        if case .overwriteBits(_, let pairs) = self, pairs.isEmpty || !pairs.count.isMultiple(of: 2) { return false }
         return Limits.admitsValue(bytes: length(from: 0))
     }
 
@@ -68,6 +73,12 @@ public enum PatchOperation: Equatable, Sendable {
             if bit { value[offset / 8] |= mask } else { value[offset / 8] &= ~mask }
         case .raise(let registers): HyperLogLog.raise(registers, in: &value)
         case .replace(let bytes): value = bytes
+        case .overwriteBits(let offset, let pairs):
+            Self.pad(&value, to: offset + pairs.count / 2)
+            for index in 0..<pairs.count / 2 {
+                let mask = pairs[2 * index]
+                value[offset + index] = value[offset + index] & ~mask | pairs[2 * index + 1] & mask
+            }
         }
     }
 
@@ -90,7 +101,7 @@ extension PatchOperation {
     var family: PatchFamily? {
         switch self {
         case .append: .appends
-        case .overwrite, .setBit: .overwrites
+        case .overwrite, .setBit, .overwriteBits: .overwrites
         case .raise: .raises
         case .replace: nil
         }
@@ -130,9 +141,11 @@ public enum PatchTarget: Equatable, Sendable {
     }
 }
 
-/// The patches one frame made on a cell.
+/// The patches one frame made on a cell, or several frames of one replica once they are packed.
 public struct Patch: Equatable, Sendable {
     public var stamp: Stamp
+    /// The earliest frame that is packed into it; `stamp` if it is not packed. See `PatchPack`.
+    public var first: Stamp
     /// The dot of the base it belongs to; zero for none. When that base is gone the patch stands alone, unless it `needsBase`.
     public var target: Stamp
     public var operations: [PatchOperation]
@@ -141,6 +154,7 @@ public struct Patch: Equatable, Sendable {
 
     public init(stamp: Stamp, target: Stamp, operations: [PatchOperation], epoch: Stamp = .zero) {
         self.stamp = stamp
+        first = stamp
         self.target = target
         self.operations = operations
         self.epoch = epoch

@@ -28,6 +28,14 @@ extension ReplicationPage {
                 + "concurrent SET of the value they were made on replaces them."
         ),
         (
+            "APPEND, SETRANGE, SETBIT while a member is away",
+            "These commands, BITFIELD and PFADD take as long as in a healthy cluster. From ten seconds after the member "
+                + "left, each node packs its changes of a key into one, so that memory follows the size of the value. "
+                + "APPENDs are packed only where no other change stands between them. A change by the absent member takes "
+                + "effect before or after a packed one, never in between. If that member has received a part of the "
+                + "packed changes by another route and deletes the key or lets it expire, all of them stay."
+        ),
+        (
             "DEL and a write",
             "DEL, GETDEL, FLUSHDB, FLUSHALL, RENAME's source and eviction remove what their node had seen. A write "
                 + "it had not seen stays, of a counter just the increments it had not seen."

@@ -14,14 +14,20 @@ extension Executor {
         lending.release(partition)
     }
 
-    /// Hands a partition the node's cuts and fences, and lets it forget what they allow.
+    /// Hands a partition the node's cuts and fences, and lets it forget what they allow. It packs patches up to `shared` in the
+    /// same step, because only now is its cut known to be as high as the one that the node has announced.
     public mutating func adopt(
-        _ partition: Int, cut: Stamp, settleCut: Stamp, fences: Versions, members: MemberProgress = MemberProgress()
+        _ partition: Int, cut: Stamp, settleCut: Stamp, fences: Versions, members: MemberProgress = MemberProgress(),
+        shared: Stamp = .zero
     ) {
         lending.acquire(partition)
         partitions[partition].pointee.members = members
         partitions[partition].pointee.adopt(cut: cut, settleCut: settleCut, fences: fences)
         partitions[partition].pointee.settleWhatIsStable(&context.pointee)
+        for key in PatchPacker.takeDueKeys(in: partitions[partition], shared: node.shutGate == nil ? shared : .zero) {
+            PatchPacker.pack(key, in: partitions[partition], shared: shared, context)
+            commitOne(partition)
+        }
         lending.release(partition)
     }
 

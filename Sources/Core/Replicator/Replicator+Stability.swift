@@ -190,10 +190,11 @@ extension Replicator {
         guard adoptsCuts else { return }
         adoptsCuts = false
         enterSettleCut()
+        let shared = stability.shared(by: replica, with: links.compactMap { $0.isEstablished ? $0.peer?.replica : nil })
         let progress = stability.progress
         for partition in 0..<Slots.partitionCount {
             executor.adopt(
-                partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences, members: progress)
+                partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences, members: progress, shared: shared)
         }
         if !held.isEmpty {
             let now = Moment(unixMilliseconds: executor.context.pointee.nowMilliseconds, monotonicMilliseconds: 0)

@@ -213,7 +213,7 @@ extension KeyHandle {
             case .append: present + bytes.count
             case .overwrite: offset + bytes.count
             case .clearBit, .setBit: offset >> 3 + 1
-            case .raise, .replace: preconditionFailure("\(kind) is not drafted by its place")
+            case .raise, .replace, .overwriteBits: preconditionFailure("\(kind) is not drafted by its place")
             }
         guard let position = live ?? slot else { preconditionFailure("a drafted key without a slot") }
         let value = extend(position, to: max(present, end))
@@ -223,7 +223,7 @@ extension KeyHandle {
         case .overwrite: a2_memory_copy(value + offset, bytes.start, bytes.count)
         case .clearBit: value[offset >> 3] &= ~mask
         case .setBit: value[offset >> 3] |= mask
-        case .raise, .replace: break
+        case .raise, .replace, .overwriteBits: break
         }
         // APPEND to nothing stores what it was given, as SET would.
         if live == nil, kind == .append { draftedEntry(number).isRaw = false }

@@ -39,6 +39,7 @@ public struct Partition: ~Copyable {
     /// Counters that have not settled.
     var waitingCounters = WaitingCounters()
     var spentResets = SpentResets()
+    var packer = PatchPacker()
     var collections = CollectionList()
     /// This partition's part of the draft.
     var draftedKeys = Chain()
@@ -138,7 +139,7 @@ public struct Partition: ~Copyable {
     /// The same with it.
     public var footprintBytes: Int {
         arena.liveBytes + tableBytes + ownedBytes + shownBytes + unsettled.footprintBytes
-            + waitingCounters.footprintBytes + spentResets.footprintBytes + quotas.footprintBytes
+            + waitingCounters.footprintBytes + spentResets.footprintBytes + quotas.footprintBytes + packer.footprintBytes
     }
 
     /// What the footprint has changed by since this was last asked: what is to be added to the node's sum.

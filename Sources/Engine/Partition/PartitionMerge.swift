@@ -161,6 +161,10 @@ extension Partition {
                 }
             guard database < databaseCount else { return nil }
             if case .key(let key, let delta) = record, !key.withPlace({ $0.admits(delta) }) { return nil }
+            // A replica packs only its own patches.
+            if case .key(_, let delta) = record, let pack = delta.packs.first, pack.last.replica != frame.origin {
+                return nil
+            }
             decoded.append(record)
         }
         // No frame removes, or builds on, what is still to be written.
@@ -179,6 +183,7 @@ extension Partition {
             func merge(into state: inout KeyState) {
                 state.merge(delta, of: key, in: frame, receiver: &handle.partition.pointee.receiver)
             }
+            if !delta.packs.isEmpty, handle.repack(merge) { return }
             if handle.mergeInPlace(delta, stamp: frame.stamp, merge) { return }
             var state = handle.partition.pointee.state(of: handle)
             merge(into: &state)

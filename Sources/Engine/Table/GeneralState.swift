@@ -12,6 +12,8 @@ final class GeneralState {
 
     /// `shown` is the value at any time before this.
     private var shownUntilMilliseconds = Int64.min
+    /// Nil until `PatchPacker` has counted the patches.
+    var packing: PackingProgress?
 
     /// Of an element: the flagged horizon of its collection (see `CollectionLifetime`).
     fileprivate(set) var horizon: Int64 = 0 { didSet { shownUntilMilliseconds = .min } }
@@ -47,12 +49,25 @@ final class GeneralState {
         (unixMilliseconds < shownUntilMilliseconds ? shown : unhidden.visible(at: unixMilliseconds))?.count ?? 0
     }
 
-    fileprivate func mergeInPlace(stamp: Stamp, at unixMilliseconds: Int64, _ merge: (inout KeyState) -> Void) {
+    fileprivate func mergeInPlace(stamp: Stamp, at unixMilliseconds: Int64, _ merge: (inout KeyState) -> Void) -> Patch?
+    {
         if unixMilliseconds >= shownUntilMilliseconds { shown = nil }
         stateBytes -= state.footprintBytesWithoutOperations
         let patch = state.mergeInPlace(stamp: stamp, shown: &shown, merge)
         stateBytes += state.footprintBytesWithoutOperations + (patch?.ownedBytes ?? 0)
         noteShown(at: unixMilliseconds)
+        return patch
+    }
+
+    /// Returns whether the visible value has changed.
+    fileprivate func repack(_ merge: (inout KeyState) -> Void) -> Bool {
+        let before = state.cell.visible
+        stateBytes -= state.footprintBytes
+        merge(&state)
+        stateBytes += state.footprintBytes
+        if state.cell.visible == before { return false }
+        shownUntilMilliseconds = .min
+        return true
     }
 }
 
@@ -60,14 +75,14 @@ extension KeyHandle {
     /// Merges a patch or an EXPIRE into a string with patches, without a copy of these or of the value. `merge` applies the
     /// record to a state. False, and nothing changed, where the state has to be stored anew.
     func mergeInPlace(_ delta: Delta, stamp: Stamp, _ merge: (inout KeyState) -> Void) -> Bool {
-        guard collection == nil, !partition.pointee.isSole, let entry = slot?.entry, entry.kind == .general,
-            !entry.isGone, min(entry.stamp, stamp) > partition.pointee.settleCut, !hasRival
+        guard let (entry, general) = stateChangeableInPlace, stamp > partition.pointee.settleCut,
+            general.state.mergesInPlace(delta)
         else { return false }
-        let general = entry.general.takeUnretainedValue()
         let now = context.pointee.nowMilliseconds
-        guard general.state.mergesInPlace(delta), general.state.isWhole(at: now) else { return false }
         let before = (state: general.stateBytes, shown: general.shownBytes)
-        general.mergeInPlace(stamp: stamp, at: now, merge)
+        if let patch = general.mergeInPlace(stamp: stamp, at: now, merge), stamp.replica == partition.pointee.replica {
+            PatchPacker.note(patch, of: self, general)
+        }
         partition.pointee.ownedBytes += general.stateBytes - before.state
         partition.pointee.shownBytes += general.shownBytes - before.shown
         let deadline = general.state.effectiveDeadline
@@ -80,6 +95,26 @@ extension KeyHandle {
         noteAccess(entry)
         announceChange()
         return true
+    }
+
+    /// The same for a record with packs. It is no use of the key, and watchers hear of it only if the value has changed.
+    func repack(_ merge: (inout KeyState) -> Void) -> Bool {
+        guard let (entry, general) = stateChangeableInPlace else { return false }
+        let before = general.stateBytes
+        let isChange = general.repack(merge)
+        partition.pointee.ownedBytes += general.stateBytes - before
+        entry.stamp = general.state.modified
+        if isChange { announceChange() }
+        return true
+    }
+
+    /// A string in general form that waits to settle and that readers see whole.
+    var stateChangeableInPlace: (entry: Entry, general: GeneralState)? {
+        guard collection == nil, !partition.pointee.isSole, let entry = slot?.entry, entry.kind == .general,
+            !entry.isGone, entry.stamp > partition.pointee.settleCut, !hasRival
+        else { return nil }
+        let general = entry.general.takeUnretainedValue()
+        return general.state.isWhole(at: context.pointee.nowMilliseconds) ? (entry, general) : nil
     }
 }
 

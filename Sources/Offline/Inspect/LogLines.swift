@@ -47,7 +47,7 @@ extension Record {
         if delta.base != nil { types.append("set") }
         if delta.increment != nil { types.append("increment") }
         if delta.newDeadline != nil { types.append("deadline") }
-        if delta.patches != nil { types.append("patch") }
+        if delta.patches != nil || !delta.packs.isEmpty { types.append("patch") }
         return types
     }
 
@@ -73,6 +73,7 @@ extension Record {
         }
         if delta.horizon != 0 { parts.append("clear before " + TimeText.utc(delta.horizon)) }
         if let patches = delta.patches { parts += patches.operations.map(LogText.shown) }
+        for pack in delta.packs { parts.append("pack \(pack.first) to \(pack.last)") }
         return name.shown + " " + parts.joined(separator: ", ")
     }
 
@@ -118,6 +119,23 @@ extension Record {
                 if delta.horizon != 0 { json.field("clears-before-ms", delta.horizon) }
             }
         }
+        writePatches(of: delta, to: &json)
+    }
+
+    private func writePatches(of delta: Delta, to json: inout JSONOutput) {
+        if !delta.packs.isEmpty {
+            json.array("packs") { json in
+                for pack in delta.packs {
+                    json.object { json in
+                        json.field("first", pack.first)
+                        json.field("last", pack.last)
+                        json.array("operations") { json in
+                            for operation in pack.operations { json.object { $0.operation(operation) } }
+                        }
+                    }
+                }
+            }
+        }
         if let patches = delta.patches {
             json.array("patches") { json in
                 for operation in patches.operations { json.object { $0.operation(operation) } }
@@ -143,6 +161,7 @@ enum LogText {
         case .setBit(let offset, let bit): "bit \(offset) = \(bit ? 1 : 0)"
         case .raise(let registers): "raise \(registers.count / 3) registers"
         case .replace(let bytes): "replace with " + shown(bytes)
+        case .overwriteBits(let offset, let pairs): "at \(offset) bits of \(pairs.count / 2) bytes"
         }
     }
 

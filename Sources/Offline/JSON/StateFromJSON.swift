@@ -194,6 +194,7 @@ extension JSONObject {
                 Patch(
                     stamp: try patch.stamp("stamp"), target: try patch.stamp("target"), operations: operations,
                     epoch: try patch.epoch()))
+            if patch.has("first") { patches[patches.count - 1].first = try patch.stamp("first") }
         }
         var runs: [Run] = []
         for run in try objects("increments") {
@@ -216,6 +217,8 @@ extension JSONObject {
         let operation: PatchOperation =
             if has("raise") {
                 .raise(try bytes("raise"))
+            } else if has("masks-and-bits") {
+                .overwriteBits(offset: try integer("offset"), pairs: try bytes("masks-and-bits"))
             } else if has("bit") {
                 .setBit(offset: try integer("bit"), bit: try flag("to"))
             } else {

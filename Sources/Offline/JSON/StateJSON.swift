@@ -173,6 +173,7 @@ extension JSONOutput {
             for patch in cell.patches {
                 json.object { json in
                     json.field("stamp", patch.stamp)
+                    if patch.first != patch.stamp { json.field("first", patch.first) }
                     json.field("target", patch.target)
                     if !patch.epoch.isZero { json.field("epoch", patch.epoch) }
                     json.array("operations") { json in
@@ -214,6 +215,9 @@ extension JSONOutput {
             field("to", bit)
         case .raise(let registers): field("raise", registers)
         case .replace(let bytes): field("replace", bytes)
+        case .overwriteBits(let offset, let pairs):
+            field("offset", offset)
+            field("masks-and-bits", pairs)
         }
     }
 }

@@ -195,7 +195,7 @@ private final class KeyHistory {
         case .append: ["append"]
         case .setBit: ["setbit"]
         case .raise: ["pfadd"]
-        case .overwrite, .replace, nil: delta.events(at: cell).map { "\($0.name)" }
+        case .overwrite, .overwriteBits, .replace, nil: delta.events(at: cell).map { "\($0.name)" }
         }
     }
 

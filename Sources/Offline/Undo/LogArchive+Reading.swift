@@ -66,6 +66,7 @@ enum KeyTouch {
             }
             switch RecordCodec.decode(&reader) {
             case .clearDatabase(let database): body(.flush(database: database))
+            case .key(_, let delta) where !delta.packs.isEmpty: break  // No client has touched the key.
             case .key(let key, var delta):
                 delta.resets = []
                 key.withPlace { body(KeyTouch($0, onlyClears: delta.isClear)) }

@@ -64,6 +64,16 @@ public struct Stability: Sendable {
         members.first { $0.replica == replica }?.applied ?? Versions()
     }
 
+    /// The stamp up to which `own` and each of the `linked` members have all writes of each other. Unlike the cut it goes
+    /// on while a member is away.
+    public func shared(by own: Replica, with linked: [Replica]) -> Stamp {
+        let here = applied(by: own)
+        return members.reduce(here[own].asCut) { lowest, member in
+            linked.contains(member.replica)
+                ? min(lowest, member.applied[own].asCut, here[member.replica].asCut) : lowest
+        }
+    }
+
     /// A node that counted only itself until now meets others: no peer ever relied on its cut.
     public mutating func startOver() {
         cut = .zero

@@ -1,0 +1,114 @@
+/// Packing: a replica replaces a range of its own patches by one with the same effect.
+///
+/// While a member is away no patch settles, and a busy key would take memory for every write. The author packs by a record, so
+/// that all nodes keep the same patches. The packed patch takes the stamp of the last in its range:
+///
+/// - A clear that saw the last saw them all, and removes the packed patch.
+/// - A clear that saw only earlier ones removes nothing of it, whether the clear or the pack arrives first.
+/// - A patch that the author had not seen stands before or behind it, never inside.
+///
+/// `Engine/Partition/PatchPacker` chooses ranges in which only an absent member can cause the last two cases.
+import Base
+
+public struct PatchPack: Equatable, Sendable {
+    public var first: Stamp
+    public var last: Stamp
+    public var operations: [PatchOperation]
+
+    public init(first: Stamp, last: Stamp, operations: [PatchOperation]) {
+        self.first = first
+        self.last = last
+        self.operations = operations
+    }
+}
+
+extension Cell {
+    mutating func merge(_ packs: [PatchPack], faults: Faults) {
+        for pack in packs {
+            let index = patchIndex(from: pack.last)
+            if index == patches.count || patches[index].stamp != pack.last {
+                // A clear has removed the range, or a wider pack has it.
+                guard faults.contains(.packsWithoutLast) else { continue }
+                patches.insert(Patch(stamp: pack.last, target: .zero, operations: []), at: index)
+            }
+            guard pack.first < patches[index].first else { continue }
+            patches[index].first = pack.first
+            patches[index].operations = pack.operations
+        }
+        patches = patches.withoutPacked
+    }
+
+    /// Packs for the patches of `author` with stamps above `floor` and up to `ceiling`. They do not change the visible value.
+    public func packs(of author: Replica, above floor: Stamp, upTo ceiling: Stamp, faults: Faults = []) -> [PatchPack] {
+        let runStarts = runs.map(\.start).sorted()
+        var nextRun = 0
+        var packs: [PatchPack] = []
+        var range = PackRange()
+        let valueBytes = visible?.count ?? 0
+        for patch in patches where patch.stamp <= ceiling {
+            // Increments count in the order of their time too, so no patch may move past the start of a run.
+            let runsBefore = nextRun
+            while nextRun < runStarts.count, runStarts[nextRun] <= patch.stamp { nextRun += 1 }
+            let isOwn = patch.stamp.replica == author
+            let isPackable = isOwn && patch.first > floor
+            if nextRun > runsBefore || isOwn && !isPackable || !range.admits(patch, isOwn: isOwn, faults) {
+                if let pack = range.pack(valueBytes: valueBytes) { packs.append(pack) }
+                range = PackRange()
+            }
+            if isPackable { range.add(patch) } else if !faults.contains(.packsOverwritten) { range.pass(patch) }
+        }
+        if let pack = range.pack(valueBytes: valueBytes) { packs.append(pack) }
+        return packs
+    }
+}
+
+/// Own patches of one family that can move to the place of the last of them.
+private struct PackRange {
+    private var first: Patch?
+    private var family: PatchFamily?
+    private var last = Stamp.zero
+    private var writes = BitWrites()
+    /// Appended bytes, or raised registers.
+    private var bytes: [UInt8] = []
+    /// Other replicas' overwrites behind the last own patch. They matter only if another own patch follows.
+    private var passed: [PatchOperation] = []
+
+    func admits(_ patch: Patch, isOwn: Bool, _ faults: Faults) -> Bool {
+        guard let first else { return true }
+        guard family != nil, patch.operations.family == family, patch.target == first.target, patch.epoch == first.epoch
+        else { return false }
+        return isOwn || family != .appends || faults.contains(.packsAppendsAcross)
+    }
+
+    mutating func add(_ patch: Patch) {
+        if first == nil { (first, family) = (patch, patch.operations.family) }
+        last = patch.stamp
+        guard family != nil else { return }
+        for operation in passed { writes.remove(operation) }
+        passed = []
+        for operation in patch.operations {
+            switch operation {
+            case .append(let more), .raise(let more): bytes += more
+            case .overwrite, .setBit, .overwriteBits, .replace: writes.add(operation)
+            }
+        }
+    }
+
+    mutating func pass(_ patch: Patch) {
+        if family == .overwrites { passed += patch.operations }
+    }
+
+    /// Nil for fewer than two patches.
+    func pack(valueBytes: Int) -> PatchPack? {
+        guard let first, let family, first.stamp < last else { return nil }
+        let operations: [PatchOperation] =
+            switch family {
+            case .overwrites: writes.operations
+            case .raises: [.raise(HyperLogLog.highest(of: bytes))]
+            // Near the size limit an APPEND may have had no effect.
+            case .appends:
+                Limits.admitsValue(bytes: valueBytes + bytes.count) ? [.append(bytes.withView { $0.array })] : []
+            }
+        return operations.isEmpty ? nil : PatchPack(first: first.first, last: last, operations: operations)
+    }
+}

@@ -1,0 +1,113 @@
+/// Decides when this node packs its patches of a key, and which ones. `CRDT/Merge/PatchPack` has the rule for merging.
+///
+/// A key is due when its own patches have doubled since they were last packed and take more memory than the value. So the
+/// memory of a key follows its value, and packing costs a constant amount for each write.
+///
+/// Only patches are packed that no member can have removed in part or written between. The absent member has not seen them,
+/// because they are more than ten seconds above the cut. Every linked member has them, and this node has all that those wrote
+/// meanwhile. In a healthy cluster nothing is that far above the cut, so nothing is packed.
+import Base
+import CRDT
+
+/// The own patches of one key.
+struct PackingProgress {
+    /// Those that the last packing left.
+    fileprivate var keptBytes = 0
+    /// Those that it has not looked at.
+    fileprivate var addedBytes = 0
+    /// The key waits until the linked members have this patch; zero while it is not due.
+    fileprivate var dueStamp = Stamp.zero
+}
+
+public struct PatchPacker {
+    private var due = WaitingKeys()
+
+    private static let youngMilliseconds: Int64 = 10_000
+    /// Less is not worth a frame.
+    private static let addedBytesMin = 4096
+
+    var footprintBytes: Int { due.footprintBytes }
+
+    /// Counts a patch that this node has written.
+    static func note(_ patch: Patch, of key: KeyHandle, _ general: GeneralState) {
+        guard patch.stamp > floor(in: key.partition) else { return }
+        guard general.packing != nil else { return recount(key, general) { $0.first != $0.stamp } }
+        general.packing?.addedBytes += patch.footprintBytes
+        enqueueIfDue(key, general, latest: patch.stamp)
+    }
+
+    private static func enqueueIfDue(_ key: KeyHandle, _ general: GeneralState, latest: Stamp) {
+        let faults = key.partition.pointee.receiver.faults
+        guard let progress = general.packing, progress.dueStamp.isZero, progress.addedBytes > 0,
+            !faults.contains(.neverPacks)
+        else { return }
+        if !faults.contains(.packsEagerly) {
+            guard progress.addedBytes >= max(addedBytesMin, progress.keptBytes),
+                progress.addedBytes >= general.length(at: key.context.pointee.nowMilliseconds)
+            else { return }
+        }
+        general.packing?.dueStamp = latest
+        key.partition.pointee.packer.due.insert(DatabaseKey(key.place))
+    }
+
+    /// Patches up to this stamp stay as they are. It is never below a cut that this replica may have announced: a peer that
+    /// has settled a part of a range would apply that part twice.
+    private static func floor(in partition: UnsafeMutablePointer<Partition>) -> Stamp {
+        let (announced, faults) = (partition.pointee.foldedUpTo, partition.pointee.receiver.faults)
+        guard faults.isDisjoint(with: [.packsEagerly, .packsOldPatches]) else { return announced }
+        let tick = partition.pointee.announcedCut.tick + UInt64(youngMilliseconds) << Stamp.counterBits
+        return max(announced, Stamp(tick: min(tick, Stamp.tickMax), replica: partition.pointee.replica).asCut)
+    }
+
+    /// The keys for `pack`. `shared`: up to this stamp this node and each linked member have all writes of each other.
+    public static func takeDueKeys(in partition: UnsafeMutablePointer<Partition>, shared: Stamp) -> [DatabaseKey] {
+        guard !partition.pointee.packer.due.isEmpty, shared > partition.pointee.packer.due.cut else { return [] }
+        return partition.pointee.packer.due.take(at: shared)
+    }
+
+    /// Writes the record that packs the own patches of a key, if there are any to pack. The caller commits the frame.
+    public static func pack(
+        _ key: DatabaseKey, in partition: UnsafeMutablePointer<Partition>, shared: Stamp,
+        _ context: UnsafeMutablePointer<ExecutionContext>
+    ) {
+        let faults = partition.pointee.receiver.faults
+        let ceiling = faults.contains(.packsUnshared) ? .distantFuture : shared
+        key.withPlace { place in
+            let handle = partition.handle(place, context)
+            guard let general = handle.stateChangeableInPlace?.general else {
+                // The key is gone or hidden. If it shows again, its next patch counts anew.
+                if let entry = handle.slot?.entry, entry.kind == .general {
+                    entry.general.takeUnretainedValue().packing = nil
+                }
+                return
+            }
+            guard general.packing?.dueStamp ?? .zero <= ceiling else { return partition.pointee.packer.due.insert(key) }
+            var delta = Delta()
+            delta.packs = general.state.cell.packs(
+                of: partition.pointee.replica, above: floor(in: partition), upTo: ceiling, faults: faults)
+            if !delta.isEmpty {
+                let author = partition.pointee.author(&context.pointee)
+                let isPacked = handle.repack { $0.apply(delta, author: author) }
+                precondition(isPacked, "a key has changed while its patches were packed")
+                RecordCodec.append(delta, place, to: &context.pointee.records)
+            }
+            recount(handle, general) { $0.stamp <= ceiling }
+        }
+    }
+
+    private static func recount(_ key: KeyHandle, _ general: GeneralState, isKept: (Patch) -> Bool) {
+        let (replica, floor) = (key.partition.pointee.replica, floor(in: key.partition))
+        var progress = PackingProgress()
+        var latest = Stamp.zero
+        for patch in general.state.cell.patches where patch.stamp.replica == replica && patch.first > floor {
+            if isKept(patch) {
+                progress.keptBytes += patch.footprintBytes
+            } else {
+                progress.addedBytes += patch.footprintBytes
+            }
+            latest = patch.stamp
+        }
+        general.packing = progress
+        enqueueIfDue(key, general, latest: latest)
+    }
+}

@@ -1,0 +1,81 @@
+/// Packed patches in a cell, beside the patches that they stand for.
+import Base
+import Testing
+
+@testable import CRDT
+
+@Suite struct PatchPackTests {
+    private static let author = Replica(node: 1, generation: 0)
+
+    private func state(_ operations: [PatchOperation], packed: Bool) -> KeyState {
+        var state = KeyState()
+        for (index, operation) in operations.enumerated() {
+            state.modified = Stamp(tick: UInt64(index + 1), replica: Self.author)
+            state.cell.insert(Patch(stamp: state.modified, target: .zero, operations: [operation]))
+        }
+        if packed {
+            state.cell.merge(state.cell.packs(of: Self.author, above: .zero, upTo: .distantFuture), faults: [])
+        }
+        return state
+    }
+
+    private func survivesEncoding(_ state: KeyState) -> Bool {
+        var buffer = ByteBuffer()
+        state.encode(to: &buffer)
+        return buffer.array.withView { bytes in
+            var reader = ByteReader(bytes)
+            return KeyState.decode(&reader) == state
+        }
+    }
+
+    @Test("Scattered and overlapping writes pack into one patch with the same value", arguments: 0..<UInt64(20))
+    func sameValue(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        let operations: [PatchOperation] = (0..<30).map { _ in
+            random.below(4) == 0
+                ? .overwrite(offset: random.below(1500), bytes: (0...random.below(100)).map { UInt8($0) })
+                : .setBit(offset: random.below(16000), bit: random.below(2) == 0)
+        }
+        var (packed, loose) = (state(operations, packed: true), state(operations, packed: false))
+        #expect(packed.cell.patches.count == 1 && survivesEncoding(packed))
+        #expect(packed.cell.visible == loose.cell.visible)
+        // Bits that no write has touched keep the value of the base.
+        let base = CellBase(dot: .zero, value: [UInt8](repeating: 0xA5, count: 1700))
+        packed.cell.insert(base)
+        loose.cell.insert(base)
+        #expect(packed.cell.visible == loose.cell.visible)
+    }
+
+    @Test("The frames of packed patches change nothing when they come behind a snapshot")
+    func replayed() {
+        let operations: [PatchOperation] = [.append([1]), .append([2]), .append([3])]
+        var packed = state(operations, packed: true)
+        for patch in state(operations, packed: false).cell.patches { packed.cell.insert(patch) }
+        packed.cell.merge(
+            state(Array(operations[..<2]), packed: false).cell.packs(
+                of: Self.author, above: .zero, upTo: .distantFuture), faults: [])
+        #expect(packed == state(operations, packed: true))
+    }
+
+    @Test("In a join the wider patch wins", arguments: [true, false])
+    func joined(isPackedHere: Bool) {
+        let operations: [PatchOperation] = [.append([1]), .append([2]), .append([3])]
+        let patches = state(operations, packed: isPackedHere).cell.patches.joined(
+            with: state(operations, packed: !isPackedHere).cell.patches, refusedHere: { _ in false },
+            refusedThere: { _ in false })
+        #expect(patches == state(operations, packed: true).cell.patches)
+    }
+
+    @Test("A state is refused if a packed range is reversed, foreign, or holds another patch")
+    func refusedStates() {
+        let firsts = [
+            Stamp(tick: 9, replica: Self.author), Stamp(tick: 1, replica: Replica(node: 2, generation: 0)),
+            Stamp(tick: 1, replica: Self.author),
+        ]
+        for first in firsts {
+            var state = state([.append([1]), .append([2])], packed: false)
+            state.cell.patches[1].first = first
+            #expect(!survivesEncoding(state))
+        }
+    }
+}
