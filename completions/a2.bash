@@ -11,7 +11,7 @@ _a2() {
         previous=${COMP_WORDS[COMP_CWORD-2]}
     fi
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words="serve console bench snapshot inspect certificates generate completions version help --help --version"
+        words="serve console bench snapshot inspect cluster certificates generate completions version help --help --version"
         mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
         return
     fi
@@ -356,6 +356,20 @@ _a2() {
     "inspect ")
         words="log segments snapshot key history digest versions peers node doctor help --json -q --quiet -h --help"
         ;;
+    "cluster init")
+        case $previous in
+        --node | --user | -a | --password | --sni) return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -h --help"
+        ;;
+    "cluster ")
+        words="init help --node --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -h --help"
+        ;;
     "certificates authority")
         case $previous in
         --days) return ;;
@@ -401,11 +415,14 @@ _a2() {
     "help inspect")
         words="log segments snapshot key history digest versions peers node doctor"
         ;;
+    "help cluster")
+        words="init"
+        ;;
     "help certificates")
         words="authority server client"
         ;;
     "help "*)
-        [[ -n $words ]] || words="serve console bench snapshot inspect certificates generate completions version help -h --help"
+        [[ -n $words ]] || words="serve console bench snapshot inspect cluster certificates generate completions version help -h --help"
         ;;
     esac
     mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
