@@ -30,7 +30,7 @@ struct Collection: ~Copyable {
     var isRefilled = false
     /// There may be a cell with lifetime marks.
     var mayHaveMarks = false
-    /// A cell here has been a counter or has had the general form.
+    /// A cell here has had increments that had not settled.
     var mayHaveHistories = false
     /// There is something else under the key's name: two regions have written different types at the same time.
     var isContested = false

@@ -189,7 +189,8 @@ extension Partition {
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
         give(state, to: entry)
-        handle.collection?.pointee.mayHaveHistories = true
+        // A clear of the whole collection says all about any other cell.
+        if state.cell.hasIncrements || !state.cell.resets.isEmpty { handle.collection?.pointee.mayHaveHistories = true }
         handle.table.pointee.setGone(entry, !isMarks && !state.exists(at: handle.context.pointee.nowMilliseconds))
         // What is settled stays as it is until the next write: only other types keep the general form then.
         if waits {
