@@ -6,6 +6,26 @@ import Testing
 @testable import Engine
 
 @Suite struct ExpiryTests {
+    @Test("Listeners hear that a hash has expired, also beside a hash with field deadlines", arguments: [false, true])
+    func expiredHash(hasFieldDeadlines: Bool) {
+        let bench = PartitionBench()
+        let (expiring, other) = (Array("expiring".utf8), Array("other".utf8))
+        let field: DeadlineChange = hasFieldDeadlines ? .at(milliseconds: bench.now + 9000) : .none
+        for (name, deadline) in [(expiring, DeadlineChange.none), (other, field)] {
+            bench.with(name) {
+                $0.makeCollection(.hash)?.elementToChange(ByteView("f")).set(.bytes(ByteView("v")), deadline: deadline)
+            }
+            _ = bench.commit()
+        }
+        bench.with(expiring) { $0.setDeadline(milliseconds: bench.now + 10) }
+        _ = bench.commit()
+        bench.partition.pointee.hasTrackers = true
+        bench.now += 20
+        #expect(!bench.with(expiring) { $0.exists })
+        let count = bench.context.pointee.announcements.count
+        #expect(count == 1)
+    }
+
     @Test("The sweep frees everything due and nothing else", arguments: 1...5)
     func sweep(seed: UInt64) {
         var random = SeededRandom(seed: seed)

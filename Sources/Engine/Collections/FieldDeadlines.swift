@@ -28,7 +28,9 @@ extension Partition {
         hideExpiredFields(collection, at: unixMilliseconds)
         // With its last field the key has expired.
         if collection.pointee.isTouched { return }
-        let isGone = collection.count == 0 || collection.isExpired(at: unixMilliseconds)
+        let isGone = collection.count == 0
+        // The reader flags a hash whose own deadline has passed, and tells listeners.
+        if !isGone, collection.isExpired(at: unixMilliseconds) { return }
         if isGone || !collection.pointee.isContested { changeableTable(database).pointee.setGone(owner, isGone) }
     }
 
