@@ -114,6 +114,9 @@ extension LifetimeRules {
     /// Rule 4, for the earliest birth to which it applies.
     private func endOfEarlierLife(_ set: WinningSet?) -> Int64? {
         if count == 0 || faults.contains(.revivesEndedLives) { return nil }
+        // Nearly always every deadline lies behind every birth.
+        let latest = max(self[count - 1].dot, set?.dot ?? .zero).unixMilliseconds
+        guard set?.deadline ?? .max <= latest || contains(where: { $0.deadline <= latest }) else { return nil }
         var earliest: (birth: Stamp, end: Int64)?
         func look(before birth: Stamp) {
             guard birth < earliest?.birth ?? .distantFuture, self[0].dot < birth || set.map({ $0.dot < birth }) == true,

@@ -83,6 +83,7 @@ extension UnsafeMutablePointer<Collection> {
     var table: UnsafeMutablePointer<Table> { UnsafeMutableRawPointer(self).assumingMemoryBound(to: Table.self) }
 
     /// Elements that readers see.
+    @inline(__always)
     var count: Int {
         let entries = pointee.table.count - pointee.table.goneCount
         return entries > 0 && marksCell?.entry.isGone == false ? entries - 1 : entries

@@ -10,9 +10,11 @@ import Base
 import CRDT
 
 extension UnsafeMutablePointer<Collection> {
-    var marksCell: SlotPosition? {
-        pointee.mayHaveMarks ? pointee.table.find(.empty, pointee.table.deadlineHash) : nil
-    }
+    @inline(__always)
+    var marksCell: SlotPosition? { pointee.mayHaveMarks ? findMarks() : nil }
+
+    @inline(never)
+    private func findMarks() -> SlotPosition? { pointee.table.find(.empty, pointee.table.deadlineHash) }
 
     /// The first time at which readers no longer see all elements, as the last frame left it.
     var firstEnd: Int64? { marksCell?.entry.firstEndOfMarks }
@@ -36,7 +38,14 @@ extension UnsafeMutablePointer<Collection> {
     }
 
     /// Whether readers see nothing here any more at a time.
+    @inline(__always)
     func isExpired(at unixMilliseconds: Int64) -> Bool {
+        pointee.owner.hasDeadline && pointee.owner.deadlineMilliseconds <= unixMilliseconds
+            && hasNoSurvivor(at: unixMilliseconds)
+    }
+
+    @inline(never)
+    private func hasNoSurvivor(at unixMilliseconds: Int64) -> Bool {
         let horizon = horizon(at: unixMilliseconds)
         if horizon == 0 { return false }
         if horizon == pointee.flaggedHorizon { return count == 0 }
@@ -193,14 +202,21 @@ struct CollectionLifetime {
 
 extension Partition {
     /// After the other records of a frame.
-    @inline(never)
+    @inline(__always)
     mutating func writeLifetimeRecords(_ context: inout ExecutionContext) {
         for index in collections.touched.indices {
             let collection = collections.touched[index]
             if isSole, !collection.pointee.mayHaveMarks, collection.pointee.draftedDeadline == 0 { continue }
             if collection.pointee.writes == .none { continue }
-            withLifetime(of: collection, &context) { $0.writeRecord() }
+            writeLifetimeRecord(of: collection, &context)
         }
+    }
+
+    @inline(never)
+    private mutating func writeLifetimeRecord(
+        of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext
+    ) {
+        withLifetime(of: collection, &context) { $0.writeRecord() }
     }
 
     /// What it writes goes past the draft, and counts as no use of a key.

@@ -50,6 +50,7 @@ extension Partition {
     }
 
     /// The slot of the collection that a reader of the key sees at a time.
+    @inline(__always)
     func shownCollection(
         _ database: Int, _ key: ByteView, _ hash: UInt64, at unixMilliseconds: Int64
     ) -> SlotPosition? {

@@ -134,12 +134,17 @@ public struct Partition: ~Copyable {
     }
 
     /// Memory in use by keys, values and tables, and by what waits to settle; without what is about to be freed.
-    public var usedBytes: Int { max(footprintBytes - collections.abandonedBytes - collections.stagedBytes, 0) }
+    public var usedBytes: Int {
+        mutating get { max(footprintBytes - collections.abandonedBytes - collections.stagedBytes, 0) }
+    }
 
     /// The same with it.
     public var footprintBytes: Int {
-        arena.liveBytes + tableBytes + ownedBytes + shownBytes + unsettled.footprintBytes
-            + waitingCounters.footprintBytes + spentResets.footprintBytes + quotas.footprintBytes + packer.footprintBytes
+        mutating get {
+            arena.liveBytes + tableBytes + ownedBytes + shownBytes + unsettled.footprintBytes
+                + waitingCounters.footprintBytes + spentResets.footprintBytes + quotas.footprintBytes
+                + packer.footprintBytes
+        }
     }
 
     /// What the footprint has changed by since this was last asked: what is to be added to the node's sum.
