@@ -8,7 +8,8 @@ extension KeyState {
     /// Whether merging the record leaves the bases, the increments and the earlier patches as they are.
     public func mergesInPlace(_ delta: Delta) -> Bool {
         guard !cell.patches.isEmpty, !delta.isEmpty, !delta.clears, delta.base == nil, delta.increment == nil,
-            delta.horizon == 0, delta.resets.isEmpty, delta.packs.isEmpty, delta.patches?.operations.replacesValue != true
+            delta.horizon == 0, delta.resets.isEmpty, delta.packs.isEmpty,
+            delta.patches?.operations.replacesValue != true
         else { return false }
         guard case .settled(let stamp)? = delta.patches?.target else { return true }
         return cell.bases.contains { $0.isSettled && $0.dot >= stamp }

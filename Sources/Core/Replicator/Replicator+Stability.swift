@@ -194,7 +194,8 @@ extension Replicator {
         let progress = stability.progress
         for partition in 0..<Slots.partitionCount {
             executor.adopt(
-                partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences, members: progress, shared: shared)
+                partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences, members: progress,
+                shared: shared)
         }
         if !held.isEmpty {
             let now = Moment(unixMilliseconds: executor.context.pointee.nowMilliseconds, monotonicMilliseconds: 0)

@@ -107,7 +107,8 @@ extension Entry {
     /// The entry only remembers increments that were removed: another remove changes nothing of it.
     var isRemoveAlone: Bool {
         if kind == .counter { return !counterExists && CompactCounter(self).marks.isBlank }
-        return kind == .general && unsettledState.map { !$0.cell.exists && $0.cell.patches.isEmpty && $0.lifetime.isBlank } == true
+        return kind == .general
+            && unsettledState.map { !$0.cell.exists && $0.cell.patches.isEmpty && $0.lifetime.isBlank } == true
     }
 }
 

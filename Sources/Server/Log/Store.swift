@@ -93,7 +93,8 @@ final class Store: Sendable {
         let kept = KeptReplication(identity.members)?.cluster
         let isNamed = kept?.id != nil || kept?.isLoading == false && hasSnapshot
         if node > 0, Int(identity.owner.node) != node, isNamed {
-            return "\(path) is the data directory of node \(identity.owner.node), but this is node \(node): start it with "
+            return
+                "\(path) is the data directory of node \(identity.owner.node), but this is node \(node): start it with "
                 + "--node-id \(identity.owner.node), or another --data-dir"
         }
         if identity.clusterName != cluster {
