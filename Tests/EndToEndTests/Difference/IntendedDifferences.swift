@@ -182,6 +182,14 @@ struct IntendedDifference: Sendable {
             commands: "KEYS, SCAN, RANDOMKEY", difference: "The order is free, and cursors are opaque.",
             reason: "Redis promises neither."),
         IntendedDifference(
+            commands: "SSCAN, HSCAN, ZSCAN with a cursor that no reply has given",
+            difference: "Any part of the elements.",
+            reason: "Cursors are opaque, and name other places in the two servers.",
+            allows: { command, expected, actual in
+                guard case .array = expected, case .array = actual, command.count > 2 else { return false }
+                return ["SSCAN", "HSCAN", "ZSCAN"].contains { command.names($0) } && command[2] != Array("0".utf8)
+            }),
+        IntendedDifference(
             commands: "DBSIZE", difference: "A key whose deadline has passed is looked at before keys are counted.",
             reason: "Redis counts it until something looks at it; a2 need not."),
         IntendedDifference(
