@@ -18,7 +18,7 @@
         var present: [Int]
         let absent: Int
 
-        init(_ members: Int, without faults: Faults = [], before: [(Int, String)] = []) {
+        init(_ members: Int, without faults: Faults = [], before: [(Int, String)] = [], hasMet: Bool = true) {
             var plan = SimulationPlan(members: members)
             plan.networkFails = false
             plan.faults = faults
@@ -26,7 +26,7 @@
             (present, absent) = (Array(0..<members - 1), members - 1)
             for node in regions.simulation.nodes { node.executor.takesBack = false }
             for (node, command) in before { regions.run(node, command) }
-            regions.settle()
+            if hasMet { regions.settle() }
         }
 
         @discardableResult
@@ -140,6 +140,15 @@
             absence.run(1, "PEXPIRE k 900000")
             absence.pass(seconds: 40)
             #expect((absence.end() != Self.nothing) == hasRule)
+        }
+
+        @Test("Nor a member that is cut off before its first heartbeat", arguments: [2, 3])
+        func newMember(members: Int) {
+            var absence = Absence(members, before: [(0, "SET k v PX 2000")], hasMet: false)
+            absence.regions.synchronize()
+            absence.run(absence.absent, "PEXPIRE k 900000")
+            absence.pass(seconds: 40)
+            #expect(absence.end() != Self.nothing)
         }
 
         @Test("Nor does a member that is catching up", arguments: [2, 3], [true, false])

@@ -56,7 +56,9 @@ extension Partition {
             guard member != replica, fences[member].unixMilliseconds < untilMilliseconds,
                 !receiver.faults.contains(.judgesYouthByCut)
             else { return }
-            known = max(known, fences[member], receiver.versions[member], members.latestFence(of: member))
+            let fence = max(fences[member], members.latestFence(of: member))
+            // A member that has just joined may have seen everything before its first fence arrives.
+            known = fence.isZero ? .distantFuture : max(known, fence, receiver.versions[member])
         }
         let limit = known.unixMilliseconds + ExpiredRemoval.hearingMilliseconds
         return entry.stamp.unixMilliseconds > limit && entry.earliestStamp.unixMilliseconds > limit
