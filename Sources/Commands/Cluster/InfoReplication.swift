@@ -67,7 +67,7 @@ extension InfoReport {
             ("a2_frames_total", "\(counts.frames)"), ("a2_frame_bytes_total", "\(counts.frameBytes)"),
             ("a2_window_bytes", "\(windowBytes)"), ("a2_window_capacity_bytes", "\(node.window.capacity)"),
             ("a2_stable_ms", "\(stableMilliseconds)"), ("a2_ephemeral", settings.flag(.ephemeral) ? "1" : "0"),
-            ("a2_peer_port", "\(readings.peerPort)"), ("a2_write_gate", node.shutGate?.text ?? ""),
+            ("a2_peer_port", "\(readings.peerPort)"), ("a2_write_gate", node.waitingText ?? node.shutGate?.text ?? ""),
             ("a2_cluster_id", cluster.clusterID?.description ?? ""), ("a2_waiting_for", cluster.obstacle),
             ("a2_cluster_conflicts", "\(cluster.clusterConflicts)"),
             ("a2_eviction_warning", cluster.evictionWarning),

@@ -30,6 +30,7 @@ let metricsCommands: [Command] = [
 
 @Sendable
 private func ready(_ call: inout Invocation) throws(CommandError) {
+    if let waiting = call.node.waitingText { throw .built(waiting) }
     if call.node.isLoading { throw .loading }
     if let gate = call.node.writeGate { throw .built(gate.text) }
     let limit = Int64(call.node.settings.integer(.readyLagSeconds)) * 1000

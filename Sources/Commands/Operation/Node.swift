@@ -102,6 +102,12 @@ public final class Node: Sendable {
     /// Without the system databases.
     var clientDatabaseCount: Int { min(databaseCount, Limits.databasesMax) }
 
+    /// Why the node is no member of a cluster yet; nil for a member.
+    var waitingText: String? {
+        guard isLoading else { return nil }
+        return cluster.withLock { $0.obstacle.isEmpty ? nil : "LOADING this node is not ready: \($0.obstacle)" }
+    }
+
     /// Without --name and --node-id it follows the node id, which the cluster assigns.
     var name: String {
         let known = cluster.withLock { $0.name }
