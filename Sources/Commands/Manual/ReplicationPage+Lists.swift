@@ -83,7 +83,8 @@ extension ReplicationPage {
         (
             "Expiry and a new key",
             "Elements and increments that had expired before another node created the key again stay expired. Writes "
-                + "that had not expired by then become part of the new key, and take its TTL or lack of one. A write "
+                + "that had not expired by the TTL which their own node saw become part of the new key, and take its "
+                + "TTL or lack of one. That includes a write beside an EXPIRE that shortened the TTL. A write "
                 + "made after a deadline, by a node that had not received that EXPIRE, survives it."
         ),
         (
