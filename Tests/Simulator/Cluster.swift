@@ -419,6 +419,11 @@ public final class Cluster {
                     && peer.report.peers.contains { $0.replica == node.replica && $0.outgoing == "up" }
             }
             guard node.isUnsure, hasLostDisk, !node.isWhole, isLinked != true else {
+                for partition in Self.watchedPartitions {
+                    note(
+                        "\(partition): \(node.versions(partition)), the peer \(slots[other].node?.versions(partition) ?? Versions())"
+                    )
+                }
                 return fail(
                     "node \(slots[index].number) takes writes, and \(slots[other].number) knows more of its past")
             }
