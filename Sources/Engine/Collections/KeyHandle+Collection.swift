@@ -27,6 +27,8 @@ extension KeyHandle {
         {
             if !any.isGone { partition.pointee.announceExpiry(database, name, &context.pointee) }
             table.pointee.setGone(any, true)
+            // The end of the next frame keeps the flag only if the collection had expired by this time.
+            partition.pointee.sweep.lookedMilliseconds = context.pointee.nowMilliseconds
             // So that the next reader need not search for a survivor again.
             _ = flagExpiredElements(of: any.collection)
         }
