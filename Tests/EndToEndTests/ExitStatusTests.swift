@@ -83,7 +83,7 @@ extension EndToEnd {
             0 certificates authority --dir FILES/tls
             0 certificates server h --dir FILES/tls --json
             2 certificates server a/b
-            2 cluster
+            0 cluster
             2 cluster init extra
             0 generate alerts
             2 generate debian

@@ -176,16 +176,23 @@ extension EndToEnd.Replication {
         for index in 0..<20_000 { first.enqueue([bytes("SET"), bytes("key:\(index)"), bytes("value:\(index)")]) }
         for _ in 0..<20_000 { _ = try first.receive() }
         try mesh.waitUntilEqual()
+        func repaired() throws -> Int {
+            try (0..<2).reduce(0) { sum, number in
+                let info = try mesh.connect(number).call("INFO", "a2").string ?? ""
+                let line = info.split(separator: "\r\n").first { $0.hasPrefix("a2_keys_repaired:") }
+                return sum + (try #require(line.flatMap { Int($0.dropFirst("a2_keys_repaired:".count)) }))
+            }
+        }
+        // A joiner gets the first keys by state transfer.
+        let before = try repaired()
         for index in 0..<10 { #expect(try first.call("A2.DEBUG", "CORRUPT", "key:\(index * 1999)") == .ok) }
         #expect(try mesh.digest(0) != mesh.digest(1))
         #expect(try first.call("A2.SYNC") == .ok)
         // Less than the 30 seconds after which the nodes compare digests by themselves.
         try mesh.waitUntilEqual(seconds: 20)
-        let repaired = try (0..<2).map { number in
-            let info = try mesh.connect(number).call("INFO", "a2").string ?? ""
-            return info.split(separator: "\r\n").first { $0.hasPrefix("a2_keys_repaired:") }
-                .flatMap { Int($0.dropFirst("a2_keys_repaired:".count)) } ?? -1
-        }
-        #expect(repaired.reduce(0, +) == 10, "\(repaired)")
+        // INFO shows the counters of the last report, which may be older than the repair.
+        _ = try poll(forSeconds: 40) { try repaired() - before >= 10 }
+        let count = try repaired() - before
+        #expect(count == 10)
     }
 }

@@ -54,7 +54,9 @@ import Testing
         for index in 0..<2 { scenario.crash(index) }
         scenario.cluster.start(0, seeds: [1])
         scenario.pass(35_000)
-        #expect(answers(scenario, 10) == [loading] && scenario.run(0, "A2.READY") == loading)
+        #expect(answers(scenario, 10) == [loading])
+        let reason = text(scenario.run(0, "A2.READY"))
+        #expect(reason.contains("LOADING this node is not ready") && reason.contains(":16379"), "\(reason)")
         #expect(
             scenario.node(0).lines.count { $0.text.contains("n2:16379. Start them, or run 'a2 cluster init'") } == 4)
     }
