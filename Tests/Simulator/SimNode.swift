@@ -335,6 +335,11 @@ public final class SimNode {
                 guard let entry = node.window.entryForLog(at: position), entry.kind == .ownLarge else {
                     preconditionFailure("the simulator's window is too small")
                 }
+                // The checker still needs its stamp. Zeros stand in the place of the records, which are gone.
+                node.window.copy(position, entry.length, into: &bytes)
+                bytes.append([UInt8](repeating: 0, count: 1 << 22))
+                if let frame = try? FrameCodec.decode(bytes.view) { return ([(frame.header, [])], entry.next) }
+                bytes.removeAll()
                 position = entry.next
             case .skipped(let next): position = next
             case .frame(let next): return (decodeFrames(bytes.view), next)
