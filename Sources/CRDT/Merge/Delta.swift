@@ -85,7 +85,7 @@ public struct Delta: Equatable, Sendable {
     /// Nothing happened: no record.
     public var isEmpty: Bool { !clears && !changesValue && lifetime == nil }
 
-    /// What an EXPIRE has set, or `Lifetime.never` for a PERSIST; nil for neither.
+    /// The deadline of an EXPIRE, or `Lifetime.never` for a PERSIST; nil for neither.
     public var newDeadline: Int64? { lifetime.flatMap { $0.flags.contains(.expire) ? $0.deadline : nil } }
 
     var changesValue: Bool { !resets.isEmpty || !packs.isEmpty || base != nil || patches != nil || increment != nil }

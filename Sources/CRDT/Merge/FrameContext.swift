@@ -156,7 +156,7 @@ public struct Faults: OptionSet, Sendable {
     /// A node forgets an expired value although another type stands behind it.
     public static let reclaimsContested = Faults(rawValue: 1 << 30)
 
-    // Bits 40 to 47 switch off the rules for the time in which a member is away.
+    // Bits 40 to 46 switch off the rules for the time in which a member is away.
     /// Every expired key waits for the settle cut.
     public static let keepsYoungExpired = Faults(rawValue: 1 << 40)
     /// The sweep also removes expired keys that an absent member has seen.

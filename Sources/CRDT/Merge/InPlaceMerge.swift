@@ -37,10 +37,10 @@ extension KeyState {
 }
 
 extension Cell {
-    /// A member that returns sends patches that stand before thousands of others. One recomputation serves many of these.
+    /// A member that returns sends patches that precede thousands of others. One recomputation serves many of these.
     private static let repeatedPatchesMax = 1024
 
-    /// Adds one patch to a value that has all the others. A peer's patch usually stands before a few local ones, which are
+    /// Adds one patch to a value that has all the others. A peer's patch usually precedes a few local ones, which are
     /// then repeated. Returns false where that would give another result than the order of the stamps.
     fileprivate func apply(patchAt index: Int, winner: Int?, to value: inout [UInt8]) -> Bool {
         let patch = patches[index]

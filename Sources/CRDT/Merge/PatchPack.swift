@@ -5,7 +5,7 @@
 ///
 /// - A clear that saw the last saw them all, and removes the packed patch.
 /// - A clear that saw only earlier ones removes nothing of it, whether the clear or the pack arrives first.
-/// - A patch that the author had not seen stands before or behind it, never inside.
+/// - A patch that the author had not seen is ordered before or after it, never inside.
 ///
 /// `Engine/Partition/PatchPacker` chooses ranges in which only an absent member can cause the last two cases.
 import Base

@@ -20,7 +20,7 @@ struct Collection: ~Copyable {
     var latest = Stamp.zero
     /// `Entry.earliestStamp`, or zero if that has not been worked out since the last change.
     var earliest = Stamp.zero
-    /// What the frame under way has set by EXPIRE, or `Lifetime.never` by PERSIST; zero for neither.
+    /// The deadline of the current frame's EXPIRE, or `Lifetime.never` for a PERSIST; zero for neither.
     var draftedDeadline: Int64 = 0
     /// The elements that this horizon hides are flagged as gone; zero for none.
     var flaggedHorizon: Int64 = 0

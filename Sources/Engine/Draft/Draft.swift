@@ -82,7 +82,7 @@ struct DraftedKey {
         hasExactSum = false
     }
 
-    /// What an EXPIRE or a PERSIST of the frame has set; nil without one.
+    /// The deadline of the frame's EXPIRE, or `Lifetime.never` for a PERSIST; nil for neither.
     @inline(__always)
     var newDeadline: Int64? {
         effect.contains(.deadline) ? entry.hasDeadline ? entry.deadlineMilliseconds : Lifetime.never : nil
