@@ -18,8 +18,8 @@ public enum Limits {
     public static let blockArgumentBytesMin = 1024 * 1024
     /// A value this large lives in a shared block outside its entry and is sent without a copy.
     public static let sharedValueBytesMin = 16 * 1024
-    /// A frame with more bytes of records is a large one: they are kept beside the window and sent in pieces.
-    public static let windowFrameBytesMax = 1024 * 1024
+    /// A frame with more bytes of records is a large one: they are kept beside the backlog and sent in pieces.
+    public static let backlogFrameBytesMax = 1024 * 1024
     /// The latest deadline of a hash's field, in Unix milliseconds. Redis has no room for later ones.
     public static let fieldDeadlineMillisecondsMax: Int64 = (1 << 46) - 1
     /// Databases that clients select.

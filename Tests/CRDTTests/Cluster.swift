@@ -22,7 +22,7 @@ struct TestFrame {
     var context: FrameContext
     var records: [[UInt8]]
     /// For each member the fence up to which the author has everything, its own by its clock among them.
-    var fences: Versions
+    var fences: VersionVector
 }
 
 struct TestNode {
@@ -34,9 +34,9 @@ struct TestNode {
     var receiver = MergeContext()
     var clock = HybridClock()
     /// Fences go by the clocks of machines, which stamps may lead.
-    var fences = Versions()
+    var fences = VersionVector()
     /// The fences up to which each member is known to have everything, and the cut it announced last.
-    var known: [Replica: Versions] = [:]
+    var known: [Replica: VersionVector] = [:]
     var announced: [Replica: Stamp] = [:]
     var settleActions = 0
     var packsWritten = 0
@@ -52,7 +52,7 @@ struct TestNode {
         var cut = announced[replica] ?? .zero
         var lowest = Stamp.distantFuture
         for member in members {
-            let applied = member == replica ? fences : known[member] ?? Versions()
+            let applied = member == replica ? fences : known[member] ?? VersionVector()
             for other in members { lowest = min(lowest, applied[other].asCut) }
         }
         cut = max(cut, lowest)
@@ -200,7 +200,7 @@ struct TestNode {
         let origin = frame.context.origin
         receiver.advance(to: frame.context.stamp)
         fences.advance(to: frame.fences[origin])
-        known[origin, default: Versions()].formUnion(frame.fences)
+        known[origin, default: VersionVector()].formUnion(frame.fences)
         announced[origin] = frame.context.cut
         return frame
     }

@@ -64,7 +64,7 @@ private struct Generator {
         }
         delta.clears = coin()
         delta.beginsEpoch = delta.clears && random.below(8) == 0
-        if delta.clears, random.below(4) == 0 { delta.seenAhead = Versions(stamps()) }
+        if delta.clears, random.below(4) == 0 { delta.seenAhead = VersionVector(stamps()) }
         if coin() { delta.resets = (0..<random.below(3)).map { _ in Reset(dot: stamp(), sum: amount()) } }
         if coin() { delta.base = Delta.NewBase(value: bytes(), deadline: coin() ? nil : deadline()) }
         if coin() {
@@ -180,7 +180,7 @@ private struct Generator {
             var state = KeyState()
             var receiver = MergeContext()
             let frame = FrameContext(
-                stamp: generator.stamp(), dependencies: Versions(), prev: .zero, cut: generator.stamp())
+                stamp: generator.stamp(), dependencies: VersionVector(), prev: .zero, cut: generator.stamp())
             state.merge(delta, of: key, in: frame, receiver: &receiver)
             _ = state.visible(at: 0)
             _ = state.cell.isSaturated
@@ -288,7 +288,7 @@ private struct Generator {
             }
             var delta = generator.delta()
             delta.patches = nil
-            let frame = FrameContext(stamp: generator.stamp(), dependencies: Versions(), prev: .zero, cut: .zero)
+            let frame = FrameContext(stamp: generator.stamp(), dependencies: VersionVector(), prev: .zero, cut: .zero)
             state.merge(delta, of: testKey("k"), in: frame, receiver: &receiver)
             var buffer = ByteBuffer()
             state.encode(to: &buffer)

@@ -23,8 +23,8 @@ import Testing
         var delta = Delta()
         delta.patches = Delta.NewPatches(target: .settled(settledByPeer), operations: [.append(bytes("b"))])
         let frame = FrameContext(
-            stamp: stamp(5, node: 2), dependencies: Versions([set]), prev: settledByPeer, cut: .zero)
-        var receiver = MergeContext(versions: Versions([stamp(9, node: 1), settledByPeer]))
+            stamp: stamp(5, node: 2), dependencies: VersionVector([set]), prev: settledByPeer, cut: .zero)
+        var receiver = MergeContext(versions: VersionVector([stamp(9, node: 1), settledByPeer]))
         state.merge(delta, of: key, in: frame, receiver: &receiver)
         #expect(state.visible(at: 0) == bytes("vab"))
     }
@@ -32,15 +32,16 @@ import Testing
     @Test("A patch in a state finds a value that has settled under an earlier stamp", arguments: [true, false])
     func inState(isPatchedHere: Bool) {
         let (set, touched, appended) = (stamp(1, node: 1), stamp(3, node: 2), stamp(5, node: 1))
-        let fences = Versions([stamp(4, node: 1), stamp(4, node: 2)])
+        let fences = VersionVector([stamp(4, node: 1), stamp(4, node: 2)])
         let plain = (
             state: KeyState(settledValue: bytes("v"), dot: set, deadline: nil),
             context: StateContext(
-                versions: Versions([set, stamp(6, node: 2)]), fences: fences, settleCut: stamp(4, node: 1).asCut)
+                versions: VersionVector([set, stamp(6, node: 2)]), fences: fences, settleCut: stamp(4, node: 1).asCut)
         )
         var patched = (
             state: KeyState(settledValue: bytes("v"), dot: touched, deadline: nil),
-            context: StateContext(versions: Versions([appended, touched]), fences: fences, settleCut: touched.asCut)
+            context: StateContext(
+                versions: VersionVector([appended, touched]), fences: fences, settleCut: touched.asCut)
         )
         patched.state.cell.insert(Patch(stamp: appended, target: touched, operations: [.append(bytes("a"))]))
         patched.state.raiseModified(to: appended)

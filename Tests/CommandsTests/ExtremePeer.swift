@@ -30,9 +30,9 @@ struct ExtremePeer {
             return harness.executor.receive(header, records: bytes.view, bytes: .empty) == .applied
         }
         var head = StateHead()
-        head.context.versions = Versions([stamp])
+        head.context.versions = VersionVector([stamp])
         head.encode(to: &bytes)
-        StateExport.beginSlice(versions: head.context.versions, fences: Versions(), settleCut: .zero, into: &bytes)
+        StateExport.beginSlice(versions: head.context.versions, fences: VersionVector(), settleCut: .zero, into: &bytes)
         let (value, deadline) = (value(key), random.below(2) == 0 ? nil : random.extremeInteger())
         willSend("state \(key) \(value.prefix(60)) \(deadline as Any)")
         appendEntry(key, value, deadline: deadline, stamp, to: &bytes)

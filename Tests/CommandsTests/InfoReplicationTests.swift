@@ -27,7 +27,7 @@ struct InfoReplicationTests {
 
     @Test("INFO replication shows peers as Redis shows replicas")
     func replication() {
-        let end = harness.node.window.end
+        let end = harness.node.backlog.end
         #expect(end > 40)
         let lines = lines("replication")
         #expect(lines[0...2] == ["# Replication", "role:master", "connected_slaves:1"])
@@ -48,7 +48,7 @@ struct InfoReplicationTests {
 
     @Test("ROLE lists peers as Redis lists replicas")
     func role() {
-        let end = harness.node.window.end
+        let end = harness.node.backlog.end
         let offset = "\(end - 40)"
         #expect(
             harness("ROLE") == "*3 $6 master :\(end) *1 *3 $8 10.0.0.2 $5 16379 $\(offset.count) \(offset)")
@@ -57,7 +57,7 @@ struct InfoReplicationTests {
 
     @Test("INFO a2 tells how the cluster does")
     func ours() {
-        let end = harness.node.window.end
+        let end = harness.node.backlog.end
         expect(
             [
                 "a2_stable_ms:1000", "a2_write_gate:", "a2_peers:2", "a2_peers_up:1", "a2_lag_max_ms:12",

@@ -8,7 +8,7 @@ import RESP
 import Replication
 
 /// There is one thread, so nothing is locked. A test sets how long commands seem to take.
-final class TickingLending: PartitionLending, @unchecked Sendable {
+final class TickingLending: PartitionLocking, @unchecked Sendable {
     var now: UInt64 = 0
     /// What each reading of the clock adds.
     var step: UInt64 = 0
@@ -24,13 +24,13 @@ final class TickingLending: PartitionLending, @unchecked Sendable {
 
 final class NodeHarness {
     private let memory: UnsafeMutableRawPointer
-    private let windowMemory: UnsafeMutableRawPointer
+    private let backlogMemory: UnsafeMutableRawPointer
     private static let stride = (MemoryLayout<Partition>.size + 63) & ~63
     private let partitions: PartitionArray
     var executor: Executor<TickingLending>
     private let reply: UnsafeMutablePointer<ReplyWriter>
     let session: UnsafeMutablePointer<Session>
-    let lending = TickingLending()
+    let locking = TickingLending()
     let node: Node
     /// The last reply passed its limit: a server would disconnect the client.
     private(set) var hasOverflowed = false
@@ -51,14 +51,14 @@ final class NodeHarness {
                 to: Partition(index: index, replica: replica, hashSeed: seed))
         }
         partitions = PartitionArray(first: memory, strideBytes: Self.stride)
-        windowMemory = .allocate(byteCount: 1 << 20, alignment: 64)
-        windowMemory.initializeMemory(as: UInt8.self, repeating: 0, count: 1 << 20)
+        backlogMemory = .allocate(byteCount: 1 << 20, alignment: 64)
+        backlogMemory.initializeMemory(as: UInt8.self, repeating: 0, count: 1 << 20)
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         node = Node(
             replica: replica, databaseCount: databaseCount, partitions: partitions,
-            window: Window(capacity: 1 << 20, memory: windowMemory), statistics: [statistics], settings: settings,
+            backlog: Backlog(capacity: 1 << 20, memory: backlogMemory), statistics: [statistics], settings: settings,
             identity: identity, process: process)
-        executor = Executor(node: node, lending: lending, statistics: statistics, random: SeededRandom(seed: seed))
+        executor = Executor(node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: seed))
         executor.context.pointee.nowMilliseconds = 1_800_000_000_000
         session = .allocate(capacity: 1)
         session.initialize(to: Session(id: 7, isAuthenticated: settings.text(.requirepass).isEmpty))
@@ -71,7 +71,7 @@ final class NodeHarness {
     deinit {
         for index in 0..<Slots.partitionCount { partitions[index].deinitialize(count: 1) }
         memory.deallocate()
-        windowMemory.deallocate()
+        backlogMemory.deallocate()
         session.deinitialize(count: 1)
         session.deallocate()
         reply.deinitialize(count: 1)

@@ -104,13 +104,13 @@ struct PeerCommandsTests {
     func pendingBytes() {
         let harness = harness()
         _ = harness("SET", "k", "v")
-        let before = harness.node.window.end
+        let before = harness.node.backlog.end
         #expect(before > 0)
         #expect(harness("A2.PEERS").contains("$13 pending-bytes :\(before) "))
         harness.node.acknowledgements.note(.applied, node: 3, upTo: before)
         #expect(harness("A2.PEERS").contains("$9 silent-ms :90000 $14 pending-frames :0 $13 pending-bytes :0 "))
         _ = harness("SET", "k", "w")
-        #expect(harness("A2.PEERS").contains("$13 pending-bytes :\(harness.node.window.end - before) "))
+        #expect(harness("A2.PEERS").contains("$13 pending-bytes :\(harness.node.backlog.end - before) "))
     }
 
     @Test("Requests go to the thread that talks with the peers, as they were meant")
@@ -196,12 +196,12 @@ struct PeerCommandsTests {
         #expect(harness("A2.DEBUG", "CORRUPT", "k") == "-ERR no such key")
         _ = harness("SET", "k", "value")
         let (digest, versions) = (harness("A2.DIGEST"), harness("A2.VERSIONS"))
-        let end = harness.node.window.end
+        let end = harness.node.backlog.end
         #expect(harness("A2.DEBUG", "CORRUPT", "k") == "+OK")
         #expect(harness("GET", "k") != "$5 value")
         #expect(harness("A2.DIGEST") != digest)
         #expect(harness("A2.VERSIONS") == versions)
-        #expect(harness.node.window.end == end)
+        #expect(harness.node.backlog.end == end)
         // It is the current database's key that is meant.
         harness.session.pointee.database = 1
         #expect(harness("A2.DEBUG", "CORRUPT", "k") == "-ERR no such key")

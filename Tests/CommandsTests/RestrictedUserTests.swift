@@ -20,7 +20,7 @@ import Testing
         settings.set(.enableDebugCommand, .text("yes"), from: .configSet)
         settings.set(.slowlogLogSlowerThan, .integer(0), from: .configSet)
         harness = NodeHarness(settings: settings, databaseCount: Limits.storedDatabases)
-        harness.lending.step = 1
+        harness.locking.step = 1
         #expect(harness("ACL", "SETUSER", "owner", "on", ">password", "~*", "+@all") == "+OK")
     }
 

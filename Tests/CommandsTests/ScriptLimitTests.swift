@@ -6,7 +6,7 @@ import Testing
     private func harness(limitMilliseconds: Int) -> NodeHarness {
         let harness = NodeHarness()
         #expect(harness("CONFIG", "SET", "script-time-limit", "\(limitMilliseconds)") == "+OK")
-        harness.lending.step = 1_000_000
+        harness.locking.step = 1_000_000
         return harness
     }
 
@@ -81,7 +81,7 @@ import Testing
 
     @Test("The time limit of a library holds in long instructions") func slowLibrary() {
         let harness = harness(limitMilliseconds: 0)
-        harness.lending.step *= 50
+        harness.locking.step *= 50
         let text = Self.library("slow", Self.long + Self.repeated("x = s + 0 ", 250))
         #expect(harness("FUNCTION", "LOAD", text).contains("FUNCTION LOAD timeout"))
     }
@@ -97,9 +97,9 @@ import Testing
         #expect(harness("FUNCTION", "LOAD", "REPLACE", slow) == "")
         #expect(harness.run([Array("FUNCTION".utf8), Array("RESTORE".utf8), payload, Array("FLUSH".utf8)]) == [])
         for _ in 0..<3 { #expect(harness("FCALL", "slow", "0") == "") }
-        let before = harness.lending.now
+        let before = harness.locking.now
         #expect(harness("FCALL", "slow", "0") == "")
-        #expect(harness.lending.now - before < 10 * harness.lending.step, "the loop tries again for ever")
+        #expect(harness.locking.now - before < 10 * harness.locking.step, "the loop tries again for ever")
         #expect(harness("FCALL", "l7", "0") == ":1")
         harness.longScripts = .runHere
         #expect(harness("FCALL", "slow", "0") == ":1")

@@ -12,7 +12,7 @@ import Testing
     func counting() {
         let marks = harness.node.acknowledgements
         #expect(harness("SET", "k", "v") == "+OK")
-        let end = harness.node.window.end
+        let end = harness.node.backlog.end
         #expect(end > 0)
         marks.note(.applied, node: 2, upTo: end)
         marks.note(.applied, node: 255, upTo: end - 1)
@@ -23,8 +23,8 @@ import Testing
         #expect(harness("WAIT", "1", "250").isEmpty)
         guard case .waitForPeers(let request) = harness.requests.first else { return #expect(Bool(false)) }
         #expect(request.peerCount == 1 && request.timeoutMilliseconds == 250 && request.kind == .applied)
-        marks.note(.applied, node: 255, upTo: harness.node.window.end)
-        marks.note(.applied, node: 2, upTo: harness.node.window.end)
+        marks.note(.applied, node: 255, upTo: harness.node.backlog.end)
+        marks.note(.applied, node: 2, upTo: harness.node.backlog.end)
         #expect(harness("WAIT", "2", "0") == ":2")
         // A peer that came back without its memory has nothing.
         marks.note(.applied, node: 2, upTo: 0)

@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct ViewAgreementTests {
     private func look(_ fingerprints: [String?], _ versions: [[Stamp]]) -> AgreementLook {
-        AgreementLook(fingerprints: fingerprints, versions: versions.map { Versions($0) })
+        AgreementLook(fingerprints: fingerprints, versions: versions.map { VersionVector($0) })
     }
 
     private let early = ViewFixtures.stamp(1000, 1)

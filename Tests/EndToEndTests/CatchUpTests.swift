@@ -1,4 +1,4 @@
-/// Peers that fell out of the window, over real processes with data directories: they get what they lack from the log,
+/// Peers that fell out of the backlog, over real processes with data directories: they get what they lack from the log,
 /// and only what that cannot give them as states.
 import Foundation
 import Glibc
@@ -7,7 +7,7 @@ import Testing
 
 extension EndToEnd {
     @Suite struct CatchUp {
-        @Test("A peer that was cut off for more than the window gets all of it from the log, and nothing as state")
+        @Test("A peer that was cut off for more than the backlog gets all of it from the log, and nothing as state")
         func cutOff() throws {
             let mesh = try DurableMesh(2)
             try mesh.waitUntilEqual()
@@ -68,7 +68,7 @@ extension EndToEnd {
         }
 
         @Test(
-            "A peer that was down for more than the window goes on where it stood, whatever ended it",
+            "A peer that was down for more than the backlog goes on where it stood, whatever ended it",
             arguments: [SIGTERM, SIGKILL])
         func down(signal: Int32) throws {
             let mesh = try DurableMesh(2)

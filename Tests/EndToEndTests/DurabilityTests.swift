@@ -225,7 +225,7 @@ final class DurableServer {
         }
     }
 
-    @Test("A transaction larger than a quarter of the window is there whole after a crash, or nothing of it is")
+    @Test("A transaction larger than a quarter of the backlog is there whole after a crash, or nothing of it is")
     func largeTransaction() throws {
         let directory = try TemporaryDirectory()
         let options = ["--fsync", "no", "--window-bytes", "1mb"]

@@ -4,7 +4,7 @@ import Glibc
 import TestSupport
 import Testing
 
-/// Nodes whose directories outlive them, with windows as small as they may be.
+/// Nodes whose directories outlive them, with backlogs as small as they may be.
 final class DurableMesh {
     private let directory: TemporaryDirectory
     private let ports: [Int]
@@ -116,7 +116,7 @@ final class DurableMesh {
         }
     }
 
-    /// Several windows full of commands of all kinds.
+    /// Several backlogs full of commands of all kinds.
     func write(_ number: Int, rounds: Int = 4000, valueBytes: Int = 700) throws {
         let client = try connect(number)
         let value = String(repeating: "v", count: valueBytes)

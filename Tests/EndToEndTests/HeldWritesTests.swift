@@ -142,8 +142,8 @@ import Testing
         peer.end(SIGTERM)
     }
 
-    @Test("What one turn writes may be more than the window holds: the log's reader is fetched", arguments: [1, 2])
-    func turnLargerThanWindow(threads: Int) throws {
+    @Test("What one turn writes may be more than the backlog holds: the log's reader is fetched", arguments: [1, 2])
+    func turnLargerThanBacklog(threads: Int) throws {
         let directory = try TemporaryDirectory()
         let server = try DurableServer(
             in: directory, ["--fsync", "always", "--window-bytes", "1mb", "--threads", "\(threads)"])

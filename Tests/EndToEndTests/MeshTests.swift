@@ -93,7 +93,7 @@ extension EndToEnd {
             #expect(try client.call("INFO", "a2").string?.contains("a2_node_id:2\r\n") == true)
         }
 
-        @Test("A value larger than the window reaches the peer")
+        @Test("A value larger than the backlog reaches the peer")
         func largeValue() throws {
             let mesh = try Mesh(2, settings: [(name: "window-bytes", value: "1mb")])
             try mesh.waitUntilAllWritable()

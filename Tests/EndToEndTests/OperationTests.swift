@@ -68,7 +68,7 @@ extension EndToEnd {
             #expect(server.waitForExit(seconds: 10) == .exited(0))
         }
 
-        @Test("A window of any size that is allowed serves")
+        @Test("A backlog of any size that is allowed serves")
         func windowSizes() throws {
             for size in ["1mb", "3000000", "100mb"] {
                 let server = try OperatedServer.serving(["--window-bytes", size])

@@ -16,7 +16,7 @@ struct FleetFrame {
 
 struct FleetBeat {
     let framesBefore: Int
-    let fences: Versions
+    let fences: VersionVector
     let cut: Stamp
 }
 
@@ -26,10 +26,10 @@ final class FleetNode {
     var bench: PartitionBench
     var sent: [FleetFrame] = []
     var beats: [FleetBeat] = []
-    var fences = Versions()
+    var fences = VersionVector()
     var cut = Stamp.zero
     var settleCut = Stamp.zero
-    var applied: [Replica: Versions] = [:]
+    var applied: [Replica: VersionVector] = [:]
     var announced: [Replica: Stamp] = [:]
     private var faults: Faults = []
 
@@ -54,7 +54,7 @@ final class FleetNode {
         #if DEBUG
             bench.partition.pointee.leaveOut(faults)
         #endif
-        fences = Versions()
+        fences = VersionVector()
         cut = .zero
         settleCut = .zero
         applied = [:]
@@ -111,7 +111,7 @@ final class FleetNode {
 
     func note(_ beat: FleetBeat, by other: Replica) {
         fences.advance(to: beat.fences[other])
-        applied[other, default: Versions()].formUnion(beat.fences)
+        applied[other, default: VersionVector()].formUnion(beat.fences)
         announced[other] = max(announced[other] ?? .zero, beat.cut)
         adopt()
     }
@@ -120,7 +120,7 @@ final class FleetNode {
         if settles {
             var lowest = Stamp.distantFuture
             for member in members {
-                for other in members { lowest = min(lowest, (applied[member] ?? Versions())[other].asCut) }
+                for other in members { lowest = min(lowest, (applied[member] ?? VersionVector())[other].asCut) }
             }
             cut = max(cut, lowest)
             settleCut = max(settleCut, members.map { announced[$0] ?? .zero }.min() ?? .zero)
@@ -132,14 +132,14 @@ final class FleetNode {
 
     // MARK: states
 
-    func join(_ state: [UInt8], fences: Versions, adoptsOwnPast: Bool = false) -> StateJoinOutcome {
+    func join(_ state: [UInt8], fences: VersionVector, adoptsOwnPast: Bool = false) -> StateJoinOutcome {
         let outcome = state.withView { partition.pointee.joinState($0, &bench.context.pointee) }
         takeOver(fences, adoptsOwnPast)
         return outcome
     }
 
     /// The same by a `JoinWalk`. `cellsLeft`: what its last step had to join one by one.
-    func walk(_ state: [UInt8], fences: Versions, betweenSlices: () -> Void) -> (
+    func walk(_ state: [UInt8], fences: VersionVector, betweenSlices: () -> Void) -> (
         outcome: StateJoinOutcome, cellsLeft: Int
     ) {
         defer { takeOver(fences, false) }
@@ -152,7 +152,7 @@ final class FleetNode {
         }
     }
 
-    private func takeOver(_ fences: Versions, _ adoptsOwnPast: Bool) {
+    private func takeOver(_ fences: VersionVector, _ adoptsOwnPast: Bool) {
         if adoptsOwnPast { partition.pointee.adoptOwnPast() }
         for fence in fences.stamps where fence.replica != replica { self.fences.advance(to: fence) }
         adopt()
@@ -384,7 +384,7 @@ struct Fleet {
     }
 
     private mutating func take(
-        _ state: [UInt8], _ fences: Versions, _ origin: Int, _ node: Int, _ adoptsOwnPast: Bool
+        _ state: [UInt8], _ fences: VersionVector, _ origin: Int, _ node: Int, _ adoptsOwnPast: Bool
     ) {
         nodes[node].bench.now = now + skew[node]
         let receiver = nodes[node]

@@ -20,7 +20,7 @@ import Testing
         peer.partition.pointee.startCounting()
         #expect(peer.receive(write.frame, write.records) == .applied)
         let cut = Stamp(tick: write.frame.stamp.tick + 1, replica: write.frame.stamp.replica).asCut
-        var fences = Versions()
+        var fences = VersionVector()
         fences.advance(to: Stamp(tick: cut.tick + 1, replica: Replica(node: 1, generation: 0)))
         fences.advance(to: Stamp(tick: cut.tick + 1, replica: Replica(node: 2, generation: 0)))
         peer.partition.pointee.adopt(cut: cut, settleCut: cut, fences: fences)

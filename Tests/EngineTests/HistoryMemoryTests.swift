@@ -83,7 +83,7 @@ extension UnsafeMutablePointer<Partition> {
         for name in Self.keys { #expect(bench.with(Array(name.utf8)) { $0.visible } != nil) }
         #expect(bench.partition.wrongMemory == nil)
         let cut = bench.partition.pointee.latestOwnStamp.asCut
-        bench.partition.pointee.adopt(cut: cut, settleCut: cut, fences: Versions())
+        bench.partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
         bench.partition.pointee.settleWhatIsStable(&bench.context.pointee)
         let settled = bench.partition.pointee.footprintBytes - before
         #expect(settled >= valueBytes && settled < valueBytes * 5 / 4, "\(settled) of \(valueBytes) bytes")

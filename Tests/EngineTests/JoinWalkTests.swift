@@ -46,7 +46,7 @@ import Testing
             fill(nodes[0], members, anew: anew, at: Int64(time))
             let before = nodes[1].shown("s")
             let state = state(of: nodes[0], for: nodes[1].partition.pointee.stateRequest())
-            let walked = nodes[1].walk(state, fences: Versions()) { #expect(nodes[1].shown("s") == before) }
+            let walked = nodes[1].walk(state, fences: VersionVector()) { #expect(nodes[1].shown("s") == before) }
             #expect(walked.cellsLeft == cellsLeft, "\(members)")
             #expect(nodes[1].shown("s") == nodes[0].shown("s"))
         }
@@ -60,7 +60,7 @@ import Testing
             _ = nodes[1].receive(nodes[0].sent[0], start + 2)
             nodes[1].write(start + 3) { $0.with(Array("s".utf8)) { $0.remove([48]) } }
             #expect(nodes[2].receive(nodes[1].sent[0], start + 4) == .applied)
-            _ = nodes[2].walk(state(of: nodes[0], for: .everything), fences: Versions()) {}
+            _ = nodes[2].walk(state(of: nodes[0], for: .everything), fences: VersionVector()) {}
             #expect((nodes[2].shown("s") == "{1} until -") == hasRule)
         }
 
@@ -72,11 +72,11 @@ import Testing
             let snapshot = state(of: nodes[0], for: .everything) {
                 nodes[0].write(start + 2) { $0.with(Array("k".utf8)) { _ = try? $0.increment(by: 1) } }
                 let cut = nodes[0].partition.pointee.latestOwnStamp.asCut
-                nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: Versions())
+                nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
                 nodes[0].settle()
             }
             nodes[0].partition.pointee.endWalk()
-            _ = nodes[1].join(snapshot, fences: Versions())
+            _ = nodes[1].join(snapshot, fences: VersionVector())
             for frame in nodes[0].sent { _ = nodes[1].receive(frame, start + 5) }
             #expect(nodes[1].shown("k") == (hasRule ? "'11' until -" : "'12' until -"))
         }

@@ -62,7 +62,7 @@ final class PartitionBench {
         partition.pointee.finishRecords(&context.pointee)
         context.pointee.endDraft()
         let frame = FrameContext(
-            stamp: partition.pointee.draftStamp, dependencies: Versions(), prev: partition.pointee.latestOwnStamp,
+            stamp: partition.pointee.draftStamp, dependencies: VersionVector(), prev: partition.pointee.latestOwnStamp,
             cut: partition.pointee.announcedCut)
         let records = context.pointee.records.array
         context.pointee.records.removeAll()

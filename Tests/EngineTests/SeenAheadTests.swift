@@ -50,7 +50,7 @@ private enum Removal: CaseIterable {
         export.writeHead(nodes[0].partition, into: &state)
         write(nodes[0])
         while !export.writeSlice(nodes[0].partition, bucketsMax: 2, into: &state) {}
-        #expect(nodes[1].join(state.array, fences: Versions()) == .joined(keysChanged: cells))
+        #expect(nodes[1].join(state.array, fences: VersionVector()) == .joined(keysChanged: cells))
         return nodes
     }
 

@@ -80,7 +80,7 @@ private struct Cluster {
 
     func adopt(_ tick: UInt64, settles: Bool) {
         let cut = Stamp(tick: tick, replica: Replica(node: 1, generation: 0)).asCut
-        let fences = Versions(members.map { Stamp(tick: tick + 1, replica: $0.partition.pointee.replica) })
+        let fences = VersionVector(members.map { Stamp(tick: tick + 1, replica: $0.partition.pointee.replica) })
         for member in members {
             member.partition.pointee.adopt(cut: cut, settleCut: cut, fences: fences)
             guard settles else { continue }

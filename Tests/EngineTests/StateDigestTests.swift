@@ -8,7 +8,7 @@ import Testing
 private let clusterKey = Array("a2".utf8).withView { Fingerprint.key(named: $0) }
 
 private func fullState(of node: FleetNode) -> (state: [UInt8], slices: [[UInt8]]) {
-    var export = StateExport(StateRequest(versions: Versions(), fences: Versions(), isEmpty: true))
+    var export = StateExport(StateRequest(versions: VersionVector(), fences: VersionVector(), isEmpty: true))
     var state = ByteBuffer()
     var slices: [[UInt8]] = []
     export.writeHead(node.partition, into: &state)

@@ -29,7 +29,7 @@ private let start = PartitionBench.start
     }
 
     @Test("Who counts only itself has no cut for others, nor for its own next life")
-    func soleCut() throws {
+    func standaloneCut() throws {
         let bench = PartitionBench()
         bench.set("k", "v")
         _ = bench.commit()
@@ -74,7 +74,7 @@ private let start = PartitionBench.start
             let tick = UInt64(start + milliseconds - Stamp.epochMilliseconds) << Stamp.counterBits
             return Stamp(tick: tick, replica: nodes[0].replica).asCut
         }
-        nodes[0].partition.pointee.adopt(cut: cut(50), settleCut: cut(50), fences: Versions())
+        nodes[0].partition.pointee.adopt(cut: cut(50), settleCut: cut(50), fences: VersionVector())
         #expect(nodes[0].take(from: stranger) == .joined(keysChanged: 1))
         #expect(nodes[0].partition.pointee.settleCut == .zero)
         // Its author has not seen the other value.
@@ -83,7 +83,7 @@ private let start = PartitionBench.start
         #expect(stranger.take(from: nodes[0]) == .joined(keysChanged: 1))
         #expect(nodes[0].shown("k") == "'one' until -")
         #expect(stranger.shown("k") == "'one' until -")
-        nodes[0].partition.pointee.adopt(cut: cut(90), settleCut: cut(90), fences: Versions())
+        nodes[0].partition.pointee.adopt(cut: cut(90), settleCut: cut(90), fences: VersionVector())
         #expect(nodes[0].partition.pointee.settleCut == cut(90))
     }
 
@@ -99,9 +99,9 @@ private let start = PartitionBench.start
             for node in nodes[..<2] { #expect(node.receive(frame, start + 4) == .applied) }
         }
         let cut = stamp(50, nodes[0].replica).asCut
-        nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: Versions())
+        nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
         nodes[0].settle()
-        let known = Versions([stamp(fenceAt, nodes[0].replica), stamp(fenceAt, nodes[2].replica)])
+        let known = VersionVector([stamp(fenceAt, nodes[0].replica), stamp(fenceAt, nodes[2].replica)])
         nodes[1].partition.pointee.adopt(cut: .zero, settleCut: .zero, fences: known)
         nodes[1].increment("n", 5, 71)
         nodes[0].increment("n", 1, 72)
@@ -118,7 +118,7 @@ private let start = PartitionBench.start
         nodes[1].increment("n", 4, 2)
         for frame in nodes[2].sent + nodes[1].sent { #expect(nodes[0].receive(frame, start + 4) == .applied) }
         let cut = stamp(50, nodes[0].replica).asCut
-        nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: Versions())
+        nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
         nodes[0].settle()
         nodes[1].increment("later", 1, 71)
         _ = nodes[1].take(from: nodes[0])
@@ -157,9 +157,9 @@ private let start = PartitionBench.start
             for node in nodes[..<2] { #expect(node.receive(frame, start + 4) == .applied) }
         }
         let cut = stamp(50, nodes[0].replica).asCut
-        nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: Versions())
+        nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
         nodes[0].settle()
-        nodes[1].partition.pointee.adopt(cut: cut, settleCut: .zero, fences: Versions())
+        nodes[1].partition.pointee.adopt(cut: cut, settleCut: .zero, fences: VersionVector())
         nodes[0].partition.pointee.goOn(as: Replica(node: nodes[0].replica.node, generation: 1))
         nodes[0].increment("n", 1, 72)
         nodes[1].increment("n", 5, 71)
@@ -176,13 +176,13 @@ private let start = PartitionBench.start
         nodes[0].increment("old", 1, 1)
         #expect(nodes[1].receive(nodes[0].sent[0], start + 4) == .applied)
         let early = stamp(20, nodes[0].replica).asCut
-        let fences = Versions([stamp(25, nodes[0].replica), stamp(25, nodes[1].replica)])
+        let fences = VersionVector([stamp(25, nodes[0].replica), stamp(25, nodes[1].replica)])
         for node in nodes[..<2] { node.partition.pointee.adopt(cut: early, settleCut: early, fences: fences) }
         nodes[2].change("s", adds: "x", 61)
         #expect(nodes[0].receive(nodes[2].sent[0], start + 64) == .applied)
         for _ in 0..<othersWrites { nodes[0].increment("old", 1, 65) }
         let cut = stamp(100, nodes[0].replica).asCut
-        let later = Versions([stamp(100, nodes[0].replica), stamp(100, nodes[2].replica)])
+        let later = VersionVector([stamp(100, nodes[0].replica), stamp(100, nodes[2].replica)])
         nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: later)
         nodes[0].settle()
         nodes[1].partition.pointee.goOn(as: Replica(node: nodes[1].replica.node, generation: 1))
@@ -204,7 +204,7 @@ private let start = PartitionBench.start
         nodes[2].change("s", adds: "x", 3)
         nodes[2].change("s", adds: "y", 4)
         for frame in nodes[2].sent { #expect(nodes[0].receive(frame, start + 5) == .applied) }
-        let fences = Versions((0..<3).map { stamp(60, nodes[$0].replica) })
+        let fences = VersionVector((0..<3).map { stamp(60, nodes[$0].replica) })
         let cut = stamp(50, nodes[0].replica).asCut
         nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: fences)
         nodes[0].settle()
@@ -243,7 +243,7 @@ private let start = PartitionBench.start
         let tick = UInt64(start + 50 - Stamp.epochMilliseconds) << Stamp.counterBits
         let cut = Stamp(tick: tick, replica: nodes[0].replica).asCut
         for node in nodes[..<2] {
-            node.partition.pointee.adopt(cut: cut, settleCut: cut, fences: Versions())
+            node.partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
             node.settle()
         }
         nodes[1].append("k", "c", 60)
@@ -253,7 +253,7 @@ private let start = PartitionBench.start
         nodes[0].partition.pointee.endWalk()
         let again = FleetNode(
             replica: Replica(node: 9, generation: 0), members: [], seed: 9, faults: isFaulty ? .repeatsSettled : [])
-        _ = again.join(state.array, fences: Versions())
+        _ = again.join(state.array, fences: VersionVector())
         for frame in nodes[0].sent { #expect(again.receive(frame, start + 70) == .applied) }
         for frame in nodes[1].sent[2...] { #expect(again.receive(frame, start + 71) == .applied) }
         for node in nodes[..<2] {
@@ -464,11 +464,11 @@ private let start = PartitionBench.start
         let bytes = state(of: fleet.nodes[0], for: fleet.nodes[1])
         let before = fleet.nodes[1].partition.pointee.versions
         for length in 0..<bytes.count {
-            let outcome = fleet.nodes[1].join(Array(bytes[..<length]), fences: Versions())
+            let outcome = fleet.nodes[1].join(Array(bytes[..<length]), fences: VersionVector())
             #expect(outcome == .malformed, "seed \(seed): \(length) of \(bytes.count) bytes")
         }
         #expect(fleet.nodes[1].partition.pointee.versions == before)
-        #expect(fleet.nodes[1].join([9] + bytes.dropFirst(), fences: Versions()) == .unknownVersion(9))
+        #expect(fleet.nodes[1].join([9] + bytes.dropFirst(), fences: VersionVector()) == .unknownVersion(9))
         var refused = 0
         for round in 0..<1500 {
             var damaged = bytes
@@ -478,7 +478,7 @@ private let start = PartitionBench.start
             if round % 7 == 0 { damaged.remove(at: 1 + fleet.random.below(bytes.count - 1)) }
             let node = FleetNode(replica: Replica(node: 7, generation: 0), members: [], seed: 1)
             node.set("own", "x", 1)
-            if node.join(damaged, fences: Versions()) == .malformed {
+            if node.join(damaged, fences: VersionVector()) == .malformed {
                 refused += 1
                 #expect(node.partition.pointee.keyCount == 1)
             }
@@ -490,7 +490,7 @@ private let start = PartitionBench.start
     func requests() {
         var random = SeededRandom(seed: 3)
         let stamps = (1...4).map { Stamp(tick: random.next() >> 12, replica: Replica(node: $0, generation: 0)) }
-        let request = StateRequest(versions: Versions(stamps), fences: Versions([stamps[2]]), isEmpty: true)
+        let request = StateRequest(versions: VersionVector(stamps), fences: VersionVector([stamps[2]]), isEmpty: true)
         var buffer = ByteBuffer()
         request.encode(to: &buffer)
         #expect(StateRequest.decode(buffer.view) == request)

@@ -88,7 +88,7 @@ import Testing
             var state = ByteBuffer()
             export.writeHead(nodes[2].partition, into: &state)
             _ = export.writeSlice(nodes[2].partition, bucketsMax: .max, into: &state)
-            _ = nodes[3].join(state.array, fences: Versions())
+            _ = nodes[3].join(state.array, fences: VersionVector())
             #expect(nodes[3].receive(nodes[0].sent[0], later) == .applied)
             #expect(nodes[3].shown("k") == (hasRule ? "nil until -" : "'v' until -"))
         }

@@ -39,7 +39,7 @@ struct RandomStates {
         }
     }
 
-    mutating func versions() -> Versions { Versions((0..<random.below(4)).map { _ in stamp() }) }
+    mutating func versions() -> VersionVector { VersionVector((0..<random.below(4)).map { _ in stamp() }) }
 
     mutating func keyState() -> KeyState {
         var bases: [CellBase] = []

@@ -105,7 +105,7 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
         #expect(dialling.isOver && accepting.isOver)
     }
 
-    @Test("A position in the window of another incarnation is none")
+    @Test("A position in the backlog of another incarnation is none")
     func otherIncarnation() throws {
         let one = try identity(1)
         var dialling = dialler(one)

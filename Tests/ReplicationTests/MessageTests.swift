@@ -250,7 +250,7 @@ extension MessageMaker {
         }
         let expected = LinkMessage.versions(
             VersionsReport(
-                applied: [], partitions: [PartitionVersions(partition: 7, versions: Versions(stamps))]))
+                applied: [], partitions: [PartitionVersions(partition: 7, versions: VersionVector(stamps))]))
         #expect(decode(message(stamps)) == .message("\(expected)", byteCount: message(stamps).count))
         #expect(decode(message(stamps.reversed())) == .failure(.malformed(.versions)))
         #expect(decode(message([stamps[0], stamps[0]])) == .failure(.malformed(.versions)))

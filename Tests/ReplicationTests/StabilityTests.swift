@@ -8,8 +8,8 @@ import Testing
     private let two = Replica(node: 2, generation: 0)
     private let three = Replica(node: 3, generation: 0)
 
-    private func fences(_ ticks: [(Replica, UInt64)]) -> Versions {
-        Versions(ticks.map { Stamp(tick: $0.1, replica: $0.0) })
+    private func fences(_ ticks: [(Replica, UInt64)]) -> VersionVector {
+        VersionVector(ticks.map { Stamp(tick: $0.1, replica: $0.0) })
     }
 
     @Test("The cut is the lowest fence anybody has applied of anybody")
@@ -24,7 +24,7 @@ import Testing
         stability.note(applied: fences([(one, 10), (two, 8)]), cut: Stamp(rawValue: 100), by: one)
         #expect(stability.cut == Stamp(tick: 7, replica: one).asCut)
         #expect(stability.settleCut.isZero)
-        stability.note(applied: Versions(), cut: Stamp(rawValue: 50), by: two)
+        stability.note(applied: VersionVector(), cut: Stamp(rawValue: 50), by: two)
         #expect(stability.settleCut == Stamp(rawValue: 50))
     }
 

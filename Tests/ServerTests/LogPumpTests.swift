@@ -24,7 +24,7 @@ private final class PumpNode: Sendable {
         options.set(.dataDir, .text(directory.file("data")), from: .standard)
         let store = try Store.open(options, logger)
         var settings = RuntimeSettings()
-        settings.windowBytes = 1 << 20
+        settings.backlogBytes = 1 << 20
         settings.threads = loops
         settings.store = store
         settings.options = options
@@ -38,7 +38,7 @@ private final class PumpNode: Sendable {
 
     func append(_ text: String) {
         let bytes = Array(text.utf8)
-        bytes.withView { view in shared.node.window.append(view, view.dropFirst(view.count)) }
+        bytes.withView { view in shared.node.backlog.append(view, view.dropFirst(view.count)) }
     }
 }
 
@@ -53,7 +53,7 @@ private final class PumpNode: Sendable {
                 let (counters, mailbox) = (node.shared.counters[index], node.shared.mailboxes[index])
                 for round in 0..<500 where unheard.load(ordering: .relaxed) == 0 {
                     node.append("loop \(index) round \(round)")
-                    let position = node.shared.node.window.end
+                    let position = node.shared.node.backlog.end
                     counters.repliesWithheld.store(1, ordering: .sequentiallyConsistent)
                     atomicMemoryFence(ordering: .sequentiallyConsistent)
                     node.pump.commit(for: index)
@@ -72,7 +72,7 @@ private final class PumpNode: Sendable {
         }
         for thread in threads { thread.join() }
         #expect(unheard.load(ordering: .relaxed) == 0, "told nothing for twenty seconds")
-        #expect(node.durablePosition == node.shared.node.window.end)
+        #expect(node.durablePosition == node.shared.node.backlog.end)
         #expect(node.pump.counts.syncs > 0 && node.pump.counts.syncs <= UInt64(loops * 500))
     }
 

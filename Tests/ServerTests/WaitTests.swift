@@ -22,7 +22,7 @@ import Testing
         let node = try PeerNode(servesClients: true)
         let client = try node.client()
         #expect(try client.call("SET", "k", "v") == .ok)
-        let position = node.shared.node.window.end
+        let position = node.shared.node.backlog.end
         client.enqueue([Array("WAIT".utf8), Array("2".utf8), Array("0".utf8)])
         // Pipelined behind it, and answered after it.
         client.enqueue([Array("PING".utf8)])
@@ -46,7 +46,7 @@ import Testing
         let node = try PeerNode(servesClients: true)
         let client = try node.client()
         #expect(try client.call("SET", "k", "v") == .ok)
-        node.script.acknowledge(node.shared.node.window.end, by: 2)
+        node.script.acknowledge(node.shared.node.backlog.end, by: 2)
         #expect(poll(forSeconds: 40) { node.shared.node.acknowledgements.noteCount == 1 })
         var reply: Reply?
         let taken = try secondsTaken { reply = try client.call("WAIT", "2", "200") }

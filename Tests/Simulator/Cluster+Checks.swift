@@ -115,10 +115,10 @@ extension Cluster {
         }
     }
 
-    /// Whoever has acknowledged all of a window has all that was written to it, or has lost its memory since. What a
-    /// node wrote in a former life never stood in this window: it has that back from some, and others may lack it yet.
+    /// Whoever has acknowledged all of a backlog has all that was written to it, or has lost its memory since. What a
+    /// node wrote in a former life never stood in this backlog: it has that back from some, and others may lack it yet.
     private func checkAcknowledgements(_ index: Int, _ node: ClusterNode) {
-        let count = node.core.node.acknowledgements.count(.applied, upTo: node.core.node.window.end)
+        let count = node.core.node.acknowledgements.count(.applied, upTo: node.core.node.backlog.end)
         if count == 0 { return }
         let written = writtenStamps(node)
         let others = slots.indices.filter { $0 != index }
@@ -133,7 +133,7 @@ extension Cluster {
                 + "\(without.map { slots[$0].number })")
     }
 
-    /// The last of what this process has written to its window, by watched partition.
+    /// The last of what this process has written to its backlog, by watched partition.
     private func writtenStamps(_ node: ClusterNode) -> [(partition: Int, stamp: Stamp)] {
         Self.watchedPartitions.compactMap { partition in
             let last = node.core.sent.last { $0.header.partition == partition }
@@ -289,7 +289,7 @@ extension Cluster {
     }
 
     private func missingBelowCut(
-        _ node: ClusterNode, _ counted: [Replica], _ versionsAt: (Int) -> Versions
+        _ node: ClusterNode, _ counted: [Replica], _ versionsAt: (Int) -> VersionVector
     ) -> String? {
         for (position, partition) in Self.watchedPartitions.enumerated() {
             let cut = node.core.partition(partition).pointee.announcedCut
@@ -364,7 +364,7 @@ extension Cluster {
         history.keptStrings = 0
         // A remove of what a crash has lost everywhere is remembered: nobody can say that it will never come.
         // A node that has counted a peer, and stopped before its disk had that peer, keeps its history for the next one.
-        if !node.core.partition(0).pointee.isSole, !node.replicator.hasEverMet { return nil }
+        if !node.core.partition(0).pointee.isStandalone, !node.replicator.hasEverMet { return nil }
         if counts.crashes > 0 {
             history.deferredKeys = 0
             history.pendingClears = 0

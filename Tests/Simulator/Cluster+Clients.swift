@@ -35,7 +35,7 @@ struct Ledger {
     static func isText(_ key: Int) -> Bool { key >= counters.count + sets.count }
 
     /// What a node with these versions must show.
-    func expected(_ key: Int, _ versions: Versions) -> VisibleValue? {
+    func expected(_ key: Int, _ versions: VersionVector) -> VisibleValue? {
         let seen = entries.filter { $0.key == key && !$0.isLost && versions.covers($0.stamp) }
         if seen.isEmpty { return nil }
         if key < Self.counters.count { return .string(Array("\(seen.reduce(0) { $0 + $1.amount })".utf8)) }
@@ -79,10 +79,10 @@ extension Cluster {
 
     /// The gate is shut: writes are refused and reads are served.
     private func readOnly(_ index: Int, _ node: ClusterNode) {
-        let end = node.core.node.window.end
+        let end = node.core.node.backlog.end
         let reply = node.core.run([Array("SET".utf8), Workload.keys[0], [49]])
         guard case .error = reply else { return fail("node \(slots[index].number) took a write behind its gate") }
-        if node.core.node.window.end != end { fail("node \(slots[index].number) wrote behind its gate") }
+        if node.core.node.backlog.end != end { fail("node \(slots[index].number) wrote behind its gate") }
     }
 
     private func model(_ node: ClusterNode, at time: Int64) -> RedisModel {
@@ -133,7 +133,7 @@ extension Cluster {
         expect(model, index, node, name)
     }
 
-    /// A value that takes its share of the window, or more than a frame may.
+    /// A value that takes its share of the backlog, or more than a frame may.
     private func fill(_ index: Int, _ node: ClusterNode) {
         if plan.overruns, chance(20) { return overrun(index, node) }
         let size = chance(15) ? 20_000 : 500 + random.below(3000)
@@ -143,10 +143,10 @@ extension Cluster {
         if node.core.run([Array("SET".utf8), key, value]) != .ok { fail("SET of \(size) bytes failed") }
     }
 
-    /// More at once than the window holds, so that whoever has not read it by now has lost its place.
+    /// More at once than the backlog holds, so that whoever has not read it by now has lost its place.
     private func overrun(_ index: Int, _ node: ClusterNode) {
-        note("\(slots[index].number) writes a window full")
-        for round in 0..<plan.windowBytes / 2000 {
+        note("\(slots[index].number) writes a backlog full")
+        for round in 0..<plan.backlogBytes / 2000 {
             let value = [UInt8](repeating: UInt8(97 + round % 26), count: 3000)
             if node.core.run([Array("SET".utf8), Self.bigKeys[0], value]) != .ok { fail("SET of 3000 bytes failed") }
         }

@@ -48,10 +48,10 @@ extension Cluster {
         let lease = plan.faultsOfDisk.contains(.ignoresLease) ? 0 : disk.leaseMilliseconds
         let core = SimNode(
             replica: disk.replicaAtStart, counted: [disk.replicaAtStart], seed: random.next(),
-            windowBytes: plan.windowBytes,
+            backlogBytes: plan.backlogBytes,
             start: plan.faultsOfDisk.contains(.reusesPositions) ? 0 : sinceEpoch << 22, keepsLog: true,
             hasQuotas: plan.hasQuotas)
-        core.node.window.log?.isSynchronous.store(disk.sync == .always, ordering: .relaxed)
+        core.node.backlog.log?.isSynchronous.store(disk.sync == .always, ordering: .relaxed)
         core.setClock(wall)
         var past = RecoveredPast()
         do {
@@ -124,7 +124,7 @@ extension Cluster {
         guard let node = slots[index].node else { return }
         guard slots[index].disk != nil else {
             // What peers send may make a node write a frame of its own.
-            node.core.drainWindow()
+            node.core.drainBacklog()
             noteName(index, node)
             return readOwnFrames(index, node)
         }
@@ -150,7 +150,7 @@ extension Cluster {
         drain(index)
         guard let disk = slots[index].disk else { return }
         slots[index].disk?.batchesSynced = disk.batchesWritten
-        node.core.node.window.log?.noteDurable(upTo: node.core.drainedPosition)
+        node.core.node.backlog.log?.noteDurable(upTo: node.core.drainedPosition)
         finishWalk(index, node)
         planTurn(index, in: 0)
     }
@@ -177,7 +177,7 @@ extension Cluster {
         }
         let isDone = stepWalk(node)
         drain(index)
-        if isDone, let walk = node.walk, !walk.countsOthers, !node.core.partition(0).pointee.isSole {
+        if isDone, let walk = node.walk, !walk.countsOthers, !node.core.partition(0).pointee.isStandalone {
             // Met meanwhile, it has written some partitions as one that is alone, and some not.
             node.walk = nil
         } else if isDone {
@@ -200,7 +200,7 @@ extension Cluster {
     func beginWalk(_ index: Int, _ node: ClusterNode) {
         drain(index)
         node.walk = ClusterWalk(
-            start: slots[index].disk?.batchesWritten ?? 0, countsOthers: !node.core.partition(0).pointee.isSole,
+            start: slots[index].disk?.batchesWritten ?? 0, countsOthers: !node.core.partition(0).pointee.isStandalone,
             replica: node.replica)
     }
 
@@ -293,7 +293,7 @@ extension Cluster {
     func copyDisk(_ index: Int) {
         guard let node = slots[index].node, !node.isOutside, node.takesWrites else { return }
         drain(index)
-        guard var copy = slots[index].disk, !node.core.partition(0).pointee.isSole else { return }
+        guard var copy = slots[index].disk, !node.core.partition(0).pointee.isStandalone else { return }
         note("the disk of \(slots[index].number) is copied")
         _ = copy.lose(random: &random)
         copy.batchesSynced = copy.batchesWritten

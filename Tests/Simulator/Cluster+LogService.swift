@@ -1,4 +1,4 @@
-/// Peers behind the window, as the shells of nodes with a disk serve them: out of the batches that are there.
+/// Peers behind the backlog, as the shells of nodes with a disk serve them: out of the batches that are there.
 import Base
 import Commands
 import Core
@@ -10,9 +10,9 @@ extension Cluster {
 
     /// The log ends with the last batch written; before those that are kept there is nothing.
     func notePlace(_ index: Int, _ node: ClusterNode) {
-        guard let disk = slots[index].disk, let log = node.core.node.window.log else { return }
+        guard let disk = slots[index].disk, let log = node.core.node.backlog.log else { return }
         log.note(
-            LogPlace(window: node.core.drainedPosition, log: UInt64(disk.batchesWritten) * Self.bytesPerBatch))
+            LogPlace(backlog: node.core.drainedPosition, log: UInt64(disk.batchesWritten) * Self.bytesPerBatch))
         log.forgetPlaces(before: UInt64(disk.batchesDropped) * Self.bytesPerBatch)
     }
 

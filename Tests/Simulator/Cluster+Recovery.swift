@@ -58,7 +58,7 @@ extension Cluster {
     private func checkAgain(_ name: String, _ node: ClusterNode, _ disk: ClusterDisk, _ lease: Int64) {
         let other = SimNode(
             replica: disk.replicaAtStart, counted: [disk.replicaAtStart], seed: random.next(),
-            windowBytes: plan.windowBytes, keepsLog: true, hasQuotas: plan.hasQuotas)
+            backlogBytes: plan.backlogBytes, keepsLog: true, hasQuotas: plan.hasQuotas)
         let wall = node.core.executor.context.pointee.nowMilliseconds
         other.setClock(wall)
         do {

@@ -55,7 +55,7 @@ extension Cluster {
         let name = "\(name) before \(end)"
         let (then, _) = try replay(disk, log[...last], before: end)
         let (past, isDoubted) = try replay(disk, log[...], before: end)
-        func versions(_ node: SimNode, _ partition: Int) -> Versions { node.partition(partition).pointee.versions }
+        func versions(_ node: SimNode, _ partition: Int) -> VersionVector { node.partition(partition).pointee.versions }
         counts.moments += 1
         if disk.archivedSnapshots.contains(where: { $0.unixMilliseconds < end }) { counts.fromSnapshots += 1 }
         if isDoubted { counts.doubted += 1 }
@@ -73,7 +73,8 @@ extension Cluster {
             counts.withLateWrites += 1
         }
         // No entry after a state that replaces a partition speaks of the moment.
-        guard !isDoubted, !log[last...].contains(where: \.replacesPartition), !then.partition(0).pointee.isSole else {
+        guard !isDoubted, !log[last...].contains(where: \.replacesPartition), !then.partition(0).pointee.isStandalone
+        else {
             return
         }
         for (key, partition) in Ledger.partitions.enumerated() {
@@ -82,7 +83,7 @@ extension Cluster {
             let earlier = ledger.entries.filter {
                 $0.key == key && $0.stamp.unixMilliseconds < end && final.covers($0.stamp)
             }
-            let expected = ledger.expected(key, Versions(log[last].versions[place].stamps + earlier.map(\.stamp)))
+            let expected = ledger.expected(key, VersionVector(log[last].versions[place].stamps + earlier.map(\.stamp)))
             let found = past.view(Ledger.keys[key], at: shown.at)
             if found.value != expected {
                 fail(
@@ -97,7 +98,7 @@ extension Cluster {
     ) {
         let start = disk.archivedSnapshots.last { $0.unixMilliseconds < end }
         let replica = start?.snapshot.replica ?? disk.founder
-        let node = SimNode(replica: replica, counted: [replica], seed: random.next(), windowBytes: plan.windowBytes)
+        let node = SimNode(replica: replica, counted: [replica], seed: random.next(), backlogBytes: plan.backlogBytes)
         var loader = LogReplayer<PlainLending>(
             node: node.node, cluster: "simulated", share: 0, of: 1, countsOthers: start?.snapshot.countsOthers ?? false,
             nowMilliseconds: end)

@@ -296,7 +296,7 @@ public final class Cluster {
     /// A process that has nothing to go on from.
     private func bear(_ index: Int, _ settings: ReplicationSettings) -> ClusterNode {
         ClusterNode(
-            settings: settings, life: slots[index].lives, windowBytes: plan.windowBytes, hasQuotas: plan.hasQuotas,
+            settings: settings, life: slots[index].lives, backlogBytes: plan.backlogBytes, hasQuotas: plan.hasQuotas,
             random: &random)
     }
 
@@ -310,11 +310,11 @@ public final class Cluster {
     func maintain(_ index: Int, _ node: ClusterNode, _ partition: Int) {
         node.core.setClock(moment(index).unixMilliseconds)
         renewLease(index)
-        let end = node.core.node.window.end
+        let end = node.core.node.backlog.end
         let sentBefore = node.core.sent.count
         var left = 20
         while node.core.executor.maintain(partition, bucketsMax: 4), left > 0 { left -= 1 }
-        guard node.core.node.window.end != end else { return }
+        guard node.core.node.backlog.end != end else { return }
         amendedAt = now
         drain(index)
         if plan.hasShortLivedKeys { checkSweep(index, node, node.core.sent[sentBefore...]) }
@@ -421,7 +421,7 @@ public final class Cluster {
             guard node.isUnsure, hasLostDisk, !node.isWhole, isLinked != true else {
                 for partition in Self.watchedPartitions {
                     note(
-                        "\(partition): \(node.versions(partition)), the peer \(slots[other].node?.versions(partition) ?? Versions())"
+                        "\(partition): \(node.versions(partition)), the peer \(slots[other].node?.versions(partition) ?? VersionVector())"
                     )
                 }
                 return fail(
@@ -435,7 +435,7 @@ public final class Cluster {
     }
 
     private func knowsMore(_ other: Int, of node: ClusterNode) -> Bool {
-        var theirs: [Versions] = []
+        var theirs: [VersionVector] = []
         if let peer = slots[other].node {
             // A node that is leaving still hands on what it has.
             guard peer.cluster.id == node.cluster.id, !peer.isOutside || peer.isHandingOver else { return false }
@@ -455,7 +455,7 @@ public final class Cluster {
         counts.framesApplied += Int(report.framesApplied)
         counts.duplicates += Int(report.duplicates)
         counts.heldAhead += Int(report.framesAhead)
-        counts.jumps += node.lines.count { $0.text.contains("fell out of the window") }
+        counts.jumps += node.lines.count { $0.text.contains("fell out of the backlog") }
         for text in node.core.failures { fail(text) }
         if report.forks > 0 { fail("node \(slots[index].number) counted \(report.forks) forks") }
         if report.divergedKeys > 0 { fail("node \(slots[index].number) found \(report.divergedKeys) keys diverged") }

@@ -14,7 +14,7 @@ public struct DiskFaults: OptionSet, Sendable {
 
     /// A restart does not look at how far stamps were reserved.
     public static let ignoresLease = DiskFaults(rawValue: 1)
-    /// The positions of the window begin at the same place in every life.
+    /// The positions of the backlog begin at the same place in every life.
     public static let reusesPositions = DiskFaults(rawValue: 2)
     public static let forgetsMembers = DiskFaults(rawValue: 8)
     /// The next generation is not kept before it writes.
@@ -35,7 +35,7 @@ struct ClusterDisk {
     /// What was entered between two looks, and what of the watched partitions the node had then.
     struct Batch {
         var entries: [SimEntry]
-        let versions: [Versions]
+        let versions: [VersionVector]
         var unixMilliseconds: Int64 = 0
         /// Where the plan undoes: what the node showed after this batch.
         var shown: (at: Int64, views: [KeyView])?
@@ -77,7 +77,7 @@ struct ClusterDisk {
     /// The last batch kept was cut by a crash.
     var isCut = false
     /// The versions of the batch before all that are kept, and all that was synced when the process ended.
-    var floor: [Versions] = []
+    var floor: [VersionVector] = []
     /// Where the clocks of the watched partitions stood when the process ended: up to there fences may have promised that
     /// nothing more is written.
     var moments: [Int64] = []
@@ -91,7 +91,7 @@ struct ClusterDisk {
     }
 
     /// What of the watched partitions would be there after a crash; nil before anything is.
-    var synced: [Versions]? {
+    var synced: [VersionVector]? {
         if batchesSynced > batchesDropped { return batches[batchesSynced - batchesDropped - 1].versions }
         return floor.isEmpty ? nil : floor
     }

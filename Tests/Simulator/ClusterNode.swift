@@ -75,16 +75,16 @@ final class ClusterNode {
     /// A snapshot being written, where there is a disk.
     var walk: ClusterWalk?
     /// What it had when it came back from its disk, by watched partition.
-    var recovered: [Int: Versions] = [:]
+    var recovered: [Int: VersionVector] = [:]
     /// Its disk had all it ever told anybody.
     var isWhole = false
 
     convenience init(
-        settings: ReplicationSettings, life: Int, windowBytes: Int, hasQuotas: Bool = false,
+        settings: ReplicationSettings, life: Int, backlogBytes: Int, hasQuotas: Bool = false,
         recovered: RecoveredPast = RecoveredPast(), random: inout SeededRandom
     ) {
         let core = SimNode(
-            replica: settings.replica, counted: [settings.replica], seed: random.next(), windowBytes: windowBytes,
+            replica: settings.replica, counted: [settings.replica], seed: random.next(), backlogBytes: backlogBytes,
             hasQuotas: hasQuotas)
         self.init(settings: settings, life: life, core: core, recovered: recovered, random: &random)
     }
@@ -98,7 +98,7 @@ final class ClusterNode {
         formerReplica = core.node.replica
         (cluster, isUnsure) = (recovered.cluster, recovered.isUnsure)
         replicator = Replicator(
-            node: core.node, lending: PlainLending(), settings: settings,
+            node: core.node, locking: PlainLending(), settings: settings,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
             random: SeededRandom(seed: random.next()), recovered: recovered)
     }
@@ -131,7 +131,7 @@ final class ClusterNode {
         link.input.deallocate()
     }
 
-    func versions(_ partition: Int) -> Versions { core.partition(partition).pointee.versions }
+    func versions(_ partition: Int) -> VersionVector { core.partition(partition).pointee.versions }
 
     var report: ClusterReport { core.node.cluster.withLock { $0 } }
 }

@@ -11,7 +11,7 @@ public struct ClusterPlan: Sendable {
         case calm
         /// Connections break, stall and come back.
         case flaky
-        /// Slow pipes and windows that are overrun.
+        /// Slow pipes and backlogs that are overrun.
         case slow
         /// Whole nodes cut off from each other, in one direction or both, for long.
         case partitions
@@ -59,7 +59,7 @@ public struct ClusterPlan: Sendable {
     public var restMilliseconds: Int64 = 40_000
     public var clientMilliseconds = 25
     public var disturbMilliseconds = 300
-    public var windowBytes = 1 << 16
+    public var backlogBytes = 1 << 16
     public var outputBytesMax = 1 << 20
     /// So much of a partition's state is written at a time; the sender goes on in between.
     public var stateMessageBytesMax = 1 << 18
@@ -76,7 +76,7 @@ public struct ClusterPlan: Sendable {
     public var bigValues = false
     /// Most commands patch a string.
     public var patchesMostly = false
-    /// More than the window holds is written at once, now and then.
+    /// More than the backlog holds is written at once, now and then.
     public var overruns = true
     /// Some are cut off from the others at first.
     public var startsApart = false
@@ -122,13 +122,13 @@ public struct ClusterPlan: Sendable {
         case .flaky: faults = [(.reset, 4), (.halfOpen, 1), (.cut, 3), (.slowDown, 1), (.twice, 1)]
         case .slow:
             faults = [(.reset, 2), (.slowDown, 5), (.cut, 2)]
-            windowBytes = 1 << 15
+            backlogBytes = 1 << 15
             outputBytesMax = 4096
             slowPipesPercent = 40
             bigValues = true
         case .partitions:
             faults = [(.isolate, 3), (.cut, 2), (.halfOpen, 1)]
-            windowBytes = 1 << 15
+            backlogBytes = 1 << 15
             bigValues = true
             startsApart = true
         case .absences: setUpAbsences()
@@ -146,7 +146,7 @@ public struct ClusterPlan: Sendable {
                 (.reset, 3), (.halfOpen, 1), (.cut, 2), (.isolate, 1), (.slowDown, 2), (.crash, 1), (.join, 1),
                 (.leave, 1), (.expel, 1), (.step, 1), (.twice, 1),
             ]
-            windowBytes = 1 << 15
+            backlogBytes = 1 << 15
             outputBytesMax = 1 << 14
             startsApart = true
             bigValues = true
@@ -178,7 +178,7 @@ public struct ClusterPlan: Sendable {
         clientMilliseconds = 20
         disturbMilliseconds = 15_000
         // Some members return by frames, and some by states.
-        windowBytes = 1 << 15
+        backlogBytes = 1 << 15
         hasShortLivedKeys = true
         sweepsMeanwhile = true
     }
@@ -206,7 +206,7 @@ public struct ClusterPlan: Sendable {
         }
         guard profile == .diskEverything else { return }
         faults += [(.join, 1), (.leave, 1), (.expel, 1), (.step, 1), (.slowDown, 1), (.halfOpen, 1)]
-        windowBytes = 1 << 15
+        backlogBytes = 1 << 15
         outputBytesMax = 1 << 14
     }
 

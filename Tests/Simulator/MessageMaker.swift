@@ -109,7 +109,7 @@ public struct MessageMaker {
     mutating func versions() -> [PartitionVersions] {
         list { maker in
             PartitionVersions(
-                partition: maker.random.below(256), versions: Versions(maker.list { $0.stamp() }))
+                partition: maker.random.below(256), versions: VersionVector(maker.list { $0.stamp() }))
         }
     }
 

@@ -1,5 +1,5 @@
 /// One whole node of the shipping core: 256 partitions in plain memory, an executor that is lent them without
-/// locks, one client, and a window that peers read. Time is what the simulation says it is.
+/// locks, one client, and a backlog that peers read. Time is what the simulation says it is.
 import Base
 import CRDT
 import Commands
@@ -9,7 +9,7 @@ import RESP
 import Replication
 
 /// Lends what nobody else can reach.
-public struct PlainLending: PartitionLending {
+public struct PlainLending: PartitionLocking {
     public init() {}
     public func acquire(_ partition: Int) {}
     public func release(_ partition: Int) {}
@@ -22,7 +22,7 @@ public struct KeyView: Equatable, Sendable {
     public var deadline: Int64?
 }
 
-/// A frame as it stands in its origin's window.
+/// A frame as it stands in its origin's backlog.
 public struct SentFrame: Sendable {
     public let position: UInt64
     /// Which of the frames that stand there together.
@@ -36,7 +36,7 @@ public struct SentFrame: Sendable {
 /// A heartbeat as it stands among its origin's frames.
 public struct Beat: Sendable {
     public let framesBefore: Int
-    public let fences: Versions
+    public let fences: VersionVector
     public let cut: Stamp
 }
 
@@ -44,7 +44,7 @@ public struct Beat: Sendable {
 public struct SimEntry: Equatable, Sendable {
     public let kind: Int
     public let content: [UInt8]
-    /// The position in the window behind it.
+    /// The position in the backlog behind it.
     public let end: UInt64
     /// What follows is in the log with it or not at all.
     public var continues = false
@@ -66,17 +66,17 @@ public final class SimNode {
     public private(set) var sent: [SentFrame] = []
     /// Of each partition, the stamps of all frames sent.
     public private(set) var stamps: [Int: Set<Stamp>] = [:]
-    /// What went wrong while reading back the own window.
+    /// What went wrong while reading back the own backlog.
     public private(set) var failures: [String] = []
     public var packsWritten: Int { sent.reduce(0) { $0 + $1.packs.count } }
     public private(set) var beats: [Beat] = []
-    public private(set) var fences = Versions()
+    public private(set) var fences = VersionVector()
     private var stability = Stability()
     /// The members that the node takes for linked when it packs patches; nil, and it packs none.
     public var linked: [Replica]?
 
     private let memory: UnsafeMutableRawPointer
-    private let windowMemory: UnsafeMutableRawPointer
+    private let backlogMemory: UnsafeMutableRawPointer
     let session: UnsafeMutablePointer<Session>
     private let reply: UnsafeMutablePointer<ReplyWriter>
     private let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
@@ -90,20 +90,20 @@ public final class SimNode {
 
     private static let strideBytes = (MemoryLayout<Partition>.stride + 63) & ~63
     private static let databases = 2
-    public static let windowBytes = 1 << 20
+    public static let backlogBytes = 1 << 20
 
-    /// A window that is small is overrun now and then by whoever does not read it.
+    /// A backlog that is small is overrun now and then by whoever does not read it.
     public init(
-        replica: Replica, counted: [Replica], seed: UInt64, windowBytes: Int = SimNode.windowBytes,
+        replica: Replica, counted: [Replica], seed: UInt64, backlogBytes: Int = SimNode.backlogBytes,
         start: UInt64 = 0, keepsLog: Bool = false, hasQuotas: Bool = false
     ) {
         self.replica = replica
         readPosition = start
         let reader = Reader()
-        let log = keepsLog ? LogBuffer(hastenReader: { reader.node?.drainWindow() }) : nil
+        let log = keepsLog ? LogBuffer(hastenReader: { reader.node?.drainBacklog() }) : nil
         memory = .allocate(byteCount: Self.strideBytes * Slots.partitionCount, alignment: 64)
-        windowMemory = .allocate(byteCount: windowBytes, alignment: 64)
-        windowMemory.initializeMemory(as: UInt8.self, repeating: 0, count: windowBytes)
+        backlogMemory = .allocate(byteCount: backlogBytes, alignment: 64)
+        backlogMemory.initializeMemory(as: UInt8.self, repeating: 0, count: backlogBytes)
         let partitions = PartitionArray(first: memory, strideBytes: Self.strideBytes)
         for index in 0..<Slots.partitionCount {
             partitions[index].initialize(
@@ -118,10 +118,10 @@ public final class SimNode {
         process.steadyMilliseconds = { reader.node?.steadyMilliseconds ?? 0 }
         node = Node(
             replica: replica, databaseCount: Self.databases, partitions: partitions,
-            window: Window(capacity: windowBytes, memory: windowMemory, start: start, log: log),
+            backlog: Backlog(capacity: backlogBytes, memory: backlogMemory, start: start, log: log),
             statistics: [statistics], process: process)
         executor = Executor(
-            node: node, lending: PlainLending(), statistics: statistics, random: SeededRandom(seed: seed))
+            node: node, locking: PlainLending(), statistics: statistics, random: SeededRandom(seed: seed))
         #if DEBUG
             executor.takesBack = true
         #endif
@@ -137,7 +137,7 @@ public final class SimNode {
     deinit {
         for index in 0..<Slots.partitionCount { node.partitions[index].deinitialize(count: 1) }
         memory.deallocate()
-        windowMemory.deallocate()
+        backlogMemory.deallocate()
         session.deinitialize(count: 1)
         session.deallocate()
         reply.deinitialize(count: 1)
@@ -200,7 +200,7 @@ public final class SimNode {
             carryOut(executor.dispatch(found, call, reply: reply, session: session), found, call)
         }
         query.consume(parser.finishBatch(&list))
-        drainWindow()
+        drainBacklog()
         var replies = ReplyParser()
         guard case .reply(let value) = replies.next(&reply.pointee.buffer), reply.pointee.buffer.isEmpty else {
             preconditionFailure("not exactly one reply")
@@ -242,14 +242,14 @@ public final class SimNode {
                 partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences,
                 members: stability.progress, shared: shared)
         }
-        if linked != nil { drainWindow() }
+        if linked != nil { drainBacklog() }
     }
 
     // MARK: frames
 
-    /// Notes what has been written to the window since the last time.
-    public func drainWindow() {
-        guard node.window.log == nil else { return drainLog() }
+    /// Notes what has been written to the backlog since the last time.
+    public func drainBacklog() {
+        guard node.backlog.log == nil else { return drainLog() }
         while let (frames, next) = readFrames(at: readPosition) {
             for (number, frame) in frames.enumerated() { note(frame.header, frame.records, number: number) }
             readPosition = next
@@ -258,11 +258,11 @@ public final class SimNode {
 
     /// As the log's pump does: takes all that has been entered, and makes room.
     private func drainLog() {
-        guard let log = node.window.log else { return }
-        while let entry = node.window.entryForLog(at: readPosition) {
+        guard let log = node.backlog.log else { return }
+        while let entry = node.backlog.entryForLog(at: readPosition) {
             if let kind = LogRecordKind(entry.kind)?.rawValue {
                 var bytes = ByteBuffer()
-                node.window.copy(readPosition, entry.length, into: &bytes)
+                node.backlog.copy(readPosition, entry.length, into: &bytes)
                 if let beside = log.takeBeside(readPosition) { bytes.append(beside.view) }
                 if entry.kind.isOwn { noteOwn(kind, bytes.view) }
                 entries.append(
@@ -292,12 +292,12 @@ public final class SimNode {
         }
     }
 
-    /// How far the window has been looked at.
+    /// How far the backlog has been looked at.
     public var drainedPosition: UInt64 { readPosition }
 
     /// What has been entered into the log since this was last asked.
     public func takeEntries() -> [SimEntry] {
-        drainWindow()
+        drainBacklog()
         defer { entries = [] }
         return entries
     }
@@ -328,15 +328,15 @@ public final class SimNode {
         var bytes = ByteBuffer()
         var position = position
         while true {
-            switch node.window.read(at: position, into: &bytes) {
+            switch node.backlog.read(at: position, into: &bytes) {
             case .end: return nil
             case .lost:
                 // A node that is alone keeps no large frames.
-                guard let entry = node.window.entryForLog(at: position), entry.kind == .ownLarge else {
-                    preconditionFailure("the simulator's window is too small")
+                guard let entry = node.backlog.entryForLog(at: position), entry.kind == .ownLarge else {
+                    preconditionFailure("the simulator's backlog is too small")
                 }
                 // The checker still needs its stamp. Zeros stand in the place of the records, which are gone.
-                node.window.copy(position, entry.length, into: &bytes)
+                node.backlog.copy(position, entry.length, into: &bytes)
                 bytes.append([UInt8](repeating: 0, count: 1 << 22))
                 if let frame = try? FrameCodec.decode(bytes.view) { return ([(frame.header, [])], entry.next) }
                 bytes.removeAll()
@@ -364,7 +364,7 @@ public final class SimNode {
     }
 
     public func receive(_ header: FrameHeader, _ records: [UInt8]) -> MergeOutcome {
-        defer { drainWindow() }
+        defer { drainBacklog() }
         return records.withView { executor.receive(header, records: $0, bytes: .empty) }
     }
 

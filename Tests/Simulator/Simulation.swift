@@ -1,7 +1,7 @@
 /// One run: nodes, the network between them and their clocks, all driven by one seed.
 ///
 /// Every frame a node writes is offered to every other node, per origin in order unless the network loses or
-/// repeats some; a lost frame is read again from its origin's window. Clocks are skewed and sometimes step.
+/// repeats some; a lost frame is read again from its origin's backlog. Clocks are skewed and sometimes step.
 /// One node more than the members applies everything and never settles: the shadow all others must equal.
 import Base
 import CRDT
@@ -179,7 +179,7 @@ public struct Simulation {
             var left = 20
             while nodes[node].executor.maintain(partition, bucketsMax: 4), left > 0 { left -= 1 }
         }
-        nodes[node].drainWindow()
+        nodes[node].drainBacklog()
     }
 
     // MARK: the network
@@ -224,7 +224,7 @@ public struct Simulation {
 
     private mutating func offer(_ frame: SentFrame, from origin: Int, to node: Int) -> MergeOutcome {
         guard let (header, records) = nodes[origin].readFrames(at: frame.position)?.frames[frame.number] else {
-            fail("a frame has left the window")
+            fail("a frame has left the backlog")
             return .malformed
         }
         return nodes[node].receive(header, records)

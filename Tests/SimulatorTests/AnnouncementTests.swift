@@ -11,7 +11,7 @@ import Testing
 @Suite struct AnnouncementTests {
     private static func comeBack(_ entries: [SimEntry], _ desk: Desk) throws -> SimNode {
         let replica = desk.node.replica
-        let core = SimNode(replica: replica, counted: [replica], seed: 8, windowBytes: 1 << 16, keepsLog: true)
+        let core = SimNode(replica: replica, counted: [replica], seed: 8, backlogBytes: 1 << 16, keepsLog: true)
         var replayer = LogReplayer<PlainLending>(
             node: core.node, cluster: "c", share: 0, of: 1, countsOthers: false, nowMilliseconds: desk.now)
         for entry in entries { try entry.content.withView { try replayer.replay(kind: entry.kind, $0) } }
@@ -69,7 +69,7 @@ import Testing
                 if !isWhole || !isKept(last.cut, cutKept) { forgotten += 1 }
             }
             entries += core.takeEntries()
-            core.node.window.log?.noteDurable(upTo: core.drainedPosition)
+            core.node.backlog.log?.noteDurable(upTo: core.drainedPosition)
         }
         #expect(announced > 10)
         #expect((forgotten > 0) == isFaulty, "\(forgotten) of \(announced)")

@@ -40,7 +40,7 @@
             Rule(
                 name: "stamps are reserved by the partitions' clocks", profile: .diskEverything,
                 disk: .leasesByWallClock),
-            Rule(name: "no position of the window is used twice", profile: .disks, disk: .reusesPositions),
+            Rule(name: "no position of the backlog is used twice", profile: .disks, disk: .reusesPositions),
             Rule(
                 name: "the log stays until a snapshot's end is durable", profile: .snapshots, disk: .dropsLogEarly),
             Rule(
@@ -56,10 +56,10 @@
             for seed: UInt64 in 0..<60 {
                 var plan = ClusterTests.plan(rule.profile, seed: seed)
                 if rule.needsBacklog {
-                    // Much that waits in the window for a slow pipe, and stays in it.
+                    // Much that waits in the backlog for a slow pipe, and stays in it.
                     plan.overruns = false
                     plan.slowPipesPercent = 80
-                    plan.windowBytes = 1 << 18
+                    plan.backlogBytes = 1 << 18
                     plan.clientMilliseconds = 12
                 }
                 if rule.needsSteps { plan.faults += [(.step, 6), (.crash, 3)] }

@@ -91,10 +91,10 @@ import Testing
     func emptying(remove: String) {
         var regions = Regions(2)
         let bytes = (10..<30).map { number in
-            let start = regions.simulation.nodes[0].node.window.end
+            let start = regions.simulation.nodes[0].node.backlog.end
             regions.run(0, "HINCRBY k f\(number) 1")
             regions.run(0, "\(remove)\(number)")
-            return regions.simulation.nodes[0].node.window.end - start
+            return regions.simulation.nodes[0].node.backlog.end - start
         }
         #expect(bytes[19] < 2 * bytes[1], "\(bytes)")
     }
@@ -130,7 +130,7 @@ import Testing
     private func sweep(_ regions: Regions, _ node: Int) {
         let core = regions.simulation.nodes[node]
         _ = core.executor.maintain(Slots.partition("{a}"), bucketsMax: 100)
-        core.drainWindow()
+        core.drainBacklog()
     }
 
     private func digest(_ regions: Regions, _ node: Int, at time: Int64) -> UInt128 {

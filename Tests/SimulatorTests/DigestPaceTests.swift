@@ -15,7 +15,7 @@
         private static let fieldCount = 60_000
 
         private func filledPair() -> Scenario {
-            let scenario = Scenario([[1], [0]], windowBytes: 1 << 22) { $0.timing.antiEntropyMilliseconds = 30_000 }
+            let scenario = Scenario([[1], [0]], backlogBytes: 1 << 22) { $0.timing.antiEntropyMilliseconds = 30_000 }
             scenario.pass(1500)
             scenario.node(0).core.executor.takesBack = false
             for first in stride(from: 0, to: Self.fieldCount, by: 2000) {

@@ -129,7 +129,7 @@ import Testing
         scenario.cluster.start(0, seeds: [])
         for command in ["INCRBY n 5", "INCRBYFLOAT f 0.5", "APPEND t a", "SADD s a"] { scenario.run(0, command) }
         if restarts { scenario.restart(0, seeds: [1, 2]) }
-        #expect(scenario.run(0, "INCR n") == .integer(6) && scenario.node(0).core.partition(0).pointee.isSole)
+        #expect(scenario.run(0, "INCR n") == .integer(6) && scenario.node(0).core.partition(0).pointee.isStandalone)
         for index in 1...2 { scenario.cluster.start(index, seeds: [0]) }
         for index in 0..<3 {
             for command in ["INCR n", "INCRBYFLOAT f 1", "APPEND t b"] { scenario.runUntilTaken(index, command) }

@@ -18,7 +18,7 @@ import Testing
         resumePoints: [
             HandshakeFacts.ResumePoint(Replica(node: 4, generation: 0), incarnation: .max - 5, position: 1 << 60),
             HandshakeFacts.ResumePoint(Replica(node: 255, generation: 3), incarnation: 1, position: 0),
-        ], places: [LogPlace(window: 8, log: 0), LogPlace(window: 1 << 50, log: 1 << 40)], isUnsure: true,
+        ], places: [LogPlace(backlog: 8, log: 0), LogPlace(backlog: 1 << 50, log: 1 << 40)], isUnsure: true,
         cluster: KeptCluster(
             id: ClusterID(rawValue: 5), isLoading: true, promises: [.init(9, name: "nine", .promised)]),
         incarnation: 78, home: 79)

@@ -115,7 +115,7 @@
 
         @Test("One field that differs is repaired without sending the hash", arguments: [0, 1])
         func repair(spoiled: Int) {
-            let scenario = Scenario.mesh(2, windowBytes: 1 << 20)
+            let scenario = Scenario.mesh(2, backlogBytes: 1 << 20)
             for command in Self.kinds[1].commands(count: 3000) { scenario.run(0, command) }
             scenario.pass(3000)
             let core = scenario.node(spoiled).core

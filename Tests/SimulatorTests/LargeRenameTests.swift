@@ -51,7 +51,7 @@ import Testing
         scenario.run(0, "RENAME \(names[0]) \(names[1])", later: 0)
         expectOneName(names, scenario)
         #expect(scenario.sum(\.statesJoined) == statesBefore)
-        #expect(scenario.node(0).core.node.window.largeFrameBytes == 0)
+        #expect(scenario.node(0).core.node.backlog.largeFrameBytes == 0)
     }
 
     @Test("Large frames for a peer that is away take bounded memory, and it catches up", arguments: [false, true])
@@ -64,11 +64,11 @@ import Testing
         scenario.part(0, 1)
         for round in 0..<8 {
             scenario.run(0, "SET k\(round) \(Self.large)")
-            #expect(scenario.node(0).core.node.window.largeFrameBytes < 5 * Self.large.count)
+            #expect(scenario.node(0).core.node.backlog.largeFrameBytes < 5 * Self.large.count)
         }
         scenario.breakConnections()
         scenario.pass(100)
-        #expect(scenario.node(0).core.node.window.largeFrameBytes <= 1 << 16)
+        #expect(scenario.node(0).core.node.backlog.largeFrameBytes <= 1 << 16)
         scenario.join(0, 1)
         #expect(scenario.rest() == [])
         #expect(scenario.run(1, "STRLEN k0") == .integer(40_000))

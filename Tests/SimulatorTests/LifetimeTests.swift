@@ -136,20 +136,20 @@ extension Regions {
             "0 HSET k u 1, PEXPIRE k 300; sync; 1 HSET k r 7; wait 400; 0 HSET k u 2; sync; 1 PEXPIRE k 700",
             "hash {u 2}", 700),
         .init(
-            "Two windows of a limiter", "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600", "'1'", 600,
+            "Two backlogs of a limiter", "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600", "'1'", 600,
             without: .revivesEndedLives),
         .init(
-            "Both regions go on counting in the second window",
+            "Both regions go on counting in the second backlog",
             "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600; sync; 0 INCR k; 1 INCR k", "'3'", 600),
         .init(
-            "The same after the cut has passed the first window",
+            "The same after the cut has passed the first backlog",
             "0 INCRBY k 9, PEXPIRE k 200; wait 300; 1 INCR k, PEXPIRE k 600; settle; 0 INCR k; 1 INCR k", "'3'", 600),
         .init(
-            "Two windows of a limiter in a hash",
+            "Two backlogs of a limiter in a hash",
             "0 HINCRBY k f 9, PEXPIRE k 200; wait 300; 1 HINCRBY k f 1, PEXPIRE k 600; sync; 0 HINCRBY k f 1; "
                 + "1 HINCRBY k f 1", "hash {f 3}", 600),
         .init(
-            "Two windows in a sorted set",
+            "Two backlogs in a sorted set",
             "0 ZINCRBY k 9 a, ZADD k 5 b, PEXPIRE k 200; wait 300; 1 ZINCRBY k 1 a, ZADD k 3 c, PEXPIRE k 600",
             "zset {a 1 c 3}", 600),
         .init(

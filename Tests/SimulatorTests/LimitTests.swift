@@ -30,7 +30,7 @@ import Testing
         @Test("So do clusters whose nodes send states, and restart from logs and snapshots")
         func clusters() async {
             await #expect(processExitsWith: .success) {
-                // Above the values that some profiles fill the window with.
+                // Above the values that some profiles fill the backlog with.
                 Limits.valueBytesMaxForTests.store(24_000, ordering: .relaxed)
                 for seed in 0..<(Self.runs ?? 1) {
                     for profile in [ClusterPlan.Profile.partitions, .crashes, .snapshots, .diskEverything] {

@@ -23,12 +23,12 @@ import Testing
         ])
     func frames(commands: [String]) {
         let scenario = Scenario.mesh(2)
-        let window = scenario.node(0).core.node.window
+        let backlog = scenario.node(0).core.node.backlog
         let statesBefore = scenario.sum(\.statesJoined)
         for command in commands {
             let reply = scenario.run(0, command.replacing("#", with: Self.name).replacing("$", with: Self.members))
             if case .error(let text) = reply { Issue.record("\(text)") }
-            #expect(window.largeFrameBytes < Self.bytesMax / 4)
+            #expect(backlog.largeFrameBytes < Self.bytesMax / 4)
             scenario.pass(200)
         }
         #expect(scenario.rest() == [])
@@ -62,7 +62,8 @@ import Testing
     func memory() {
         var bytes = ByteBuffer()
         var clears = PendingClears()
-        let clear = FrameContext(stamp: Stamp(rawValue: 1 << 40), dependencies: Versions(), prev: .zero, cut: .zero)
+        let clear = FrameContext(
+            stamp: Stamp(rawValue: 1 << 40), dependencies: VersionVector(), prev: .zero, cut: .zero)
         Self.name.withBytes { name in
             for number in 0..<10 {
                 "\(number)".withBytes {

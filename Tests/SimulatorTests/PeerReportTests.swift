@@ -29,7 +29,7 @@ import Testing
 
     @Test("A frame that came by repair does not wait for its acknowledgement for ever")
     func acknowledgedByRepair() throws {
-        let scenario = Scenario.mesh(2, windowBytes: 1 << 15)
+        let scenario = Scenario.mesh(2, backlogBytes: 1 << 15)
         scenario.run(0, "SET {a}k 1")
         scenario.pass(500)
         // The peer asks for the partition, and holds the next frame until it has come.

@@ -67,7 +67,7 @@ final class QuotaWorld {
         nodes: Int, seed: UInt64 = 7, faults: QuotaFaults = [], adjust: (inout ClusterPlan) -> Void = { _ in },
         prepare: (Cluster) -> Void = { _ in }
     ) {
-        scenario = Scenario([], windowBytes: 1 << 20, .disks, seed: seed) { plan in
+        scenario = Scenario([], backlogBytes: 1 << 20, .disks, seed: seed) { plan in
             (plan.nodes, plan.hasQuotas, plan.faultsOfQuotas) = (nodes, true, faults)
             plan.timing.quotaIsolationMilliseconds = 3000
             plan.timing.antiEntropyMilliseconds = 30_000

@@ -44,7 +44,7 @@ import Testing
         desk.say(.refuse(Refusal(.busy, "")), from)
         desk.pass(10)
         #expect(core.node.isLoading && desk.loading.isEmpty, "the disk does not have it yet")
-        core.node.window.log?.noteDurable(upTo: core.node.window.end)
+        core.node.backlog.log?.noteDurable(upTo: core.node.backlog.end)
         desk.pass(10)
         #expect(!core.node.isLoading && desk.loading == [false])
     }
@@ -104,7 +104,7 @@ import Testing
         let value = String(repeating: "v", count: 100_000)
         let desk = try Desk(recovered: RecoveredPast(), writing: ["SET k \(value)"])
         let partition = Array("k".utf8).withView { Slots.partition(of: $0) }
-        let log = try #require(desk.node.core.node.window.log)
+        let log = try #require(desk.node.core.node.backlog.log)
         log.isSynchronous.store(true, ordering: .relaxed)
         desk.replicator.leaveOut(leftOut)
         let link = try desk.linkTo()
@@ -112,7 +112,7 @@ import Testing
         desk.say(.versions(VersionsReport(applied: [], partitions: [])), from)
         desk.say(.versionsRequest, link)
         var body = ByteBuffer()
-        StateRequest(versions: Versions(), fences: Versions(), isEmpty: true).encode(to: &body)
+        StateRequest(versions: VersionVector(), fences: VersionVector(), isEmpty: true).encode(to: &body)
         desk.say(.stateRequest(request: 1, partition: partition, body: body.view), link)
         var heard: [MessageKind] = []
         func listen() throws {
@@ -121,7 +121,7 @@ import Testing
         }
         for _ in 0..<9 { try listen() }
         #expect(heard.contains(.versions) == !leftOut.isEmpty && heard.contains(.state) == !leftOut.isEmpty, "\(heard)")
-        desk.node.core.drainWindow()
+        desk.node.core.drainBacklog()
         log.noteDurable(upTo: desk.node.core.drainedPosition)
         for _ in 0..<9 { try listen() }
         #expect(heard.contains(.versions) && heard.contains(.state), "\(heard)")
@@ -229,8 +229,8 @@ import Testing
         func beat(cut: Stamp, counted: [Replica]) {
             desk.pass(500)
             // All is on the disk at once.
-            desk.node.core.drainWindow()
-            desk.node.core.node.window.log?.noteDurable(upTo: desk.node.core.drainedPosition)
+            desk.node.core.drainBacklog()
+            desk.node.core.node.backlog.log?.noteDurable(upTo: desk.node.core.drainedPosition)
             desk.pass(500)
             let tick = UInt64(desk.now - Stamp.epochMilliseconds) << Stamp.counterBits
             var heartbeat = Heartbeat(unixMilliseconds: desk.now)

@@ -54,7 +54,7 @@
         func restoredCopy(hasFix: Bool) throws {
             let desk = try Desk(recovered: RecoveredPast(members: try tableOfPair(), isCopy: true))
             if !hasFix { desk.replicator.leaveOut(.resumesFromCopy) }
-            #expect(try resumes(desk, at: desk.node.core.node.window.end) != hasFix)
+            #expect(try resumes(desk, at: desk.node.core.node.backlog.end) != hasFix)
         }
 
         @Test("No stream resumes where its sender recovered its own writes from peers", arguments: [true, false])
@@ -64,7 +64,7 @@
             desk.replicator.past.noteComeBack()
             let to = try desk.becomeWritable().to
             try #require(desk.node.takesWrites)
-            let endAtOpening = desk.node.core.node.window.end
+            let endAtOpening = desk.node.core.node.backlog.end
             // The link breaks before the peer has read the versions that announce those writes.
             desk.replicator.closed(link: to, reason: "reset", desk.moment)
             desk.pass(6000)

@@ -152,11 +152,11 @@ import Testing
         }
     }
 
-    @Test("A transaction too large for an entry of the window is whole in the log or not there", arguments: [0, 1, 2])
+    @Test("A transaction too large for an entry of the backlog is whole in the log or not there", arguments: [0, 1, 2])
     func largeTransaction(largeValues: Int) throws {
         let node = SimNode(
             replica: Replica(node: 3, generation: 0), counted: [Replica(node: 3, generation: 0)], seed: 1,
-            windowBytes: 1 << 16, keepsLog: true)
+            backlogBytes: 1 << 16, keepsLog: true)
         node.setClock(1_750_000_000_000)
         func run(_ arguments: String...) { _ = node.run(arguments.map { Array($0.utf8) }) }
         run("SET", "before", "1")
@@ -216,7 +216,7 @@ import Testing
         increment(node)
         // Everybody has it, and has said so.
         let cut = Stamp(tick: partition.pointee.latestOwnStamp.tick + 1, replica: one).asCut
-        var fences = Versions()
+        var fences = VersionVector()
         for replica in [one, two] { fences.advance(to: Stamp(tick: cut.tick + 1, replica: replica)) }
         node.executor.adopt(number, cut: cut, settleCut: cut, fences: fences)
         for _ in 0..<20 { _ = node.executor.maintain(number, bucketsMax: 16) }

@@ -36,14 +36,14 @@ import Testing
         }
         #expect(scenario.shown("{a}x") == ["'30'"])
         #expect(scenario.sum(\.gaps) == 0)
-        // The windows still had it all: acknowledgements said from where.
+        // The backlogs still had it all: acknowledgements said from where.
         #expect(scenario.sum(\.statesJoined) == 0)
         #expect(scenario.rest() == [])
     }
 
-    @Test("A peer that has fallen out of the window repairs from state, deletions included")
+    @Test("A peer that has fallen out of the backlog repairs from state, deletions included")
     func overrun() {
-        let scenario = Scenario.mesh(2, windowBytes: 1 << 15)
+        let scenario = Scenario.mesh(2, backlogBytes: 1 << 15)
         for key in 0..<20 { scenario.run(0, "SET {a}k\(key) v") }
         scenario.pass(500)
         scenario.part(0, 1)
@@ -253,10 +253,10 @@ import Testing
         scenario.run(0, "SET {a}c v")
         scenario.pass(300)
         let node = scenario.node(0).core.node
-        #expect(node.acknowledgements.count(.applied, upTo: node.window.end) == 1)
+        #expect(node.acknowledgements.count(.applied, upTo: node.backlog.end) == 1)
         scenario.join(0, 2)
         scenario.pass(500)
-        #expect(node.acknowledgements.count(.applied, upTo: node.window.end) == 2)
+        #expect(node.acknowledgements.count(.applied, upTo: node.backlog.end) == 2)
         scenario.pass(4000)
         #expect(scenario.report(0).digestRounds > 1)
         #expect(scenario.sum(\.divergedKeys) == 0)

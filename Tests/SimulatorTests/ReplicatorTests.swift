@@ -49,12 +49,12 @@ final class Desk {
         past.cluster.id = Self.clusterID
         if recovered != nil {
             let core = SimNode(
-                replica: settings.replica, counted: [settings.replica], seed: 7, windowBytes: 1 << 16, keepsLog: true)
+                replica: settings.replica, counted: [settings.replica], seed: 7, backlogBytes: 1 << 16, keepsLog: true)
             core.setClock(now)
             for command in commands { _ = core.run(command.split(separator: " ").map { Array($0.utf8) }) }
             node = ClusterNode(settings: settings, life: 1, core: core, recovered: past, random: &random)
         } else {
-            node = ClusterNode(settings: settings, life: 1, windowBytes: 1 << 16, recovered: past, random: &random)
+            node = ClusterNode(settings: settings, life: 1, backlogBytes: 1 << 16, recovered: past, random: &random)
         }
         if let gate { node.core.node.writeGate = gate }
         node.replicator.start(moment)
@@ -492,7 +492,7 @@ final class Desk {
 
     private static func need(_ partition: Int, _ link: Int, _ wanted: [Stamp] = [], due: Int64 = 0) -> RepairPlan.Need {
         RepairPlan.Need(
-            partition: partition, link: link, wanted: Versions(wanted), isOfOrigin: true, dueMilliseconds: due)
+            partition: partition, link: link, wanted: VersionVector(wanted), isOfOrigin: true, dueMilliseconds: due)
     }
 
     private static func stamp(_ tick: UInt64, _ node: UInt8 = 2) -> Stamp {

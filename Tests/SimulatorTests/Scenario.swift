@@ -12,7 +12,7 @@ struct Scenario {
 
     /// `seeds`: of each node, whom it is told of; nodes without an entry are started later.
     init(
-        _ seeds: [[Int]], windowBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm,
+        _ seeds: [[Int]], backlogBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm,
         seed: UInt64 = 7,
         adjust: (inout ClusterPlan) -> Void = { _ in }
     ) {
@@ -20,7 +20,7 @@ struct Scenario {
         plan.faults = []
         plan.driftMax = 0
         plan.skewMilliseconds = 5
-        plan.windowBytes = windowBytes
+        plan.backlogBytes = backlogBytes
         adjust(&plan)
         cluster = Cluster(seed: seed, plan: plan)
         for (index, seeds) in seeds.enumerated() { cluster.start(index, seeds: seeds) }
@@ -28,10 +28,10 @@ struct Scenario {
 
     /// All know of all, and take writes.
     static func mesh(
-        _ count: Int, windowBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm
+        _ count: Int, backlogBytes: Int = 1 << 16, _ profile: ClusterPlan.Profile = .calm
     ) -> Scenario {
         let scenario = Scenario(
-            (0..<count).map { index in (0..<count).filter { $0 != index } }, windowBytes: windowBytes, profile)
+            (0..<count).map { index in (0..<count).filter { $0 != index } }, backlogBytes: backlogBytes, profile)
         scenario.pass(1500)
         return scenario
     }
@@ -61,8 +61,8 @@ struct Scenario {
     /// Runs a command whose frame, if it is a large one, is dropped before it is sent: peers get the write by state transfer.
     func runAndDropLargeFrame(_ index: Int, _ command: String) {
         run(index, command)
-        let window = node(index).core.node.window
-        window.releaseLargeFrames(acknowledged: window.end, isPeerAway: false)
+        let backlog = node(index).core.node.backlog
+        backlog.releaseLargeFrames(acknowledged: backlog.end, isPeerAway: false)
     }
 
     /// The same again and again while it is refused, for a minute at most.

@@ -70,7 +70,7 @@ final class SimulatedLoop {
         core.setClock(scenario.cluster.moment(index).unixMilliseconds)
         core.steadyMilliseconds = scenario.cluster.moment(index).monotonicMilliseconds
         body()
-        core.drainWindow()
+        core.drainBacklog()
         scenario.cluster.readOwnFrames(index, scenario.node(index))
         scenario.cluster.planTurn(index, in: 1)
     }

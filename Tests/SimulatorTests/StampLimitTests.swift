@@ -93,24 +93,25 @@ import Testing
         desk.say(
             .versions(
                 VersionsReport(
-                    applied: [], partitions: [PartitionVersions(partition: partition, versions: Versions([news]))])),
+                    applied: [], partitions: [PartitionVersions(partition: partition, versions: VersionVector([news]))])
+            ),
             from)
         desk.turn()
         let requests = try desk.heard(from) { message in
             if case .stateRequest(let request, _, _) = message { request } else { nil }
         }
         var head = StateHead()
-        head.context.versions = Versions([news])
+        head.context.versions = VersionVector([news])
         switch number {
-        case 1: head.context.fences = Versions([Self.far(1)])
+        case 1: head.context.fences = VersionVector([Self.far(1)])
         case 2: head.cut = Self.far(3)
-        case 3: head.chains = [(replica: Self.peer, versions: Versions([Self.far(1)]))]
+        case 3: head.chains = [(replica: Self.peer, versions: VersionVector([Self.far(1)]))]
         case 4: head.context.settleCut = Self.far(3)
         default: break
         }
         head.encode(to: &body)
-        let fences = number == 5 ? Versions([Self.far(1)]) : Versions()
-        StateExport.beginSlice(versions: Versions([news]), fences: fences, settleCut: .zero, into: &body)
+        let fences = number == 5 ? VersionVector([Self.far(1)]) : VersionVector()
+        StateExport.beginSlice(versions: VersionVector([news]), fences: fences, settleCut: .zero, into: &body)
         StateEntry.plain(entry(news)).encode(to: &body)
         StateExport.endSlice(into: &body)
         StateExport.endState(into: &body)

@@ -9,7 +9,7 @@ import Testing
     private static let delay: Int64 = 20
 
     private func mesh() -> Scenario {
-        let scenario = Scenario([[1, 2], [0, 2], [0, 1]], windowBytes: 1 << 18)
+        let scenario = Scenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 18)
         scenario.cluster.delays = scenario.cluster.delays.map { $0.map { _ in Self.delay } }
         scenario.pass(3000)
         return scenario

@@ -50,7 +50,7 @@
         }
 
         private func visitsPerJob(seed: UInt64, _ profile: ClusterPlan.Profile) -> Int {
-            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], windowBytes: 1 << 20, profile, seed: seed)
+            let scenario = Scenario([[1, 2], [0, 2], [0, 1]], backlogBytes: 1 << 20, profile, seed: seed)
             // The consumer's pops take a while to reach the producer, whose queue therefore never runs empty.
             scenario.cluster.delays[1][0] = 20
             if profile == .calm { scenario.cluster.delays = scenario.cluster.delays.map { $0.map { _ in 1 } } }
@@ -90,9 +90,9 @@
             let replicas = (1...3).map { Replica(node: $0, generation: 0) }
             func stamp(_ tick: UInt64, _ replica: Int) -> Stamp { Stamp(tick: tick, replica: replicas[replica]) }
             func key(_ tick: UInt64) -> DatabaseKey { DatabaseKey(database: 0, key: Array("\(tick)".utf8)) }
-            var (clears, versions) = (PendingClears(), Versions())
+            var (clears, versions) = (PendingClears(), VersionVector())
             for tick in 1...100 as ClosedRange<UInt64> {
-                let seen = Versions([stamp(tick, 0), stamp(101 - tick, 1)])
+                let seen = VersionVector([stamp(tick, 0), stamp(101 - tick, 1)])
                 clears.insert(
                     FrameContext(stamp: stamp(200 + tick, 2), dependencies: seen, prev: .zero, cut: .zero),
                     of: key(tick))

@@ -1,4 +1,4 @@
-/// What a peer behind the window is read from the log: the frames of one replica, in order, whatever else is in it.
+/// What a peer behind the backlog is read from the log: the frames of one replica, in order, whatever else is in it.
 import Base
 import OS
 import Replication

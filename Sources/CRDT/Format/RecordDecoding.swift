@@ -46,7 +46,7 @@ extension RecordCodec {
         if delta.beginsEpoch, !delta.clears { return nil }
         if extra.contains(.seenAhead) {
             let stamps = decodeStamps(reader.count(), &reader)
-            delta.seenAhead = Versions(stamps)
+            delta.seenAhead = VersionVector(stamps)
             guard !stamps.isEmpty, delta.seenAhead.stamps == stamps else { return nil }
         }
         if extra.contains(.resets) {

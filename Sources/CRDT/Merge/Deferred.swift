@@ -29,7 +29,7 @@ public struct Deferred: Sendable {
     }
 
     /// Forgets the dots that `versions` cover: they have come and were refused, or never will.
-    public mutating func purge(_ versions: Versions) {
+    public mutating func purge(_ versions: VersionVector) {
         if dots.isEmpty { return }
         while let (dot, key) = queue.pop(where: { versions.covers($0) }) {
             countVisit()
@@ -110,14 +110,14 @@ public struct PendingClears: Sendable {
     }
 
     /// Forgets the clears of which `versions` cover everything.
-    public mutating func purge(_ versions: Versions) {
+    public mutating func purge(_ versions: VersionVector) {
         if isEmpty { return }
         while let (arrived, key) = queue.pop(where: { versions.covers($0) }) { review(key, arrived, versions) }
         if !databases.isEmpty { databases.removeAll { $0.clear.isCovered(by: versions) } }
     }
 
     /// Drops one clear that waited for `arrived`, or queues it under the next stamp that it lacks.
-    private mutating func review(_ key: DatabaseKey, _ arrived: Stamp, _ versions: Versions) {
+    private mutating func review(_ key: DatabaseKey, _ arrived: Stamp, _ versions: VersionVector) {
         countVisit()
         guard let slot = keys.index(forKey: key),
             let index = keys.values[slot].firstIndex(where: { $0.awaited == arrived })

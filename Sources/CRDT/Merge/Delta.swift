@@ -55,7 +55,7 @@ public struct Delta: Equatable, Sendable {
     public var beginsEpoch = false
     /// What the author had seen of it beyond the frame's dependencies, of each replica the latest. A peer's state shows
     /// writes whose frames are still on their way: the versions rise only with these.
-    public var seenAhead = Versions()
+    public var seenAhead = VersionVector()
     /// For each replica with live increments in what is cleared: what the author saw of them. Always explicit
     /// until folded, because a run may go on while a clear is on its way.
     public var resets: [Reset] = []
@@ -78,7 +78,7 @@ public struct Delta: Equatable, Sendable {
     public var isClear: Bool {
         var rest = self
         rest.clears = false
-        rest.seenAhead = Versions()
+        rest.seenAhead = VersionVector()
         return clears && rest.isEmpty
     }
 

@@ -45,7 +45,7 @@ extension Delta {
         /// Another member may have folded any run that ended at or before this: it does not go on.
         public var foldedUpTo: Stamp
         /// The frame's dependencies, where there may be more here than they cover.
-        public var dependencies: Versions?
+        public var dependencies: VersionVector?
         /// A clear of a HyperLogLog begins no epoch.
         public var keepsEpoch = false
         /// Of the collection that the cell is an element of.
@@ -53,7 +53,7 @@ extension Delta {
 
         public init(
             stamp: Stamp, nowMilliseconds: Int64, announcedCut: Stamp, foldedUpTo: Stamp = .zero,
-            dependencies: Versions? = nil
+            dependencies: VersionVector? = nil
         ) {
             self.stamp = stamp
             self.nowMilliseconds = nowMilliseconds
@@ -92,7 +92,7 @@ extension KeyState {
             rest.lifetime?.flags.insert(.birth)
         }
         let frame = FrameContext(
-            stamp: author.stamp, dependencies: Versions(), prev: .zero, cut: author.announcedCut)
+            stamp: author.stamp, dependencies: VersionVector(), prev: .zero, cut: author.announcedCut)
         var receiver = MergeContext()
         #if DEBUG
             receiver.faults = lifetime.faults.subtracting(.dropsOrphanDeadlines)

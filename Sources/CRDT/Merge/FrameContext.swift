@@ -5,14 +5,14 @@ public struct FrameContext: Sendable {
     /// The frame's own stamp: the dot of everything its records add.
     public var stamp: Stamp
     /// What the origin had applied in the partition before this frame.
-    public var dependencies: Versions
+    public var dependencies: VersionVector
     /// The origin's frame before this one.
     public var prev: Stamp
     /// The stable cut the origin announces with this frame. Every member has applied everything up to it, and a
     /// receiver holds the frame until it has too.
     public var cut: Stamp
 
-    public init(stamp: Stamp, dependencies: Versions, prev: Stamp, cut: Stamp) {
+    public init(stamp: Stamp, dependencies: VersionVector, prev: Stamp, cut: Stamp) {
         self.stamp = stamp
         self.dependencies = dependencies
         self.prev = prev
@@ -29,7 +29,7 @@ public struct FrameContext: Sendable {
     }
 
     /// The same for a key of which the author had seen more.
-    public func knowing(_ seenAhead: Versions) -> FrameContext {
+    public func knowing(_ seenAhead: VersionVector) -> FrameContext {
         if seenAhead.stamps.isEmpty { return self }
         var context = self
         context.dependencies.formUnion(seenAhead)
@@ -42,15 +42,15 @@ public struct FrameContext: Sendable {
         let tick = max(milliseconds << Stamp.counterBits, 1) - 1
         func bounded(_ stamp: Stamp) -> Stamp { stamp.tick <= tick ? stamp : Stamp(tick: tick, replica: stamp.replica) }
         return FrameContext(
-            stamp: stamp, dependencies: Versions(dependencies.stamps.map(bounded)), prev: bounded(prev),
+            stamp: stamp, dependencies: VersionVector(dependencies.stamps.map(bounded)), prev: bounded(prev),
             cut: cut.tick <= tick ? cut : bounded(cut).asCut)
     }
 
     /// Whether a replica at `versions` has applied everything the origin had.
-    public func isCovered(by versions: Versions) -> Bool { firstDependency(missingFrom: versions) == nil }
+    public func isCovered(by versions: VersionVector) -> Bool { firstDependency(missingFrom: versions) == nil }
 
     @inline(__always)
-    func firstDependency(missingFrom versions: Versions) -> Stamp? {
+    func firstDependency(missingFrom versions: VersionVector) -> Stamp? {
         dependencies.stamps.first { $0 > cut && $0.replica != origin && !versions.covers($0) }
     }
 
@@ -173,12 +173,13 @@ public struct Faults: OptionSet, Sendable {
 /// that came before what they remove.
 public struct MergeContext: Sendable {
     /// What the receiver has applied, this frame not included.
-    public var versions: Versions
+    public var versions: VersionVector
     public var deferred: Deferred
     public var pendingClears: PendingClears
 
     public init(
-        versions: Versions = Versions(), deferred: Deferred = Deferred(), pendingClears: PendingClears = PendingClears()
+        versions: VersionVector = VersionVector(), deferred: Deferred = Deferred(),
+        pendingClears: PendingClears = PendingClears()
     ) {
         self.versions = versions
         self.deferred = deferred

@@ -5,17 +5,17 @@
 import Base
 
 public struct MemberProgress: Sendable {
-    private var members: [(replica: Replica, applied: Versions)]
+    private var members: [(replica: Replica, applied: VersionVector)]
 
     /// Every frame that a member wrote before it announced `applied` must have been applied here.
-    public init(_ members: [(replica: Replica, applied: Versions)] = []) { self.members = members }
+    public init(_ members: [(replica: Replica, applied: VersionVector)] = []) { self.members = members }
 
     /// True until replication has said who the members are.
     public var isEmpty: Bool { members.isEmpty }
 
     /// The fences that a member has applied.
-    public func applied(by replica: Replica) -> Versions {
-        members.first { $0.replica == replica }?.applied ?? Versions()
+    public func applied(by replica: Replica) -> VersionVector {
+        members.first { $0.replica == replica }?.applied ?? VersionVector()
     }
 
     /// The latest fence of `replica` that any member has applied.

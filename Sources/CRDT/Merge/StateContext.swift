@@ -4,9 +4,9 @@ import Base
 
 public struct StateContext: Sendable {
     /// For each replica the highest stamp applied.
-    public var versions: Versions
+    public var versions: VersionVector
     /// For each replica a stamp up to which everything has been applied, though no frame need have it.
-    public var fences: Versions
+    public var fences: VersionVector
     /// Up to here the state may have been settled.
     public var settleCut: Stamp
     /// Up to here every member has announced to have applied all that this replica had heard of.
@@ -16,7 +16,7 @@ public struct StateContext: Sendable {
     public var pendingClears: PendingClears
 
     public init(
-        versions: Versions, fences: Versions = Versions(), settleCut: Stamp = .zero, cut: Stamp = .zero,
+        versions: VersionVector, fences: VersionVector = VersionVector(), settleCut: Stamp = .zero, cut: Stamp = .zero,
         deferred: Deferred = Deferred(), pendingClears: PendingClears = PendingClears()
     ) {
         self.versions = versions

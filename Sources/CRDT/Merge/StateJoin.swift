@@ -244,8 +244,8 @@ extension KeyState {
 
 extension KeyState {
     /// Of the parts that go by stamps like these, the latest of each replica.
-    public func latestParts(where matches: (Stamp) -> Bool) -> Versions {
-        var latest = Versions()
+    public func latestParts(where matches: (Stamp) -> Bool) -> VersionVector {
+        var latest = VersionVector()
         _ = hasPart { stamp in
             if matches(stamp) { latest.advance(to: stamp) }
             return false

@@ -144,7 +144,7 @@ private func clientReply(_ call: inout Invocation) throws(CommandError) {
     } else {
         throw .syntax
     }
-    call.session.refreshNeedsCare()
+    call.session.refreshNeedsSlowPath()
 }
 
 /// ON or OFF at an argument index.
@@ -157,14 +157,14 @@ private func onOrOff(_ call: borrowing Invocation, _ index: Int) throws(CommandE
 @Sendable
 private func clientNoEvict(_ call: inout Invocation) throws(CommandError) {
     call.session.isNoEvict = try onOrOff(call, 2)
-    call.session.refreshNeedsCare()
+    call.session.refreshNeedsSlowPath()
     call.reply.ok()
 }
 
 @Sendable
 private func clientNoTouch(_ call: inout Invocation) throws(CommandError) {
     call.session.isNoTouch = try onOrOff(call, 2)
-    call.session.refreshNeedsCare()
+    call.session.refreshNeedsSlowPath()
     call.reply.ok()
 }
 

@@ -170,7 +170,7 @@ private func reset(_ call: inout Invocation) throws(CommandError) {
     call.reply.protocolVersion = 2
     call.effect = call.session.isMonitor || call.session.isSubscribed ? .host(.stopListening) : .unwatch
     call.node.tracking.set(nil, of: call.sessionPointer)
-    call.session.refreshNeedsCare()
+    call.session.refreshNeedsSlowPath()
     call.reply.simple("RESET")
 }
 

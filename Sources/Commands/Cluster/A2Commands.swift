@@ -186,7 +186,7 @@ private func meta(_ call: inout Invocation) throws(CommandError) {
     call.reply.bulk("partition")
     call.reply.integer(slot / Slots.perPartition)
     call.reply.bulk("settled")
-    call.reply.boolean(description.stamp <= key.partition.pointee.settleCut || key.partition.pointee.isSole)
+    call.reply.boolean(description.stamp <= key.partition.pointee.settleCut || key.partition.pointee.isStandalone)
     call.reply.bulk("bases")
     call.reply.array(state.cell.bases.count)
     for base in state.cell.bases {

@@ -27,7 +27,7 @@ public struct ClusterReport: Sendable {
         public var roundTripMilliseconds: Int64?
         /// Since anything came from it; nil where nothing ever has.
         public var silentMilliseconds: Int64?
-        /// Of our window, what it has not acknowledged.
+        /// Of our backlog, what it has not acknowledged.
         public var pendingBytes: UInt64 = 0
         public var pendingFrames: UInt64 = 0
         public var framesSent: UInt64 = 0
@@ -70,7 +70,7 @@ public struct ClusterReport: Sendable {
     public var framesAhead: UInt64 = 0
     public var statesJoined: UInt64 = 0
     public var statesServed: UInt64 = 0
-    /// Peers that are behind the window now and get what they lack from the log, and what all such have got.
+    /// Peers that are behind the backlog now and get what they lack from the log, and what all such have got.
     public var peersOnLog = 0
     public var framesServedFromLog: UInt64 = 0
     public var bytesServedFromLog: UInt64 = 0

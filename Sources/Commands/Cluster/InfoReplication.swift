@@ -20,14 +20,14 @@ extension ClusterReport.Peer {
 extension Node {
     /// The peers that have a link from here, as Redis tells of its replicas; the offset is what was acknowledged.
     func followers(_ report: ClusterReport) -> [(peer: ClusterReport.Peer, offset: UInt64)] {
-        let end = window.end
+        let end = backlog.end
         return report.peers.filter { $0.outgoing == "up" }.map { ($0, end - min($0.pendingBytes, end)) }
     }
 }
 
 extension InfoReport {
-    private var windowCapacity: UInt64 { UInt64(node.window.capacity) }
-    var windowBytes: UInt64 { min(node.window.end, windowCapacity) }
+    private var backlogCapacity: UInt64 { UInt64(node.backlog.capacity) }
+    var backlogBytes: UInt64 { min(node.backlog.end, backlogCapacity) }
     private var presentPeers: [ClusterReport.Peer] { cluster.peers.filter(\.isPresent) }
 
     /// What other nodes say of themselves stands in fields that "," and "=" divide, in lines of their own.
@@ -48,11 +48,11 @@ extension InfoReport {
         }
         return fields + [
             ("master_failover_state", "no-failover"), ("master_replid", node.identity.runID),
-            ("master_replid2", String(repeating: "0", count: 40)), ("master_repl_offset", "\(node.window.end)"),
+            ("master_replid2", String(repeating: "0", count: 40)), ("master_repl_offset", "\(node.backlog.end)"),
             ("second_repl_offset", "-1"), ("repl_backlog_active", "1"),
-            ("repl_backlog_size", "\(node.window.capacity)"),
-            ("repl_backlog_first_byte_offset", "\(node.window.end - windowBytes + 1)"),
-            ("repl_backlog_histlen", "\(windowBytes)"),
+            ("repl_backlog_size", "\(node.backlog.capacity)"),
+            ("repl_backlog_first_byte_offset", "\(node.backlog.end - backlogBytes + 1)"),
+            ("repl_backlog_histlen", "\(backlogBytes)"),
         ]
     }
 
@@ -65,7 +65,7 @@ extension InfoReport {
             ("a2_cluster", settings.text(.cluster)), ("a2_loops", "\(node.identity.loopCount)"),
             ("a2_loop_turns_total", "\(readings.loopTurns)"), ("a2_partitions", "\(Slots.partitionCount)"),
             ("a2_frames_total", "\(counts.frames)"), ("a2_frame_bytes_total", "\(counts.frameBytes)"),
-            ("a2_window_bytes", "\(windowBytes)"), ("a2_window_capacity_bytes", "\(node.window.capacity)"),
+            ("a2_window_bytes", "\(backlogBytes)"), ("a2_window_capacity_bytes", "\(node.backlog.capacity)"),
             ("a2_stable_ms", "\(stableMilliseconds)"), ("a2_ephemeral", settings.flag(.ephemeral) ? "1" : "0"),
             ("a2_peer_port", "\(readings.peerPort)"), ("a2_write_gate", node.waitingText ?? node.shutGate?.text ?? ""),
             ("a2_cluster_id", cluster.clusterID?.description ?? ""), ("a2_waiting_for", cluster.obstacle),
@@ -111,7 +111,7 @@ extension InfoReport {
         }
     }
 
-    /// What each silent member costs; the window is one for all, so together they cost what the one furthest behind
+    /// What each silent member costs; the backlog is one for all, so together they cost what the one furthest behind
     /// does.
     private var silentLines: Fields {
         let silent = presentPeers.filter(\.isSilent)
@@ -171,7 +171,7 @@ extension InfoReport {
         return fields
     }
 
-    private func vector(_ versions: Versions) -> String {
+    private func vector(_ versions: VersionVector) -> String {
         versions.stamps.map { "\($0)" }.joined(separator: ";")
     }
 }

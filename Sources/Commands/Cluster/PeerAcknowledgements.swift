@@ -1,6 +1,6 @@
-/// How far each peer has taken in this node's window: what WAIT and WAITAOF wait for.
+/// How far each peer has taken in this node's backlog: what WAIT and WAITAOF wait for.
 ///
-/// Written by the thread that talks with the peers, read by every loop. A position is that of the window: a peer that
+/// Written by the thread that talks with the peers, read by every loop. A position is that of the backlog: a peer that
 /// acknowledges it has everything before it.
 import Synchronization
 

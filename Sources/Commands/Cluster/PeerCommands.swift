@@ -101,10 +101,10 @@ private func peers(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Node {
-    /// What a peer has not acknowledged of the window, also while there is no link to ask it over.
+    /// What a peer has not acknowledged of the backlog, also while there is no link to ask it over.
     func pendingBytes(of peer: ClusterReport.Peer) -> UInt64 {
         if peer.outgoing == "up" || !peer.isPresent { return peer.pendingBytes }
-        let end = window.end
+        let end = backlog.end
         return end - min(acknowledgements.position(.applied, node: peer.replica.node) ?? 0, end)
     }
 }

@@ -24,7 +24,7 @@ public struct CommandTable: @unchecked Sendable {
         streamReadCommands, groupCommands, pendingCommands, streamInfoCommands, quotaCommands, spendingCommands,
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, memoryCommands, configurationCommands, infoCommands, debugCommands, accessCommands,
-        a2Commands, pastCommands, digestCommands, peerCommands, clusterCommands, metricsCommands,
+        a2Commands, historyCommands, digestCommands, peerCommands, clusterCommands, metricsCommands,
     ])
 
     public init(groups: [[Command]]) {

@@ -38,7 +38,7 @@ public struct Session: ~Copyable {
     public var isNoEvict = false
     public var isNoTouch = false
     /// Commands must take the long way: a transaction, a reply mode, a missing AUTH, a monitor somewhere.
-    public var needsCare: Bool
+    public var needsSlowPath: Bool
 
     public enum ReplyMode: Sendable {
         case on, off
@@ -51,7 +51,7 @@ public struct Session: ~Copyable {
         place = ClientAddress(loop: 0, slot: 0, client: id)
         self.isAuthenticated = isAuthenticated
         isStranger = !isAuthenticated
-        needsCare = !isAuthenticated
+        needsSlowPath = !isAuthenticated
     }
 
     /// For a new connection, and after RESET.
@@ -61,22 +61,22 @@ public struct Session: ~Copyable {
         user = node.users.standard
         isAuthenticated = user.admitsAll
         isOnProbation = isLoading && isAuthenticated
-        refreshNeedsCare()
+        refreshNeedsSlowPath()
     }
 
     public mutating func logIn(as user: User, on node: Node) {
         self.user = user
         isAuthenticated = true
         isOnProbation = user.admitsAll && (isOnProbation || node.isLoading)
-        refreshNeedsCare()
+        refreshNeedsSlowPath()
     }
 
     /// The address without its port.
     var host: ArraySlice<UInt8> { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? 0)] }
 
     /// To be called after any change of the fields it reads.
-    public mutating func refreshNeedsCare() {
-        needsCare =
+    public mutating func refreshNeedsSlowPath() {
+        needsSlowPath =
             !isAuthenticated || transaction != nil || replyMode != .on || isMonitor || isNoTouch || isNoEvict
             || isSubscribed || tracking != nil
     }
@@ -87,14 +87,14 @@ public struct Session: ~Copyable {
         if !isKnownUniquelyReferenced(&former) { former = nil }
         former?.startOver()
         transaction = former ?? Transaction()
-        refreshNeedsCare()
+        refreshNeedsSlowPath()
     }
 
     /// Ends the transaction, and returns what is to run.
     public mutating func endTransaction() -> Transaction? {
         let ended = transaction.take()
         if let ended, ended.isWorthKeeping { formerTransaction = ended }
-        refreshNeedsCare()
+        refreshNeedsSlowPath()
         return ended
     }
 

@@ -217,7 +217,7 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func restoreYielding(_ call: inout Invocation) throws(CommandError) {
     call.context.pointee.drafts = true
-    call.context.pointee.draftYields = !call.key(1).partition.pointee.isSole
+    call.context.pointee.draftYields = !call.key(1).partition.pointee.isStandalone
     try restore(&call)
 }
 

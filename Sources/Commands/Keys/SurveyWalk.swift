@@ -25,7 +25,7 @@ struct KeyspaceSurvey {
     /// The oldest settle cut of a partition with writes that not every member has.
     var oldestUnsettledMilliseconds: Int64?
     /// Of each replica the latest write that has been applied anywhere.
-    var latest = Versions()
+    var latest = VersionVector()
 
     var keyCount: Int { databases.reduce(0) { $0 + $1.keys } }
 

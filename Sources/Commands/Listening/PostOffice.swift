@@ -22,7 +22,7 @@ public struct ClientAddress: Hashable, Sendable {
 public struct Publication: Sendable {
     public let channel: Topic
     public let payload: [UInt8]
-    /// Where this node's window ended when it was published.
+    /// Where this node's backlog ended when it was published.
     public let position: UInt64
 
     public init(_ channel: Topic, _ payload: [UInt8], position: UInt64) {

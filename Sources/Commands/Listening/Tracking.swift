@@ -66,7 +66,7 @@ public final class TrackingTable: Sendable {
     public func set(_ tracking: Tracking?, of session: UnsafeMutablePointer<Session>) {
         let (former, client) = (session.pointee.tracking?.prefixes ?? [], session.pointee.id)
         session.pointee.tracking = tracking
-        session.pointee.refreshNeedsCare()
+        session.pointee.refreshNeedsSlowPath()
         let (tracker, prefixes) = (session.pointee.tracker, tracking?.prefixes)
         state.withLock { state in
             for prefix in former {

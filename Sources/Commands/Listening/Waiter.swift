@@ -108,6 +108,6 @@ extension Invocation {
         let waited = WaitedKey(database: key.database, name: key.name.array)
         let queue = Topic(.queue, [UInt8(key.database)] + waited.name + [0] + group.raw)
         node.listeners[key.partition.pointee.index].noteUse(of: queue, waited, nowMilliseconds, node.interest)
-        return key.partition.pointee.isSole ? nil : node.interest.turns(of: queue, own: node.replica.node)
+        return key.partition.pointee.isStandalone ? nil : node.interest.turns(of: queue, own: node.replica.node)
     }
 }

@@ -229,9 +229,9 @@ extension ReplicationPage {
                 + "expel, the member that is away; or start the node with another --node-id."
         ),
         (
-            "… is behind the window: what it lacks is read from the log",
+            "… is behind the backlog: what it lacks is read from the log",
             "More than window-bytes was written while it was away or slow. Nothing is to be done: a line says when it is "
-                + "back in the window, and how much came from the log."
+                + "back in the backlog, and how much came from the log."
         ),
         (
             "… cannot be served from the log: …",
@@ -239,7 +239,7 @@ extension ReplicationPage {
                 + "snapshot-after-bytes), or is longer since then than all data: states are cheaper."
         ),
         (
-            "… fell out of the window and repairs from state",
+            "… fell out of the backlog and repairs from state",
             "More than window-bytes was written while it was away or slow, and the log could not help. If it happens in normal running, raise "
                 + "window-bytes or peer-buffer-bytes, or look at the network."
         ),

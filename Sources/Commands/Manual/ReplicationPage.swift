@@ -65,8 +65,8 @@ public enum ReplicationPage {
         (
             "frame",
             "What one command, or the commands of one MULTI in one partition, changed. Frames of a node leave in the "
-                + "order they were written and are kept in its window, a memory of window-bytes, until newer ones "
-                + "need the room. Frames above 1 MB are kept beside the window until the peers have acknowledged them, "
+                + "order they were written and are kept in its backlog, a memory of window-bytes, until newer ones "
+                + "need the room. Frames above 1 MB are kept beside the backlog until the peers have acknowledged them, "
                 + "up to another window-bytes or four times the largest of them."
         ),
         (
@@ -84,9 +84,9 @@ public enum ReplicationPage {
         (
             "repair ladder",
             "How a node gets what it missed, from the cheapest way to the dearest. A link that broke resumes where "
-                + "the peer's acknowledgement stands in the window. Where the window has moved on, a node with a "
+                + "the peer's acknowledgement stands in the backlog. Where the backlog has moved on, a node with a "
                 + "--data-dir reads what the peer lacks from its log, as long as that reaches back and the range is not "
-                + "longer than all data (64 MB are always read), and goes on from the window once the peer has caught "
+                + "longer than all data (64 MB are always read), and goes on from the backlog once the peer has caught "
                 + "up; this works over restarts of both, but for a node that has lost some of its past in a crash. "
                 + "Else the versions of "
                 + "all 256 partitions are compared, and of those that lead only keys changed since are sent, with "

@@ -152,8 +152,8 @@ struct InfoReport {
         let (used, peak) = node.memoryNow()
         let limit = settings.integer(.maxmemory)
         let resident = readings.residentBytes
-        let windowBytes = node.window.capacity + node.window.largeFrameBytes
-        let overhead = windowBytes + readings.clientBytes
+        let backlogBytes = node.backlog.capacity + node.backlog.largeFrameBytes
+        let overhead = backlogBytes + readings.clientBytes
         let ratio = used == 0 ? 0 : Double(resident) / Double(used)
         let share = peak == 0 ? 0 : Double(used) * 100 / Double(peak)
         let data = node.usedBytes()
@@ -187,8 +187,8 @@ struct InfoReport {
             ("allocator_rss_bytes", "0"), ("rss_overhead_ratio", "1.00"), ("rss_overhead_bytes", "0"),
             ("mem_fragmentation_ratio", String(fixed: ratio, decimals: 2)),
             ("mem_fragmentation_bytes", "\(resident - used)"),
-            ("mem_not_counted_for_evict", "\(overhead)"), ("mem_replication_backlog", "\(node.window.capacity)"),
-            ("mem_total_replication_buffers", "\(windowBytes)"), ("mem_clients_slaves", "0"),
+            ("mem_not_counted_for_evict", "\(overhead)"), ("mem_replication_backlog", "\(node.backlog.capacity)"),
+            ("mem_total_replication_buffers", "\(backlogBytes)"), ("mem_clients_slaves", "0"),
             ("mem_clients_normal", "\(readings.clientBytes)"), ("mem_cluster_links", "0"), ("mem_aof_buffer", "0"),
             ("mem_allocator", "a2"), ("active_defrag_running", "0"), ("lazyfree_pending_objects", "0"),
             ("lazyfreed_objects", "0"),

@@ -149,7 +149,7 @@ private struct Metrics {
         add(
             "a2_stability_lag_seconds", "Every member has the writes that are older.",
             seconds(report.stableMilliseconds))
-        add("a2_window_bytes", "Recent writes in memory.", report.windowBytes)
+        add("a2_window_bytes", "Recent writes in memory.", report.backlogBytes)
         add("a2_antientropy_rounds_total", "Comparisons of digests with peers.", report.cluster.digestRounds)
         add(
             "a2_diverged_keys_total", "Keys that differed although both nodes had the same writes.",

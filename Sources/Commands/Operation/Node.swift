@@ -13,7 +13,7 @@ public final class Node: Sendable {
     /// What clients of this one may choose from.
     let selectableCount: Int
     public let partitions: PartitionArray
-    public let window: Window
+    public let backlog: Backlog
     public let statistics: [LoopStatistics]
     public let identity: NodeIdentity
     public let process: ProcessInterface
@@ -26,7 +26,7 @@ public final class Node: Sendable {
     public let users = UserDirectory()
     public let audience = Audience()
     public let interest = PeerInterest()
-    public let quotas: QuotaDesk
+    public let quotas: QuotaCoordinator
     public let post: PostOffice
     public let channels: ChannelTable
     public let tracking: TrackingTable
@@ -59,7 +59,7 @@ public final class Node: Sendable {
     public let writesRefused = Atomic<UInt64>(0)
     let errorReplies = Atomic<UInt64>(0)
 
-    /// How far each peer has taken in this node's window.
+    /// How far each peer has taken in this node's backlog.
     public let acknowledgements = PeerAcknowledgements()
     /// What replication last said of itself.
     public let cluster = Guarded<ClusterReport>(ClusterReport())
@@ -78,7 +78,7 @@ public final class Node: Sendable {
     let baseline = Guarded<ProcessReadings>(ProcessReadings())
 
     public init(
-        replica: Replica, databaseCount: Int, partitions: PartitionArray, window: Window,
+        replica: Replica, databaseCount: Int, partitions: PartitionArray, backlog: Backlog,
         statistics: [LoopStatistics], settings: Settings = Settings(), identity: NodeIdentity = NodeIdentity(),
         process: ProcessInterface = ProcessInterface()
     ) {
@@ -86,11 +86,11 @@ public final class Node: Sendable {
         self.databaseCount = databaseCount
         selectableCount = min(databaseCount, settings.integer(.databases))
         self.partitions = partitions
-        self.window = window
+        self.backlog = backlog
         self.statistics = statistics
         self.identity = identity
         self.process = process
-        quotas = QuotaDesk(node: replica.node)
+        quotas = QuotaCoordinator(node: replica.node)
         post = PostOffice(loopCount: identity.loopCount)
         channels = ChannelTable(post, interest)
         tracking = TrackingTable(audience)
@@ -141,9 +141,9 @@ public final class Node: Sendable {
         }
     }
 
-    /// Whether everything before this position of the window would survive a crash.
+    /// Whether everything before this position of the backlog would survive a crash.
     public func isOnDisk(_ position: UInt64) -> Bool {
-        guard let log = window.log else { return false }
+        guard let log = backlog.log else { return false }
         return log.durablePosition >= position
     }
 

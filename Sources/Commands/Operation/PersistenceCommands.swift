@@ -32,7 +32,7 @@ let persistenceCommands: [Command] = [
 
 extension Invocation {
     fileprivate func checkDurable() throws(CommandError) {
-        guard node.window.log != nil else {
+        guard node.backlog.log != nil else {
             throw .fixed("ERR this node keeps nothing on disk: it was started with --ephemeral")
         }
     }

@@ -79,7 +79,7 @@ extension InfoReport {
             ("a2_undo_reach_seconds", "\(report.undoReachUnixMilliseconds.map { max(now - $0, 0) / 1000 } ?? -1)"),
         ]
         guard report.isDurable else { return fields }
-        let backlog = node.window.log?.backlogBytes(end: node.window.end) ?? 0
+        let backlog = node.backlog.log?.pendingBytes(end: node.backlog.end) ?? 0
         fields += [
             ("aof_current_size", "\(logBytes)"), ("aof_base_size", "\(report.snapshotBytes)"),
             ("aof_pending_rewrite", "0"), ("aof_buffer_length", "\(backlog)"),

@@ -105,7 +105,7 @@ private func role(_ call: inout Invocation) throws(CommandError) {
     let followers = call.node.followers(report)
     call.reply.array(3)
     call.reply.bulk("master")
-    call.reply.integer(Int64(call.node.window.end))
+    call.reply.integer(Int64(call.node.backlog.end))
     call.reply.array(followers.count)
     for follower in followers {
         let (host, port) = follower.peer.hostAndPort
@@ -130,7 +130,7 @@ private func waitDurably(_ call: inout Invocation) throws(CommandError) {
     let count = try call.arguments.integer(2)
     guard count >= 0 else { throw .fixed("ERR value is out of range, must be positive") }
     let timeout = try call.timeoutMilliseconds(3)
-    if local > 0, call.node.window.log == nil {
+    if local > 0, call.node.backlog.log == nil {
         throw .fixed("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.")
     }
     call.wait(.durable, peers: count, timeout, waitsForDisk: local > 0)
@@ -141,7 +141,7 @@ extension Invocation {
     fileprivate mutating func wait(
         _ kind: PeerAcknowledgements.Kind, peers: Int64, _ timeoutMilliseconds: Int64, waitsForDisk: Bool = false
     ) {
-        let end = node.window.end
+        let end = node.backlog.end
         let count = node.acknowledgements.count(kind, upTo: end)
         let isOnDisk = node.isOnDisk(end)
         if count >= peers && (isOnDisk || !waitsForDisk) || isInTransaction {

@@ -37,7 +37,7 @@ private enum Verdict {
     case waits
 }
 
-/// A client waits until `QuotaDesk.news` has moved on, or for so long.
+/// A client waits until `QuotaCoordinator.news` has moved on, or for so long.
 public struct TokenWait: Sendable {
     public let news: UInt64
     public let milliseconds: Int64
@@ -61,7 +61,7 @@ extension Invocation {
     @inline(__always)
     fileprivate func spend(_ amount: Int64, of quota: QuotaHandle) {
         quota.spend(amount)
-        quota.awaitBooking { (node.window.end, node.window.log?.durablePosition ?? .max) }
+        quota.awaitBooking { (node.backlog.end, node.backlog.log?.durablePosition ?? .max) }
         if !isRepeated { quota.noteRequest(amount) }
     }
 

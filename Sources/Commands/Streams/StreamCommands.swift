@@ -90,7 +90,7 @@ enum WantedID {
     /// A node that is alone makes Redis' ids.
     fileprivate func id(above top: StreamID, _ key: KeyHandle) throws(CommandError) -> StreamID {
         func own(_ id: StreamID) -> StreamID? {
-            key.partition.pointee.isSole ? id : id.ownFromHere(key.partition.pointee.replica)
+            key.partition.pointee.isStandalone ? id : id.ownFromHere(key.partition.pointee.replica)
         }
         guard let lowest = top.next else {
             throw .fixed("ERR The stream has exhausted the last possible ID, unable to add more items")
@@ -98,7 +98,7 @@ enum WantedID {
         switch self {
         case .next:
             // Never behind a fence that this node has promised: ORDERED readers go by those.
-            let promised = key.partition.pointee.isSole ? 0 : key.partition.pointee.momentMilliseconds
+            let promised = key.partition.pointee.isStandalone ? 0 : key.partition.pointee.momentMilliseconds
             if let id = own(max(lowest, StreamID(UInt64(max(key.context.pointee.nowMilliseconds, promised)), 0))) {
                 return id
             }

@@ -34,13 +34,13 @@ struct AgreementLook: Equatable {
     /// In the order of the nodes; nil where the node has nothing.
     var fingerprints: [String?]
     /// Of the partition it is about.
-    var versions: [Versions]
+    var versions: [VersionVector]
 
     var isEqual: Bool { fingerprints.allSatisfy { $0 == fingerprints.first } }
 
     /// All that any of the nodes has applied.
-    var union: Versions {
-        var union = Versions()
+    var union: VersionVector {
+        var union = VersionVector()
         for versions in versions { union.formUnion(versions) }
         return union
     }

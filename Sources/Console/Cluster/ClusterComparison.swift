@@ -173,7 +173,7 @@ final class ClusterComparison {
     private static func look(_ replies: [ClusterReply]) -> AgreementLook {
         AgreementLook(
             fingerprints: replies.map { $0.text("digest") },
-            versions: replies.map { $0["versions"]?.members?.first?.value.versions ?? Versions() })
+            versions: replies.map { $0["versions"]?.members?.first?.value.versions ?? VersionVector() })
     }
 
     /// Those looked into, and the partitions that have more.

@@ -86,9 +86,9 @@ struct ClusterReply {
     }
 
     /// A map from replica to stamp, as A2.VERSIONS and A2.DIGEST have it.
-    var versions: Versions? {
+    var versions: VersionVector? {
         guard let members else { return nil }
-        var versions = Versions()
+        var versions = VersionVector()
         for member in members {
             guard let stamp = member.value.text.flatMap({ Stamp(spelled: $0) }) else { return nil }
             versions.advance(to: stamp)

@@ -5,21 +5,23 @@ import OS
 
 final class VersionSurvey: Survey {
     /// By address and partition.
-    private var found: [String: [Int64: Versions]] = [:]
+    private var found: [String: [Int64: VersionVector]] = [:]
 
     func requests(to node: NodeReading) -> [[[UInt8]]] { node.isAnswering ? [request("A2.VERSIONS")] : [] }
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
         let partitions = (try replies[0].checked().members ?? []).map {
-            ($0.name.amount, $0.value.versions ?? Versions())
+            ($0.name.amount, $0.value.versions ?? VersionVector())
         }
         found[node.address] = Dictionary(partitions) { first, _ in first }
         return nil
     }
 
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
-        var union: [Int64: Versions] = [:]
-        for (partition, versions) in found.values.joined() { union[partition, default: Versions()].formUnion(versions) }
+        var union: [Int64: VersionVector] = [:]
+        for (partition, versions) in found.values.joined() {
+            union[partition, default: VersionVector()].formUnion(versions)
+        }
         let replicas = Set(union.values.flatMap(\.stamps).map(\.replica)).sorted()
         let rows = replicas.flatMap { replica in
             reading.paired(with: found).map { node, own in

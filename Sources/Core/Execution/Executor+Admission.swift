@@ -144,7 +144,7 @@ extension Executor {
         if let command { statistics.countRejected(command.pointee.index) }
         if let command, command.pointee.name.isWord("exec") {
             session.pointee.transaction = nil
-            session.pointee.refreshNeedsCare()
+            session.pointee.refreshNeedsSlowPath()
             unwatch(session)
             let prefix = Array("EXECABORT Transaction discarded because of: ".utf8)
             refuse(.bytes(prefix + error.text.drop { $0 == UInt8(ascii: "-") }), reply)
@@ -165,7 +165,7 @@ extension Executor {
     public func admitsPlainly(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>
     ) -> Bool {
-        !session.pointee.needsCare && node.admitsPlainly(command.pointee.flags)
+        !session.pointee.needsSlowPath && node.admitsPlainly(command.pointee.flags)
             && session.pointee.access?.denial(command, arguments) == nil
     }
 }

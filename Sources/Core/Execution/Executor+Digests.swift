@@ -7,16 +7,16 @@ import Replication
 extension Executor {
     /// Holds the partition for one slice. Returns whether the survey is over.
     func advance(_ survey: inout PartitionSurvey, _ partition: Int) -> Bool {
-        lending.acquire(partition)
-        defer { lending.handOver(partition) }
+        locking.acquire(partition)
+        defer { locking.handOver(partition) }
         return survey.advance(partitions[partition], stepsMax: 1024)
     }
 
     func writeKeyStates(
         _ partition: Int, _ keys: [(database: Int, name: [UInt8])], into output: inout ByteBuffer
     ) {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
+        locking.acquire(partition)
+        defer { locking.release(partition) }
         partitions[partition].pointee.writeKeyStates(keys, into: &output)
     }
 
@@ -24,9 +24,9 @@ extension Executor {
     mutating func adoptKeyStates(
         _ partition: Int, _ states: ByteView, limit: Stamp, key: (UInt64, UInt64)
     ) -> StateJoinOutcome {
-        Self.reserving(node.window.log, upTo: limit) { limit in
-            lending.acquire(partition)
-            defer { lending.release(partition) }
+        Self.reserving(node.backlog.log, upTo: limit) { limit in
+            locking.acquire(partition)
+            defer { locking.release(partition) }
             let outcome = partitions[partition].pointee.adopt(
                 keyStates: states, limit: limit, key: key, &context.pointee)
             if case .joined(let count) = outcome, count > 0 { enterKeyStates(partition, states) }

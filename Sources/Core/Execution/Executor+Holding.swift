@@ -31,7 +31,7 @@ extension Executor {
         held = named
         for round in 1... {
             if held.intersects(reserved) { return held }
-            held.forEach { lending.acquire($0) }
+            held.forEach { locking.acquire($0) }
             context.pointee.drafts = true
             rehearse(session, reply, body)
             guard let interruption = interruption.take() else { break }
@@ -39,7 +39,7 @@ extension Executor {
             session.pointee.database = database
             session.pointee.user = user
             reply.pointee.protocolVersion = version
-            held.forEach { lending.release($0) }
+            held.forEach { locking.release($0) }
             switch interruption {
             case .missing(let missing): held = round < Self.roundsMax ? held.union(missing) : .all
             case .takesLong: return held
@@ -59,7 +59,7 @@ extension Executor {
     @inline(__always)
     mutating func tryToHold(_ partition: Int) -> Bool {
         if held.contains(partition) { return true }
-        guard !reserved.contains(partition), lending.tryAcquire(partition) else { return false }
+        guard !reserved.contains(partition), locking.tryAcquire(partition) else { return false }
         held.insert(partition)
         return true
     }
@@ -120,11 +120,11 @@ extension Executor {
 
     mutating func run(_ errand: Errand, in partition: Int) {
         if reserved.contains(partition) { return errands.append((partition, errand)) }
-        lending.acquire(partition)
+        locking.acquire(partition)
         switch errand {
         case .unwatch(let client): partitions[partition].pointee.unwatch(client: client)
         case .removeWaiter(let key): node.listeners[partition].removeWaiter(from: key)
         }
-        lending.release(partition)
+        locking.release(partition)
     }
 }

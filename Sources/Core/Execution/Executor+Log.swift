@@ -10,13 +10,13 @@ import Replication
 extension Executor {
     /// What is too large for the ring stands beside it.
     /// `spare` is a copy of the body that the caller has made before it locked a partition.
-    func enter(_ kind: Window.Kind, _ head: ByteView, _ body: ByteView, spare: SpareCopy? = nil) {
-        guard node.window.log != nil else { return }
+    func enter(_ kind: Backlog.Kind, _ head: ByteView, _ body: ByteView, spare: SpareCopy? = nil) {
+        guard node.backlog.log != nil else { return }
         context.pointee.logEntriesWritten &+= 1
-        if head.count + body.count <= min(node.window.frameBytesMax, 1 << 20) {
-            return node.window.append(head, body, kind)
+        if head.count + body.count <= min(node.backlog.frameBytesMax, 1 << 20) {
+            return node.backlog.append(head, body, kind)
         }
-        node.window.append(head, beside: (spare ?? SpareCopy(body)).take(), kind)
+        node.backlog.append(head, beside: (spare ?? SpareCopy(body)).take(), kind)
     }
 
     func enterState(_ partition: Int, _ flags: LogStateFlags, _ state: ByteView, spare: SpareCopy? = nil) {
@@ -33,7 +33,7 @@ extension Executor {
     }
 
     public func enter(_ event: LogEvent) {
-        guard node.window.log != nil else { return }
+        guard node.backlog.log != nil else { return }
         var bytes = ByteBuffer(capacity: 32)
         event.encode(to: &bytes)
         enter(.event, .empty, bytes.view)
@@ -41,7 +41,7 @@ extension Executor {
 
     /// All that a partition holds, after it was changed in a way that no other entry tells. The partition is held.
     func enterWhole(_ partition: Int) {
-        guard node.window.log != nil else { return }
+        guard node.backlog.log != nil else { return }
         var export = StateExport(.everything)
         var bytes = ByteBuffer(capacity: 64 * 1024)
         export.writeHead(partitions[partition], into: &bytes)

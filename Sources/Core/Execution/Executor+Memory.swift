@@ -17,10 +17,10 @@ extension Executor {
         defer { writer = client }
         if freesExpired(canEvict: policy != .noEviction) { return false }
         guard policy != .noEviction else { return true }
-        let start = lending.ticks()
+        let start = locking.ticks()
         defer {
             node.noteEvent(
-                .evictionCycle, ticks: lending.ticks() &- start, nowMilliseconds: context.pointee.nowMilliseconds)
+                .evictionCycle, ticks: locking.ticks() &- start, nowMilliseconds: context.pointee.nowMilliseconds)
         }
         // Bounded: a write waits for a few evictions at most, and the next one goes on.
         var delayed = 0
@@ -57,11 +57,11 @@ extension Executor {
             partitionsSeen += 1
             let index = search.nextPartition()
             if reserved.contains(index) { continue }
-            lending.acquire(index)
+            locking.acquire(index)
             buckets += partitions[index].pointee.searchExpired(
                 search.selection, bucketsMax: ExpiredSearch.bucketsPerPartition, &context.pointee)
             removed += removeSelected(index)
-            lending.release(index)
+            locking.release(index)
         }
         return removed * ExpiredSearch.stepsPerKeyMax >= partitionsSeen + buckets
     }
@@ -75,17 +75,17 @@ extension Executor {
         for step in 0..<Slots.partitionCount {
             let index = (start + step * 97) & (Slots.partitionCount - 1)
             if reserved.contains(index) { continue }
-            lending.acquire(index)
+            locking.acquire(index)
             let found = partitions[index].pointee.sampleForEviction(
                 policy, keysMax: node.evictionSamples, best: &best, &context.pointee)
-            lending.release(index)
+            locking.release(index)
             if found.improved { bestPartition = index }
             sampled += found.sampled
             if sampled >= node.evictionSamples { break }
         }
         guard let best else { return nil }
-        lending.acquire(bestPartition)
-        defer { lending.release(bestPartition) }
+        locking.acquire(bestPartition)
+        defer { locking.release(bestPartition) }
         let before = partitions[bestPartition].pointee.usedBytes
         partitions[bestPartition].pointee.evict(best, &context.pointee)
         commitOne(bestPartition)

@@ -9,18 +9,19 @@ import Replication
 extension Executor {
     /// Promises that nothing is written here any more with a tick at or below this.
     public mutating func raiseFence(_ partition: Int, tick: UInt64) {
-        lending.acquire(partition)
+        locking.acquire(partition)
         partitions[partition].pointee.raiseFence(tick: tick)
-        lending.release(partition)
+        locking.release(partition)
     }
 
     /// Hands a partition the node's cuts and fences, and lets it forget what they allow. It packs patches up to `shared` in the
     /// same step, because only now is its cut known to be as high as the one that the node has announced.
     public mutating func adopt(
-        _ partition: Int, cut: Stamp, settleCut: Stamp, fences: Versions, members: MemberProgress = MemberProgress(),
+        _ partition: Int, cut: Stamp, settleCut: Stamp, fences: VersionVector,
+        members: MemberProgress = MemberProgress(),
         shared: Stamp = .zero
     ) {
-        lending.acquire(partition)
+        locking.acquire(partition)
         partitions[partition].pointee.members = members
         partitions[partition].pointee.adopt(cut: cut, settleCut: settleCut, fences: fences)
         partitions[partition].pointee.settleWhatIsStable(&context.pointee)
@@ -28,19 +29,19 @@ extension Executor {
             PatchPacker.pack(key, in: partitions[partition], shared: shared, context)
             commitOne(partition)
         }
-        lending.release(partition)
+        locking.release(partition)
     }
 
     /// Takes in a peer's frame. `bytes` is the frame as it came, for the log.
     public mutating func receive(_ header: FrameHeader, records: ByteView, bytes: ByteView) -> MergeOutcome {
-        node.window.log?.reserve(header.stamp)
-        lending.acquire(header.partition)
-        defer { lending.release(header.partition) }
+        node.backlog.log?.reserve(header.stamp)
+        locking.acquire(header.partition)
+        defer { locking.release(header.partition) }
         let outcome = partitions[header.partition].pointee.receive(
             stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
             hasAllDependencies: header.hasAllDependencies, records: records,
             &context.pointee)
-        if outcome == .applied, node.window.log != nil { enter(.foreign, .empty, bytes) }
+        if outcome == .applied, node.backlog.log != nil { enter(.foreign, .empty, bytes) }
         tellListeners()
         if partitions[header.partition].pointee.hasWaiters {
             node.listeners[header.partition].wakeStalledReaders(node.post)
@@ -57,10 +58,10 @@ extension Executor {
         }
         for stream in streams {
             let partition = stream.key.withView { Slots.partition(of: $0) }
-            lending.acquire(partition)
+            locking.acquire(partition)
             if partitions[partition].pointee.draftReceipt(for: stream, &context.pointee) { commitOne(partition) }
             tellListeners()
-            lending.release(partition)
+            locking.release(partition)
         }
     }
 

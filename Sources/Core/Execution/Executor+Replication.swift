@@ -5,9 +5,9 @@ import Engine
 import Replication
 
 extension Executor {
-    public func versions(_ partition: Int) -> Versions {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
+    public func versions(_ partition: Int) -> VersionVector {
+        locking.acquire(partition)
+        defer { locking.release(partition) }
         return partitions[partition].pointee.versions
     }
 
@@ -15,18 +15,18 @@ extension Executor {
     func latestMomentMilliseconds() -> Int64 {
         var latest = Int64.min
         for partition in 0..<Slots.partitionCount {
-            lending.acquire(partition)
+            locking.acquire(partition)
             latest = max(latest, partitions[partition].pointee.momentMilliseconds)
-            lending.release(partition)
+            locking.release(partition)
         }
         return latest
     }
 
     /// From here on what only this node has is not stable.
     public mutating func startCounting(_ partition: Int) {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
-        guard partitions[partition].pointee.isSole else { return }
+        locking.acquire(partition)
+        defer { locking.release(partition) }
+        guard partitions[partition].pointee.isStandalone else { return }
         partitions[partition].pointee.startCounting()
         enter(.startsCounting(partition: partition))
         // A replay would bring the expired values back, and a peer that never saw them would not remove them.
@@ -36,8 +36,8 @@ extension Executor {
     /// Of the partitions that have applied any write.
     func lowestCut() -> Stamp {
         (0..<Slots.partitionCount).reduce(.distantFuture) { lowest, partition in
-            lending.acquire(partition)
-            defer { lending.release(partition) }
+            locking.acquire(partition)
+            defer { locking.release(partition) }
             if partitions[partition].pointee.versions.stamps.isEmpty { return lowest }
             return min(lowest, partitions[partition].pointee.recoveredCuts.cut)
         }
@@ -46,11 +46,11 @@ extension Executor {
     /// Whether no partition has ever applied a write. Users and functions are writes too.
     var isUnused: Bool { (0..<Slots.partitionCount).allSatisfy { versions($0).stamps.isEmpty } }
 
-    var isSole: Bool { slice(of: 0) { partitions[0].pointee.isSole } }
+    var isStandalone: Bool { slice(of: 0) { partitions[0].pointee.isStandalone } }
 
     mutating func discardAll(_ partition: Int) {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
+        locking.acquire(partition)
+        defer { locking.release(partition) }
         partitions[partition].pointee.discardAll(&context.pointee)
         enterWhole(partition)
         if partition == StoredCode.partition { rereadSystemDatabases() }
@@ -59,15 +59,15 @@ extension Executor {
     }
 
     mutating func goOn(_ partition: Int, as replica: Replica) {
-        lending.acquire(partition)
+        locking.acquire(partition)
         partitions[partition].pointee.goOn(as: replica)
-        lending.release(partition)
+        locking.release(partition)
     }
 
     /// What this node has of a partition, for the peer that fills in the rest.
     func stateRequest(_ partition: Int) -> StateRequest {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
+        locking.acquire(partition)
+        defer { locking.release(partition) }
         return partitions[partition].pointee.stateRequest()
     }
 
@@ -81,13 +81,13 @@ extension Executor {
         var isDone = false
         var needsHead = includesHead
         while !isDone, output.pointee.count - start < bytesMax {
-            lending.acquire(partition)
+            locking.acquire(partition)
             if needsHead { export.writeHead(partitions[partition], into: &output.pointee) }
             needsHead = false
             isDone = export.writeSlice(
                 partitions[partition], bucketsMax: 1024, bytesWanted: bytesMax - (output.pointee.count - start),
                 into: &output.pointee)
-            lending.release(partition)
+            locking.release(partition)
         }
         return isDone
     }
@@ -102,10 +102,10 @@ extension Executor {
         _ partition: Int, state: ByteView, limit: Stamp, adoptsOwnPast: Bool
     ) -> StateJoinOutcome {
         // A join reads the state, and looks at every cell that is here.
-        lending.acquire(partition)
+        locking.acquire(partition)
         let isRehearsal = partitions[partition].pointee.takesLargePaths
         var takesLong = isRehearsal || state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
-        lending.release(partition)
+        locking.release(partition)
         // A node that loads has no clients to spare, and a walk only takes longer.
         let walk =
             takesLong && !adoptsOwnPast && !node.isLoading
@@ -116,10 +116,10 @@ extension Executor {
             takesLong = slice(of: partition) { walk.cellsLeft } > Self.briefJoinCellsMax
         }
         defer { if let walk { slice(of: partition) { walk.discard() } } }
-        let spare = walk != nil && node.window.log != nil ? SpareCopy(state) : nil
+        let spare = walk != nil && node.backlog.log != nil ? SpareCopy(state) : nil
         if takesLong { node.process.reserveForJoin(partition) }
         defer { if takesLong { node.process.reserveForJoin(nil) } }
-        return Self.reserving(node.window.log, upTo: limit) { limit in
+        return Self.reserving(node.backlog.log, upTo: limit) { limit in
             joinReserved(
                 partition, state: state, walk, spare, limit: limit, adoptsOwnPast: adoptsOwnPast)
         }
@@ -127,8 +127,8 @@ extension Executor {
 
     /// Holds the partition for `body`. A thread that waits for it gets it next.
     func slice<Result>(of partition: Int, _ body: () -> Result) -> Result {
-        lending.acquire(partition)
-        defer { lending.handOver(partition) }
+        locking.acquire(partition)
+        defer { locking.handOver(partition) }
         return body()
     }
 
@@ -146,8 +146,8 @@ extension Executor {
     private mutating func joinReserved(
         _ partition: Int, state: ByteView, _ walk: JoinWalk?, _ spare: SpareCopy?, limit: Stamp, adoptsOwnPast: Bool
     ) -> StateJoinOutcome {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
+        locking.acquire(partition)
+        defer { locking.release(partition) }
         defer { tellListeners() }
         let outcome =
             walk?.finish(limit: limit, context)

@@ -42,7 +42,7 @@ extension Executor {
         }
         if let needed {
             session.pointee.transaction = transaction
-            session.pointee.refreshNeedsCare()
+            session.pointee.refreshNeedsSlowPath()
             return .handOver(needed)
         }
         unwatch(session)
@@ -84,7 +84,7 @@ extension Executor {
                 var visit = PartitionVisit(
                     partition: partitions[at], context: context, bucketsMax: start == nil ? .max : Self.walkBucketsMax)
                 walk.visit(&visit)
-                if let start, let reason = longScripts.interruption(afterTicks: lending.ticks() &- start, on: node) {
+                if let start, let reason = longScripts.interruption(afterTicks: locking.ticks() &- start, on: node) {
                     interruption = reason
                     return nil
                 }
@@ -120,10 +120,10 @@ extension Executor {
         for index in 1..<arguments.count {
             let key = arguments[index]
             let partition = Slots.partition(of: key)
-            lending.acquire(partition)
+            locking.acquire(partition)
             partitions[partition].pointee.watch(
                 client: session.pointee.id, database: session.pointee.database, key: key, &context.pointee)
-            lending.release(partition)
+            locking.release(partition)
             session.pointee.watchedPartitions.insert(partition)
         }
         reply.pointee.ok()

@@ -15,9 +15,9 @@ extension Executor {
 
     /// After recovery, before the first client.
     public func loadUsers() {
-        lending.acquire(StoredUsers.partition)
+        locking.acquire(StoredUsers.partition)
         readUsers()
-        lending.release(StoredUsers.partition)
+        locking.release(StoredUsers.partition)
     }
 
     /// After a change that the engine does not announce. Their partition is held.

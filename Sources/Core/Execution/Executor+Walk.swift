@@ -13,11 +13,11 @@ extension Executor {
     public mutating func stepWalk(_ walk: Walk, bucketsMax: Int) -> Bool {
         guard let index = walk.partition else { return true }
         if reserved.contains(index) { return false }
-        lending.acquire(index)
+        locking.acquire(index)
         var visit = PartitionVisit(partition: partitions[index], context: context, bucketsMax: bucketsMax)
         walk.visit(&visit)
         commitOne(index)
-        lending.release(index)
+        locking.release(index)
         return walk.partition == nil
     }
 
@@ -37,9 +37,9 @@ extension Executor {
     /// there is more to do at once.
     public mutating func maintain(_ index: Int, bucketsMax: Int) -> Bool {
         if reserved.contains(index) { return false }
-        lending.acquire(index)
+        locking.acquire(index)
         writeAmendments(index)
-        let mayWrite = !partitions[index].pointee.isSole && takesWrites
+        let mayWrite = !partitions[index].pointee.isStandalone && takesWrites
         // DEBUG SET-ACTIVE-EXPIRE 0 leaves expired keys where they are; no reader sees them either way.
         let sweeps =
             node.sweepsExpired.load(ordering: .relaxed)
@@ -53,7 +53,7 @@ extension Executor {
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
         tellListeners()
         node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)
-        lending.release(index)
+        locking.release(index)
         return sweeps || drops || moves || frees
     }
 

@@ -11,9 +11,9 @@ import RESP
 import Replication
 import Synchronization
 
-public struct Executor<Lending: PartitionLending>: ~Copyable {
+public struct Executor<Locking: PartitionLocking>: ~Copyable {
     public let node: Node
-    public let lending: Lending
+    public let locking: Locking
     let partitions: PartitionArray
     public let context: UnsafeMutablePointer<ExecutionContext>
     public let statistics: LoopStatistics
@@ -52,16 +52,16 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     /// Whether the last dispatched command was let through, to run or to be queued.
     public internal(set) var hasAdmitted = false
 
-    public init(node: Node, lending: Lending, statistics: LoopStatistics, random: SeededRandom) {
+    public init(node: Node, locking: Locking, statistics: LoopStatistics, random: SeededRandom) {
         self.node = node
-        self.lending = lending
+        self.locking = locking
         self.statistics = statistics
         partitions = node.partitions
         scratch = StandIn(limitedBy: node)
         context = .allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: random, audience: node.audience))
-        context.pointee.keepsLargeRecords = node.window.log != nil
-        frames = FrameWriter(window: node.window)
+        context.pointee.keepsLargeRecords = node.backlog.log != nil
+        frames = FrameWriter(backlog: node.backlog)
     }
 
     deinit {
@@ -78,14 +78,14 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         var call = Invocation(
             arguments: arguments, command: command, reply: reply, session: session, context: context,
             partitions: partitions, node: node, firstKeyHash: hash, firstKeyPartition: partition)
-        lending.acquire(partition)
+        locking.acquire(partition)
         if partitions[partition].pointee.hasWaiters, isAwaited(call, in: partition) {
-            lending.release(partition)
+            locking.release(partition)
             return runKeyed(command, arguments, reply: reply, session: session)
         }
         invoke(&call)
         commitOne(partition)
-        lending.release(partition)
+        locking.release(partition)
         return call.effect
     }
 
@@ -104,7 +104,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
             return call.effect
         }
         held = partitions(of: command, arguments)
-        held.forEach { lending.acquire($0) }
+        held.forEach { locking.acquire($0) }
         if command.pointee.flags.contains(.copiesElements), takesTooLong(call) {
             commitHeld()
             return .handOver(held)
@@ -163,7 +163,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
         if context.pointee.drafts { context.pointee.endDraft() }
         if !served.isEmpty { postServed() }
         tellListeners(hasServed: serves)
-        written.forEach { lending.release($0) }
+        written.forEach { locking.release($0) }
     }
 
     @inline(__always)
@@ -182,7 +182,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
 
     /// To be called before the first command of a batch.
     @inline(__always)
-    public mutating func startTiming() { ticksAtStart = lending.ticks() }
+    public mutating func startTiming() { ticksAtStart = locking.ticks() }
 
     /// Runs the handler, counts it, and turns what it throws into the error reply.
     @inline(__always)
@@ -198,7 +198,7 @@ public struct Executor<Lending: PartitionLending>: ~Copyable {
     @inline(__always)
     mutating func count(_ call: inout Invocation) {
         // One reading a command: where one ends the next begins.
-        let now = lending.ticks()
+        let now = locking.ticks()
         let elapsed = now &- ticksAtStart
         ticksAtStart = now
         statistics.count(call.command.pointee.index, ticks: elapsed)

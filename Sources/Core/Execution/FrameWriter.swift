@@ -5,18 +5,18 @@ import Engine
 import Replication
 
 struct FrameWriter: ~Copyable {
-    private let window: Window
+    private let backlog: Backlog
     private var header = ByteBuffer(capacity: 256)
-    /// The frames of a group: one entry of the window, so that the log has all of them or none.
+    /// The frames of a group: one entry of the backlog, so that the log has all of them or none.
     private var group = ByteBuffer(capacity: 256)
     /// The group needs more than one entry.
     private var isLargeGroup = false
 
     private let recordBytesMax: Int
 
-    init(window: Window) {
-        self.window = window
-        recordBytesMax = min(window.frameBytesMax - 4096, Limits.windowFrameBytesMax)
+    init(backlog: Backlog) {
+        self.backlog = backlog
+        recordBytesMax = min(backlog.frameBytesMax - 4096, Limits.backlogFrameBytesMax)
     }
 
     @inline(__always)
@@ -46,22 +46,22 @@ struct FrameWriter: ~Copyable {
         context.pointee.framesWritten &+= 1
         context.pointee.frameBytes &+= UInt64(header.count + context.pointee.records.count)
         if isLarge {
-            appendLarge(context, isGrouped: isGrouped, isForPeers: !partition.pointee.isSole)
+            appendLarge(context, isGrouped: isGrouped, isForPeers: !partition.pointee.isStandalone)
         } else if isGrouped {
             appendToGroup(context.pointee.records.view)
         } else {
-            window.append(header.view, context.pointee.records.view)
+            backlog.append(header.view, context.pointee.records.view)
         }
         context.pointee.records.removeAll()
         partition.pointee.closeDraft()
     }
 
-    /// Hands the buffer of records over to the window, without a copy.
+    /// Hands the buffer of records over to the backlog, without a copy.
     @inline(never)
     private mutating func appendLarge(
         _ context: UnsafeMutablePointer<ExecutionContext>, isGrouped: Bool, isForPeers: Bool
     ) {
-        assert(!context.pointee.hasOmittedRecord || !isForPeers && window.log == nil, "a needed record was omitted")
+        assert(!context.pointee.hasOmittedRecord || !isForPeers && backlog.log == nil, "a needed record was omitted")
         context.pointee.hasOmittedRecord = false
         if isGrouped {
             beginLargeGroup()
@@ -70,13 +70,13 @@ struct FrameWriter: ~Copyable {
         }
         var records = ByteBuffer(capacity: 4096)
         swap(&records, &context.pointee.records)
-        window.append(header.view, largeRecords: LargeBody(records), isForPeers: isForPeers)
+        backlog.append(header.view, largeRecords: LargeBody(records), isForPeers: isForPeers)
     }
 
     // MARK: groups
 
     private mutating func appendToGroup(_ records: ByteView) {
-        if group.count + header.count + records.count > window.frameBytesMax {
+        if group.count + header.count + records.count > backlog.frameBytesMax {
             // For peers it goes in pieces; the log takes what stands between two marks at once.
             beginLargeGroup()
             appendPiece()
@@ -88,12 +88,12 @@ struct FrameWriter: ~Copyable {
     private mutating func beginLargeGroup() {
         if isLargeGroup { return }
         isLargeGroup = true
-        window.append(.empty, .empty, .groupBegins)
+        backlog.append(.empty, .empty, .groupBegins)
     }
 
     private mutating func appendPiece() {
         if group.isEmpty { return }
-        window.append(group.view, .empty)
+        backlog.append(group.view, .empty)
         group.removeAll()
     }
 
@@ -103,6 +103,6 @@ struct FrameWriter: ~Copyable {
         group.shrink(to: 1 << 20)
         guard isLargeGroup else { return }
         isLargeGroup = false
-        window.append(.empty, .empty, .groupEnds)
+        backlog.append(.empty, .empty, .groupEnds)
     }
 }

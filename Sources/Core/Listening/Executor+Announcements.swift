@@ -39,7 +39,7 @@ extension Executor {
             case .event(let name, _, let database, let key): notify(name, database, key)
             case .message(let channel, let payload, let isSharded):
                 let publication = Publication(
-                    Topic(isSharded ? .shardChannel : .channel, channel), payload, position: node.window.end)
+                    Topic(isSharded ? .shardChannel : .channel, channel), payload, position: node.backlog.end)
                 node.channels.deliver(publication)
                 node.interest.send(publication)
             case .written, .flushed: break
@@ -73,7 +73,7 @@ extension Executor {
         let event = ByteView(name).raw.map(asciiLowercased)
         func publish(_ space: String, _ subject: [UInt8], _ payload: [UInt8]) {
             let channel = Topic(.channel, Array("__\(space)@\(database)__:".utf8) + subject)
-            node.channels.deliver(Publication(channel, payload, position: node.window.end))
+            node.channels.deliver(Publication(channel, payload, position: node.backlog.end))
         }
         if node.audience.events.contains(.onKeyChannel) { publish("keyspace", key, event) }
         if node.audience.events.contains(.onEventChannel) { publish("keyevent", event, key) }

@@ -24,7 +24,7 @@ extension Executor {
     public mutating func look(at key: WaitedKey, with others: PartitionSet) {
         held = others.union(PartitionSet(key.partition))
         if held.intersects(reserved) { return }
-        held.forEach { lending.acquire($0) }
+        held.forEach { locking.acquire($0) }
         context.pointee.drafts = true
         serve([key])
         commitHeld()

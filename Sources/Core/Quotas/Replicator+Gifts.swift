@@ -34,7 +34,7 @@ extension Replicator {
             // A QUOTASET may wait for the upkeep, here or at a peer.
             if gifts.nextPartition == 0 { node.quotas.news.add(1, ordering: .sequentiallyConsistent) }
         }
-        guard let position = node.window.log?.withheldPosition, position > gifts.syncedPosition else { return }
+        guard let position = node.backlog.log?.withheldPosition, position > gifts.syncedPosition else { return }
         gifts.syncedPosition = position
         actions.append(.syncLog)
     }
@@ -77,12 +77,12 @@ extension Replicator {
     /// The process ends in order: the next need not rest.
     func bookMeters(_ now: Moment) {
         // The next process of a node without a disk owns nothing.
-        if node.window.log == nil, mayWrite(now) { bequeathBudgets(now) }
+        if node.backlog.log == nil, mayWrite(now) { bequeathBudgets(now) }
         shares.isClosed = true
         reviewShares(now)
-        guard let log = node.window.log else { return }
+        guard let log = node.backlog.log else { return }
         if node.quotas.isUsed.load(ordering: .relaxed) {
-            guard mayWrite(now), log.backlogBytes(end: node.window.end) < node.window.capacity / 2 else { return }
+            guard mayWrite(now), log.pendingBytes(end: node.backlog.end) < node.backlog.capacity / 2 else { return }
             for partition in 0..<Slots.partitionCount {
                 for key in executor.holdingQuotas(partition, { $0.pointee.quotas.accounts.map(\.key) }) {
                     withQuota(key, now) { $0.book() }
@@ -108,7 +108,7 @@ extension Replicator {
 
     func mayWrite(_ now: Moment) -> Bool {
         node.shutGate == nil && !node.isLoading
-            && now.unixMilliseconds < node.window.log?.leaseMilliseconds ?? .max
+            && now.unixMilliseconds < node.backlog.log?.leaseMilliseconds ?? .max
     }
 
     private func withQuota<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
@@ -180,14 +180,14 @@ extension Replicator {
         guard let link = upstream(to: receiver), link.sending.quotaMessages.count < Gifts.waitingMessagesMax else {
             return
         }
-        link.sending.quotaMessages.append((node.window.end, message))
+        link.sending.quotaMessages.append((node.backlog.end, message))
     }
 }
 
 extension Executor {
     func hasQuotaLedgers(_ partition: Int) -> Bool {
-        lending.acquire(partition)
-        defer { lending.release(partition) }
+        locking.acquire(partition)
+        defer { locking.release(partition) }
         return partitions[partition].hasQuotaLedgers
     }
 
@@ -195,12 +195,12 @@ extension Executor {
     fileprivate mutating func holdingQuotas<Result>(
         _ index: Int, withholds: Bool = true, _ body: (UnsafeMutablePointer<Partition>) -> Result
     ) -> Result {
-        lending.acquire(index)
-        defer { lending.release(index) }
+        locking.acquire(index)
+        defer { locking.release(index) }
         let result = body(partitions[index])
         commitOne(index)
         if exchange(&context.pointee.quotas.needsDisk, with: false), withholds {
-            node.window.log?.withhold(upTo: node.window.end)
+            node.backlog.log?.withhold(upTo: node.backlog.end)
         }
         return result
     }

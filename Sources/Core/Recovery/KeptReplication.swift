@@ -2,9 +2,9 @@
 ///
 ///     version    u8 5
 ///     members    the member table, as the messages that tell it to peers, and one without a row
-///     points     varint count, then replica(2) incarnation(16) position(8) each: how far of a peer's window everything is
+///     points     varint count, then replica(2) incarnation(16) position(8) each: how far of a peer's backlog everything is
 ///                on this disk
-///     places     varint count, then window(8) log(8) each: where former positions of this node's own window stand in
+///     places     varint count, then backlog(8) log(8) each: where former positions of this node's own backlog stand in
 ///                its log
 ///     flags      u8; 1: it took writes before all peers had said whether its name had been used before; 2: its peers
 ///                have not yet told it all they had when it began with nothing; 4: it booked its quotas' meters before it ended
@@ -72,7 +72,7 @@ public struct KeptReplication: Equatable, Sendable {
         }
         bytes.append(varint: places.count)
         for place in places {
-            bytes.append(littleEndian: place.window)
+            bytes.append(littleEndian: place.backlog)
             bytes.append(littleEndian: place.log)
         }
         bytes.append(UInt8((isUnsure ? 1 : 0) | (cluster.isLoading ? 2 : 0)) | UInt8(hasBookedMeters ? 4 : 0))
@@ -136,7 +136,7 @@ public struct KeptReplication: Equatable, Sendable {
         guard reader.isValid, count <= reader.remaining / Self.placeBytes else { return false }
         for _ in 0..<count {
             places.append(
-                LogPlace(window: reader.littleEndian(UInt64.self), log: reader.littleEndian(UInt64.self)))
+                LogPlace(backlog: reader.littleEndian(UInt64.self), log: reader.littleEndian(UInt64.self)))
         }
         return reader.isValid
     }

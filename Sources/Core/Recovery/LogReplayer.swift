@@ -27,7 +27,7 @@ public enum ReplayFailure: Error, Equatable, CustomStringConvertible {
     }
 }
 
-public struct LogReplayer<Lending: PartitionLending>: ~Copyable {
+public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     /// The first, because ThreadSanitizer takes the first word of this struct for what changes when the context does; if
     /// that were the node, it would see a race between threads that work at once.
     private let context: UnsafeMutablePointer<ExecutionContext>

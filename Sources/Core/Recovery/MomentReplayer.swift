@@ -35,7 +35,7 @@ public struct PastEnd: Sendable {
     }
 }
 
-public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
+public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     private enum Phase {
         /// The log has not come to the moment: every entry counts.
         case beforeTime, beforeFrame
@@ -49,14 +49,14 @@ public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
         let end: Stamp
         var phase: Phase
         /// What the node has applied after the moment, replayed or not.
-        var arrived = Versions()
+        var arrived = VersionVector()
         var wasAlone = false
         var hasDoubt = false
 
         var isBefore: Bool { phase == .beforeTime || phase == .beforeFrame }
     }
 
-    private var replayer: LogReplayer<Lending>
+    private var replayer: LogReplayer<Locking>
     private let partitions: PartitionArray
     private let range: Range<Int>
     private let end: PastEnd
@@ -64,13 +64,13 @@ public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
     private var hasPassedTime = false
     /// As the log has last told them.
     private var cut = Stamp.zero
-    private var fences = Versions()
+    private var fences = VersionVector()
     /// Replicas whose writes around the moment came in a state, mixed with later ones. The past may lack some of them.
     public private(set) var doubted: Set<Replica> = []
 
     /// `replayer` owns the partitions of `range`, and has loaded a snapshot that was complete before the end.
     public init(
-        _ replayer: consuming LogReplayer<Lending>, _ partitions: PartitionArray, range: Range<Int>, end: PastEnd
+        _ replayer: consuming LogReplayer<Locking>, _ partitions: PartitionArray, range: Range<Int>, end: PastEnd
     ) {
         self.replayer = replayer
         self.partitions = partitions
@@ -109,7 +109,7 @@ public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
 
     private mutating func pass(_ partition: Int) {
         courses[partition].phase = .after
-        courses[partition].wasAlone = partitions[partition].pointee.isSole
+        courses[partition].wasAlone = partitions[partition].pointee.isStandalone
     }
 
     // MARK: frames
@@ -159,7 +159,7 @@ public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
         do throws(StateFailure) {
             sifted = try SiftedState(state) { $0 < course.end && !past.covers($0) }
         } catch { throw .malformed("a state") }
-        let known = Versions(past.stamps + course.arrived.stamps + fences.stamps)
+        let known = VersionVector(past.stamps + course.arrived.stamps + fences.stamps)
         if let flush = unseenFlush, known[flush.replica] < sifted.shown[flush.replica],
             known[flush.replica].unixMilliseconds < flush.unixMilliseconds + PastEnd.flushPauseMillisecondsMax
         {
@@ -184,8 +184,8 @@ public struct MomentReplayer<Lending: PartitionLending>: ~Copyable {
 /// A state, of which only some cells are wanted.
 private struct SiftedState {
     /// The versions that a join reaches, and the later ones that the cells may show.
-    let covered: Versions
-    private(set) var shown: Versions
+    let covered: VersionVector
+    private(set) var shown: VersionVector
     /// The wanted cells, as `Partition.adopt(keyStates:)` takes them.
     let keyStates: [UInt8]
 

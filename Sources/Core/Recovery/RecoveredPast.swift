@@ -12,7 +12,7 @@ public struct RecoveredPast: Sendable {
     /// Nothing that was ever told to a peer can be missing: the node knew its own past, and then stopped in order, or
     /// told peers nothing that was not on its disk.
     public var isWhole: Bool
-    /// How far of each peer's window everything is on this disk.
+    /// How far of each peer's backlog everything is on this disk.
     public var resumePoints: [HandshakeFacts.ResumePoint]
     /// It took writes before all peers had said whether its name had been used before, and has not heard since.
     public var isUnsure: Bool
@@ -71,9 +71,9 @@ extension Replicator {
         onDisk.resumePoints = recovered.resumePoints
     }
 
-    /// How far of each peer's window everything is on the disk here, once a second where that has become more.
+    /// How far of each peer's backlog everything is on the disk here, once a second where that has become more.
     func keepResumePoints(_ now: Moment) {
-        guard node.window.log != nil, now.monotonicMilliseconds >= onDisk.nextResumePointsMilliseconds else { return }
+        guard node.backlog.log != nil, now.monotonicMilliseconds >= onDisk.nextResumePointsMilliseconds else { return }
         onDisk.nextResumePointsMilliseconds = now.monotonicMilliseconds + 1000
         let points = resumePoints { $0.resumeOnDisk }
         guard points != onDisk.resumePoints else { return }
@@ -83,7 +83,7 @@ extension Replicator {
 
     /// The same for the last time: what has been applied is on the disk when the log has been written to its end.
     func keepLastResumePoints() {
-        guard node.window.log != nil else { return }
+        guard node.backlog.log != nil else { return }
         actions.append(.noteResumePoints(resumePoints { $0.resumePosition }, onceSynced: true))
     }
 

@@ -41,35 +41,35 @@ public struct SnapshotOrigin: Equatable, Sendable {
     }
 }
 
-public struct SnapshotWalk<Lending: PartitionLending> {
+public struct SnapshotWalk<Locking: PartitionLocking> {
     private let partitions: PartitionArray
-    private let lending: Lending
+    private let locking: Locking
     private let bucketsMax: Int
     private let clusterID: ClusterID?
 
-    public init(_ node: Node, lending: Lending, bucketsMax: Int = 256) {
+    public init(_ node: Node, locking: Locking, bucketsMax: Int = 256) {
         partitions = node.partitions
         clusterID = node.cluster.withLock { $0.clusterID }
-        self.lending = lending
+        self.locking = locking
         self.bucketsMax = bucketsMax
     }
 
     /// As the node is before the first partition is written. Partitions begin to count others in their order.
     public var origin: SnapshotOrigin {
         let last = Slots.partitionCount - 1
-        lending.acquire(last)
-        defer { lending.release(last) }
+        locking.acquire(last)
+        defer { locking.release(last) }
         return SnapshotOrigin(
-            replica: partitions[last].pointee.replica, countsOthers: !partitions[last].pointee.isSole,
+            replica: partitions[last].pointee.replica, countsOthers: !partitions[last].pointee.isStandalone,
             clusterID: clusterID)
     }
 
     /// Whether the node has met its first peer since: then some partitions were written as they are on a node that is
     /// alone, and some were not, and a reader could not tell which.
     public func isOutdated(_ origin: SnapshotOrigin) -> Bool {
-        lending.acquire(0)
-        defer { lending.release(0) }
-        return !origin.countsOthers && !partitions[0].pointee.isSole
+        locking.acquire(0)
+        defer { locking.release(0) }
+        return !origin.countsOthers && !partitions[0].pointee.isStandalone
     }
 
     /// The whole of a partition as it would be exported to a peer that has nothing. `write` gets it piece by piece:
@@ -79,22 +79,22 @@ public struct SnapshotWalk<Lending: PartitionLending> {
     ) throws(Failure) {
         var export = StateExport(.everything)
         var buffer = ByteBuffer(capacity: 256 * 1024)
-        lending.acquire(partition)
+        locking.acquire(partition)
         partitions[partition].pointee.beginWalk()
         export.writeHead(partitions[partition], into: &buffer)
-        lending.release(partition)
+        locking.release(partition)
         var isDone = false
         defer {
-            lending.acquire(partition)
+            locking.acquire(partition)
             partitions[partition].pointee.endWalk()
-            lending.release(partition)
+            locking.release(partition)
         }
         try write(buffer.view, false)
         buffer.removeAll()
         while !isDone {
-            lending.acquire(partition)
+            locking.acquire(partition)
             isDone = export.writeSlice(partitions[partition], bucketsMax: bucketsMax, into: &buffer)
-            lending.release(partition)
+            locking.release(partition)
             try write(buffer.view, true)
             buffer.removeAll()
         }

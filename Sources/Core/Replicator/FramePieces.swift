@@ -2,11 +2,11 @@
 import Base
 import Replication
 
-/// A large frame whose header has been sent. The link keeps its records alive, whatever becomes of the window meanwhile.
+/// A large frame whose header has been sent. The link keeps its records alive, whatever becomes of the backlog meanwhile.
 struct OutgoingFrame {
     private let records: LargeBody
     private var sentBytes = 0
-    /// The window's position after the frame.
+    /// The backlog's position after the frame.
     let next: UInt64
 
     init(records: LargeBody, next: UInt64) { (self.records, self.next) = (records, next) }

@@ -25,7 +25,7 @@ final class LaneBuffer {
     let arriving: UnsafeMutablePointer<ByteBuffer>
     /// How much of the lane has been sent since the link began.
     private(set) var sentEnd: UInt64 = 0
-    /// What waits tells of writes that stand in our window before this position.
+    /// What waits tells of writes that stand in our backlog before this position.
     var tellsUpTo: UInt64 = 0
 
     private static let bytesKept = 64 * 1024
@@ -88,7 +88,7 @@ extension PeerLink {
         output.pointee.truncate(to: mark)
     }
 
-    /// Moves the next piece of a lane to the output. Returns whether there was one that peers may have: the window may be
+    /// Moves the next piece of a lane to the output. Returns whether there was one that peers may have: the backlog may be
     /// told of up to `tellableEnd`.
     func sendPiece(of lane: LinkLane, tellableEnd: UInt64) -> Bool {
         let buffer = self.lane(lane)

@@ -85,9 +85,9 @@ final class PeerLink {
         tableTold = members.version
     }
 
-    /// The upstream's side: where we are in our own window, and what we owe the peer.
+    /// The upstream's side: where we are in our own backlog, and what we owe the peer.
     struct Sending {
-        /// The next frame to be sent stands here in our window.
+        /// The next frame to be sent stands here in our backlog.
         var cursor: UInt64 = 0
         /// The frame at the cursor, while it is sent in pieces.
         var largeFrame: OutgoingFrame?
@@ -111,7 +111,7 @@ final class PeerLink {
         var stateEnd: UInt64 = 0
         /// States asked for, served one after the other.
         var exports: [Export] = []
-        /// While the peer is served from the log: the cursor is behind the window.
+        /// While the peer is served from the log: the cursor is behind the backlog.
         var fromLog: LogService?
         /// Far more than `RepairPlan` asks for at a time.
         static let exportsMax = 64
@@ -119,7 +119,7 @@ final class PeerLink {
         var roundTripMilliseconds: Int64?
     }
 
-    /// A peer that is behind the window and gets what it lacks from the log.
+    /// A peer that is behind the backlog and gets what it lacks from the log.
     struct LogService {
         /// Of the log: the next read begins here.
         var next: UInt64
@@ -139,9 +139,9 @@ final class PeerLink {
         var hasHead = false
     }
 
-    /// The downstream's side: what has come of the peer's window.
+    /// The downstream's side: what has come of the peer's backlog.
     struct Receiving {
-        /// All frames before this position of the peer's window have come.
+        /// All frames before this position of the peer's backlog have come.
         var receivedPosition: UInt64 = 0
         /// And all before this have been applied.
         var appliedPosition: UInt64 = 0
@@ -165,7 +165,7 @@ final class PeerLink {
         /// A heartbeat that waits until nothing of the peer's own is missing.
         var heartbeat: Heartbeat?
         /// The peer's fences when it told its versions: ours too, once all it led in is repaired.
-        var comparison: Versions?
+        var comparison: VersionVector?
         /// The versions of all partitions have not come yet.
         var awaitsVersions = true
         /// See `VersionsReport.isComplete`; nil before the first report.

@@ -11,7 +11,7 @@ struct RepairPlan {
         let link: Int
         /// What the peer had, as far as it is known; empty: something is missing in its stream, and only its state
         /// shows what.
-        var wanted: Versions
+        var wanted: VersionVector
         /// Writes of the peer's own are missing: until they are here its heartbeats prove nothing.
         var isOfOrigin: Bool
         /// Not to be asked for before this: it may come by itself.
@@ -37,7 +37,7 @@ struct RepairPlan {
         guard position < needs.count, needs[position].partition == need.partition, needs[position].link == need.link
         else { return needs.insert(need, at: position) }
         // What is not known to suffice for one of them suffices for neither.
-        if need.wanted.stamps.isEmpty { needs[position].wanted = Versions() }
+        if need.wanted.stamps.isEmpty { needs[position].wanted = VersionVector() }
         if !needs[position].wanted.stamps.isEmpty { needs[position].wanted.formUnion(need.wanted) }
         needs[position].isOfOrigin = needs[position].isOfOrigin || need.isOfOrigin
         needs[position].dueMilliseconds = min(needs[position].dueMilliseconds, need.dueMilliseconds)

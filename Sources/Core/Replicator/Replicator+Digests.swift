@@ -207,7 +207,7 @@ extension Replicator {
             output.pointee.append(varint: job.partition)
             output.pointee.append(found.states)
             output.pointee.endMessage(mark)
-            link.bulk.tellsUpTo = node.window.end
+            link.bulk.tellsUpTo = node.backlog.end
         }
     }
 
@@ -218,7 +218,7 @@ extension Replicator {
         executor.writeKeyStates(
             partition, keys.map { (database: Int($0.database), name: $0.name.array) }, into: &output.pointee)
         output.pointee.endMessage(mark)
-        link.bulk.tellsUpTo = node.window.end
+        link.bulk.tellsUpTo = node.backlog.end
     }
 
     // MARK: comparing
@@ -325,7 +325,7 @@ extension Replicator {
         executor.writeKeyStates(
             partition, names.map { (database: $0.database, name: $0.name) }, into: &output.pointee)
         output.pointee.endMessage(reply)
-        link.bulk.tellsUpTo = node.window.end
+        link.bulk.tellsUpTo = node.backlog.end
     }
 
     func receiveKeyStates(_ link: PeerLink, request: UInt64, _ body: ByteView, _ now: Moment) {

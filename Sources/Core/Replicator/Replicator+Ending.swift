@@ -1,13 +1,13 @@
 /// The orderly end of a process: the node hands its writes over to the linked peers, and then closes its links.
 ///
-/// A link takes only a part of the window at a time, and a peer fetches large values by asking. So the links keep
+/// A link takes only a part of the backlog at a time, and a peer fetches large values by asking. So the links keep
 /// working until each peer has acknowledged. A node without a disk would lose whatever it had not sent.
 import Base
 import Commands
 import Replication
 
 struct HandOver {
-    /// Where the window ended behind the last write of a client.
+    /// Where the backlog ended behind the last write of a client.
     let position: UInt64
     let deadlineMilliseconds: Int64
 }
@@ -19,7 +19,7 @@ extension Replicator {
         bookMeters(now)
         // A node that still asks for its past has taken no write in this run.
         handOver = HandOver(
-            position: past.isAsking ? 0 : node.window.end,
+            position: past.isAsking ? 0 : node.backlog.end,
             deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.handOverMilliseconds)
         // Peers answer a heartbeat at once.
         beat(now)
@@ -33,7 +33,7 @@ extension Replicator {
     }
 
     private func nameMembersBehind(_ position: UInt64) {
-        let fate = node.window.log == nil ? "it may get the rest only from other peers" : "it gets the rest later"
+        let fate = node.backlog.log == nil ? "it may get the rest only from other peers" : "it gets the rest later"
         for member in members.present where member.replica.node != replica.node {
             if node.acknowledgements.position(.applied, node: member.replica.node) ?? 0 >= position { continue }
             log(.warning, "this node ends before \(member.label) has acknowledged all its writes: \(fate)")

@@ -31,7 +31,7 @@ struct MessageQueue {
 }
 
 extension Replicator {
-    /// To be called between reading where the window ends and sending the frames up to there.
+    /// To be called between reading where the backlog ends and sending the frames up to there.
     func passOnNews() {
         guard node.interest.hasNews else { return }
         let news = node.interest.takeNews()

@@ -76,7 +76,7 @@ extension Replicator {
     }
 
     private func isDurable(_ position: UInt64) -> Bool {
-        node.window.log.map { $0.durablePosition >= position } ?? true
+        node.backlog.log.map { $0.durablePosition >= position } ?? true
     }
 
     // MARK: Transitions
@@ -137,17 +137,17 @@ extension Replicator {
         let known = members.present.filter { $0.replica.node != replica.node }.map(\.address)
         formation.wait(ticket: random.next(), peers: known)
         for peer in peers { node.acknowledgements.forget(node: peer.identity.replica.node) }
-        (peers, members, stability, fences) = ([], MemberTable(), Stability(), Versions())
+        (peers, members, stability, fences) = ([], MemberTable(), Stability(), VersionVector())
         (standing, departures, past, onDisk) = (Standing(), Departures(), OwnPast(RecoveredPast()), OnDisk())
         (nodeIDs, loading, incarnation) = (NodeIDAssignment(), Loading(), newNonce())
         held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
         for index in targets.indices { (targets[index].replica, targets[index].finding) = (nil, .nothingWrong) }
         actions.append(.noteResumePoints([], onceSynced: false))
         keepCluster()
-        if !executor.isSole || !executor.isUnused, !faults.contains(.keepsPartialData) {
+        if !executor.isStandalone || !executor.isUnused, !faults.contains(.keepsPartialData) {
             startCountingPartitions()
             for partition in 0..<Slots.partitionCount { executor.discardAll(partition) }
-            loading.discardedPosition = node.window.end
+            loading.discardedPosition = node.backlog.end
             actions.append(.syncLog)
         }
         nextReportMilliseconds = 0
@@ -193,8 +193,8 @@ extension Replicator {
             .filter { target in !(telling(target).map { hasShownAll($0) } ?? false) }
             let isBeingTold = awaited.contains { $0.refusesAsDuplicate || telling($0) != nil }
             guard awaited.isEmpty || !isBeingTold && now.monotonicMilliseconds >= deadline else { return }
-            loading.phase = .syncing(endPosition: node.window.end)
-            if node.window.log != nil { actions.append(.syncLog) }
+            loading.phase = .syncing(endPosition: node.backlog.end)
+            if node.backlog.log != nil { actions.append(.syncLog) }
         }
         guard case .syncing(let end) = loading.phase, isDurable(end) else { return }
         formation.finishJoining()

@@ -1,8 +1,8 @@
-/// Peers that are behind the window: what they lack is read from the log by the shell, piece by piece, and sent as the
-/// window would have been; where the window begins they are handed over to it.
+/// Peers that are behind the backlog: what they lack is read from the log by the shell, piece by piece, and sent as the
+/// backlog would have been; where the backlog begins they are handed over to it.
 ///
 /// To the peer it is one stream. Nothing is read ahead of what the link takes: one piece of a link is under way or
-/// waits for room in its output. Its heartbeats wait at their place in the stream, as behind frames of the window; so
+/// waits for room in its output. Its heartbeats wait at their place in the stream, as behind frames of the backlog; so
 /// that the peer sees that this node lives and counts it, others go out meanwhile which prove nothing.
 import Base
 import Commands
@@ -13,14 +13,14 @@ private let chunkBytesWanted = 1024 * 1024
 private let logMessageBytesMax = 64 * 1024
 
 extension Replicator {
-    /// Lets the stream go on from a position of our window, also where that is only in the log. False where neither has
+    /// Lets the stream go on from a position of our backlog, also where that is only in the log. False where neither has
     /// it, or the state of what has changed is cheaper.
     func goOn(_ link: PeerLink, from position: UInt64, _ now: Moment) -> Bool {
         let choice = CatchUp.choose(
-            position: position, windowRange: node.window.readableRange, places: node.window.log?.placesNow,
+            position: position, windowRange: node.backlog.readableRange, places: node.backlog.log?.placesNow,
             dataBytes: UInt64(max(node.usedBytes(), 0)))
         switch choice {
-        case .window:
+        case .backlog:
             link.sending.cursor = position
             return true
         case .log(let place):
@@ -28,7 +28,7 @@ extension Replicator {
             link.sending.fromLog = PeerLink.LogService(
                 next: place.log, startedMilliseconds: now.monotonicMilliseconds)
             if let peer = link.peer {
-                log(.notice, "\(describe(peer)) is behind the window: what it lacks is read from the log")
+                log(.notice, "\(describe(peer)) is behind the backlog: what it lacks is read from the log")
             }
             return true
         case .state(let reason):
@@ -67,22 +67,22 @@ extension Replicator {
     private func finishChunk(_ link: PeerLink, _ chunk: LogChunk) {
         link.sending.fromLog?.chunk = nil
         link.sending.fromLog?.taken = 0
-        if let place = node.window.log?.place(atLog: chunk.next) {
-            link.sending.cursor = max(link.sending.cursor, place.window)
+        if let place = node.backlog.log?.place(atLog: chunk.next) {
+            link.sending.cursor = max(link.sending.cursor, place.backlog)
         }
     }
 
-    /// Asks for the next piece, or hands over to the window. Returns whether the window has it now.
+    /// Asks for the next piece, or hands over to the backlog. Returns whether the backlog has it now.
     private func readOn(_ link: PeerLink, _ now: Moment) -> Bool {
-        guard let service = link.sending.fromLog, !service.isReading, let log = node.window.log else { return false }
+        guard let service = link.sending.fromLog, !service.isReading, let log = node.backlog.log else { return false }
         // Not at its very edge, where the next writes would push the peer out again.
-        let lead = node.window.end - link.sending.cursor
+        let lead = node.backlog.end - link.sending.cursor
         let end = log.servedEnd
         let isAtEnd = end.map { $0.log <= service.next } ?? true
-        if lead <= UInt64(node.window.capacity / (isAtEnd ? 1 : 2)),
-            node.window.readableRange.contains(link.sending.cursor)
+        if lead <= UInt64(node.backlog.capacity / (isAtEnd ? 1 : 2)),
+            node.backlog.readableRange.contains(link.sending.cursor)
         {
-            returnToWindow(link, service, now)
+            returnToBacklog(link, service, now)
             return true
         }
         // What is in neither is about to be written.
@@ -93,17 +93,17 @@ extension Replicator {
                 link: link.number,
                 LogRead(
                     from: service.next, upTo: end.log, origin: replica, bytesWanted: chunkBytesWanted,
-                    entryBytesMax: node.window.frameBytesMax)))
+                    entryBytesMax: node.backlog.frameBytesMax)))
         return false
     }
 
-    private func returnToWindow(_ link: PeerLink, _ service: PeerLink.LogService, _ now: Moment) {
+    private func returnToBacklog(_ link: PeerLink, _ service: PeerLink.LogService, _ now: Moment) {
         endLogService(link)
         guard let peer = link.peer else { return }
         let took = now.monotonicMilliseconds - service.startedMilliseconds
         log(
             .notice,
-            "\(describe(peer)) is back in the window: \(service.frames) frames (\(service.bytes) bytes) came from the "
+            "\(describe(peer)) is back in the backlog: \(service.frames) frames (\(service.bytes) bytes) came from the "
                 + "log in \(took) ms")
     }
 

@@ -133,7 +133,7 @@ extension Replicator {
     /// Leaves once the members in reach have all that this node wrote. The others get it from them.
     func leaveWhenTold() {
         guard standing.isLeaving else { return }
-        let end = node.window.end
+        let end = node.backlog.end
         // A member that is out of reach for a moment is waited for: those in reach may be about to leave as well.
         let others = members.present.filter { $0.replica != replica && detector.condition(of: $0.replica) != .dead }
         let isTold = others.allSatisfy { other in

@@ -160,11 +160,11 @@ extension Replicator {
         node.writeGate = .asksForPast
         past.prepareOpening()
         checkClock(now)
-        if replica == former || node.window.log == nil, past.open() { node.writeGate = nil }
+        if replica == former || node.backlog.log == nil, past.open() { node.writeGate = nil }
         // Where the disk had all of it, so has the stream.
         if past.isWhole { return }
-        past.resumableFrom = node.window.end + (past.disk == .lacking ? 1 : 0)
-        if faults.contains(.resumesPastRecoveredWrites) { past.resumableFrom = node.window.end }
+        past.resumableFrom = node.backlog.end + (past.disk == .lacking ? 1 : 0)
+        if faults.contains(.resumesPastRecoveredWrites) { past.resumableFrom = node.backlog.end }
         for link in links where link.isEstablished && link.isUpstream { tellAll(link) }
     }
 

@@ -19,7 +19,7 @@ extension Replicator {
         link.receiving.awaitsVersions = true
     }
 
-    /// The peer's directory was set back, and its window with it: former positions would acknowledge new writes.
+    /// The peer's directory was set back, and its backlog with it: former positions would acknowledge new writes.
     func forgetPositions(_ link: PeerLink) {
         link.receiving.appliedPosition = 0
         link.receiving.acknowledgedPosition = 0
@@ -32,7 +32,7 @@ extension Replicator {
     func receiveFrames(_ link: PeerLink, position: UInt64, _ bytes: ByteView, _ now: Moment) {
         guard link.receiving.incomingFrame.receive(bytes, { acceptWholeFrames($0, link, now) }) else { return }
         executor.writeStreamReceipts()
-        guard position >= link.receiving.receivedPosition else { return fail(link, "a window that runs backwards") }
+        guard position >= link.receiving.receivedPosition else { return fail(link, "a backlog that runs backwards") }
         link.receiving.receivedPosition = position
         link.receiving.owesAcknowledgement = true
         noteProgress(link, now)
@@ -211,7 +211,7 @@ extension Replicator {
         }
     }
 
-    /// Tells the peer how far its window has been applied here.
+    /// Tells the peer how far its backlog has been applied here.
     func acknowledge(_ link: PeerLink) {
         guard link.receiving.owesAcknowledgement else { return }
         link.receiving.owesAcknowledgement = false
@@ -227,10 +227,10 @@ extension Replicator {
         link.receiving.echoUnixMilliseconds = 0
     }
 
-    /// How far of what has been applied of the peer's window is on the disk here.
+    /// How far of what has been applied of the peer's backlog is on the disk here.
     private func durablePosition(_ link: PeerLink, _ applied: UInt64) -> UInt64 {
-        guard let log = node.window.log else { return applied }
-        link.receiving.durable.note(applied, at: node.window.end)
+        guard let log = node.backlog.log else { return applied }
+        link.receiving.durable.note(applied, at: node.backlog.end)
         advanceDurable(link, to: log.durablePosition)
         return link.receiving.durable.latest
     }
@@ -241,9 +241,9 @@ extension Replicator {
         if latest > 0, let peer = link.peer { change(peer.replica) { $0.resumeOnDisk = latest } }
     }
 
-    /// The disk has caught up with what a peer's window brought: it is told, because a client of it may wait.
+    /// The disk has caught up with what a peer's backlog brought: it is told, because a client of it may wait.
     func acknowledgeWhatIsDurable() {
-        guard let log = node.window.log else { return }
+        guard let log = node.backlog.log else { return }
         let durable = log.durablePosition
         guard durable != onDisk.acknowledgedPosition else { return }
         onDisk.acknowledgedPosition = durable

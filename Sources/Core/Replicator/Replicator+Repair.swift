@@ -1,6 +1,6 @@
 /// Mending what is missing: comparing versions, asking for states, joining them.
 ///
-/// A peer tells the versions of all its partitions when a link begins, when we have fallen out of its window, and
+/// A peer tells the versions of all its partitions when a link begins, when we have fallen out of its backlog, and
 /// when we ask. Where they lead ours we ask for the partition's state, naming our own versions; of what may still
 /// come by itself we ask only after a while.
 import Base
@@ -15,7 +15,7 @@ extension Replicator {
         link.receiving.awaitsVersions = false
         link.receiving.isComplete = report.isComplete
         keepFormerPromise(in: report.applied)
-        link.receiving.comparison = Versions(report.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
+        link.receiving.comparison = VersionVector(report.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
         for entry in report.partitions {
             let here = executor.versions(entry.partition)
             var isOfOrigin = false
@@ -47,7 +47,7 @@ extension Replicator {
     }
 
     /// A peer has a write that this node takes for applied: no repair would bring it, and no digest show it.
-    private func complainOfFence(_ stamp: Stamp, _ here: Versions, _ partition: Int) {
+    private func complainOfFence(_ stamp: Stamp, _ here: VersionVector, _ partition: Int) {
         guard stamp.replica != replica, complaints.brokenFences.insert(stamp.replica).inserted else { return }
         log(
             .error,
@@ -84,7 +84,7 @@ extension Replicator {
     ) {
         repair.insert(
             RepairPlan.Need(
-                partition: partition, link: link.number, wanted: Versions(), isOfOrigin: true,
+                partition: partition, link: link.number, wanted: VersionVector(), isOfOrigin: true,
                 dueMilliseconds: now.monotonicMilliseconds + delay), renews: renews)
     }
 
@@ -188,7 +188,7 @@ extension Replicator {
     }
 
     /// A peer has had everything of a replica up to a fence for a while, and we have not: ask what it has.
-    func askAboutLeads(_ applied: Versions, _ link: PeerLink, _ now: Moment) {
+    func askAboutLeads(_ applied: VersionVector, _ link: PeerLink, _ now: Moment) {
         guard now.monotonicMilliseconds >= link.receiving.nextLeadMilliseconds else { return }
         let late = UInt64(settings.timing.gapMilliseconds) << Stamp.counterBits
         let leads = applied.stamps.contains {

@@ -80,7 +80,7 @@ extension Replicator {
         if let link = peer.upstream.flatMap({ link($0) }), link.isEstablished {
             status.outgoing = "up"
             status.reason = nil
-            status.pendingBytes = node.window.end - link.sending.acknowledged
+            status.pendingBytes = node.backlog.end - link.sending.acknowledged
             status.pendingFrames = link.sending.framesSent &- link.sending.framesAcknowledged
             status.framesSent &+= link.sending.framesSent
             status.bytesSent &+= link.bytesSent

@@ -1,4 +1,4 @@
-/// The upstream's side: our window's frames and heartbeats out to a peer, and the states it asks for.
+/// The upstream's side: our backlog's frames and heartbeats out to a peer, and the states it asks for.
 import Base
 import Commands
 import Engine
@@ -6,20 +6,20 @@ import Replication
 import Synchronization
 
 private let framesMessageBytesMax = 64 * 1024
-/// Of a link's output, where the bound is not lower: more would only wait here instead of in the window.
+/// Of a link's output, where the bound is not lower: more would only wait here instead of in the backlog.
 private let outputBytesWanted = 1024 * 1024
 /// The same while pieces of large messages are sent: what is small waits behind no more than this.
 private let outputBytesBesidePieces = 16 * 1024
 
 extension Replicator {
-    /// The handshake is over: the stream begins where the peer's knowledge of our window ends, or now.
+    /// The handshake is over: the stream begins where the peer's knowledge of our backlog ends, or now.
     func startSending(_ link: PeerLink, resume: UInt64?, _ now: Moment) {
         // Another run on the same copy may have used the same positions for other entries.
         let isCopy = past.isCopy && !faults.contains(.resumesFromCopy)
         if let resume, !isCopy, resume >= past.resumableFrom, goOn(link, from: resume, now) {
             link.sending.acknowledged = resume
         } else {
-            link.sending.cursor = node.window.end
+            link.sending.cursor = node.backlog.end
             link.send(.jumped(position: link.sending.cursor))
         }
         link.tell(members)
@@ -73,10 +73,10 @@ extension Replicator {
 
     /// Frees the large frames that no link needs any more.
     func releaseLargeFrames() {
-        guard node.window.largeFrameBytes > 0 else { return }
+        guard node.backlog.largeFrameBytes > 0 else { return }
         let linked = links.filter { $0.isEstablished && $0.isUpstream }
-        node.window.releaseLargeFrames(
-            acknowledged: linked.map(\.sending.acknowledged).min() ?? node.window.end,
+        node.backlog.releaseLargeFrames(
+            acknowledged: linked.map(\.sending.acknowledged).min() ?? node.backlog.end,
             isPeerAway: members.present.count { $0.replica.node != replica.node } > linked.count)
     }
 
@@ -98,12 +98,12 @@ extension Replicator {
             && link.bulk.sentEnd >= link.sending.heartbeatBulkEnd
     }
 
-    /// How far peers may be told of the window, in whatever form: with `fsync always` as far as it would survive a crash.
+    /// How far peers may be told of the backlog, in whatever form: with `fsync always` as far as it would survive a crash.
     private var tellableEnd: UInt64 {
-        guard let log = node.window.log, log.tellsOnlyDurable else {
-            return node.window.end
+        guard let log = node.backlog.log, log.tellsOnlyDurable else {
+            return node.backlog.end
         }
-        return min(log.durablePosition, node.window.end)
+        return min(log.durablePosition, node.backlog.end)
     }
 
     /// One message of frames, none from behind a heartbeat that waits for frames. Returns whether there was anything.
@@ -117,7 +117,7 @@ extension Replicator {
         var isLost = false
         while link.sending.cursor < limit, link.output.pointee.count - mark < framesMessageBytesMax {
             let before = link.output.pointee.count
-            switch node.window.read(at: link.sending.cursor, into: &link.output.pointee) {
+            switch node.backlog.read(at: link.sending.cursor, into: &link.output.pointee) {
             case .frame(let next):
                 link.sending.cursor = next
                 let bytes = link.output.pointee.view.dropFirst(before)
@@ -148,7 +148,7 @@ extension Replicator {
         return hasMessage
     }
 
-    /// Where nothing in the window was for the peer, it still has to hear how far it has come, for clients that wait
+    /// Where nothing in the backlog was for the peer, it still has to hear how far it has come, for clients that wait
     /// for its acknowledgement: once a millisecond, or ahead of a heartbeat.
     private func maySayPosition(_ link: PeerLink) -> Bool {
         // What comes back of our past is none of the stream: no peer is to go on from behind it unless told of it.
@@ -164,16 +164,16 @@ extension Replicator {
         return true
     }
 
-    /// The peer is too slow for the window: it goes on from the window's end and repairs what lies between.
+    /// The peer is too slow for the backlog: it goes on from the backlog's end and repairs what lies between.
     func jump(_ link: PeerLink) {
         endLogService(link)
         link.sending.largeFrame = nil
-        link.sending.cursor = node.window.end
+        link.sending.cursor = node.backlog.end
         link.sending.heartbeat = nil
         link.send(.jumped(position: link.sending.cursor))
         sendVersions(link)
         if let peer = link.peer {
-            log(.warning, "\(describe(peer)) fell out of the window and repairs from state")
+            log(.warning, "\(describe(peer)) fell out of the backlog and repairs from state")
         }
     }
 
@@ -199,7 +199,7 @@ extension Replicator {
         let isComplete = formation.isMember && !standing.isOut
         link.output.pointee.append(
             .versions(VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete)))
-        link.stream.tellsUpTo = node.window.end
+        link.stream.tellsUpTo = node.backlog.end
         link.keepInOrder(from: mark, hasToWait: link.stream.tellsUpTo > tellableEnd)
     }
 
@@ -229,7 +229,7 @@ extension Replicator {
         link.sending.exports[0].hasHead = true
         output.pointee.endState(mark, isLast: isDone)
         link.sending.stateEnd = link.bulk.end
-        link.bulk.tellsUpTo = node.window.end
+        link.bulk.tellsUpTo = node.backlog.end
         if isDone {
             link.sending.exports.removeFirst()
             counters.statesServed &+= 1
@@ -240,7 +240,7 @@ extension Replicator {
     // MARK: acknowledgements
 
     func receive(_ acknowledgement: Acknowledgement, _ link: PeerLink, _ now: Moment) {
-        guard let peer = link.peer, acknowledgement.appliedPosition <= node.window.end else {
+        guard let peer = link.peer, acknowledgement.appliedPosition <= node.backlog.end else {
             return fail(link, "an acknowledgement of what was never written")
         }
         link.sending.acknowledged = max(link.sending.acknowledged, acknowledgement.appliedPosition)

@@ -16,16 +16,16 @@ extension Replicator {
     /// Promises to write nothing more up to now, in any partition, and tells every peer, behind everything that
     /// was written before.
     func beat(_ now: Moment) {
-        pace.beat(position: node.window.end, framesApplied: counters.framesApplied, settings, now)
+        pace.beat(position: node.backlog.end, framesApplied: counters.framesApplied, settings, now)
         reviewShares(now)
         guard isCounting else { return }
         raiseFences(now)
         clock.latestMomentMilliseconds = executor.latestMomentMilliseconds()
         raiseFencesOfGone()
         enterFences()
-        pace.skip(to: node.window.end)
+        pace.skip(to: node.backlog.end)
         // Whatever was written up to the fence stands before this position.
-        let position = node.window.end
+        let position = node.backlog.end
         recount()
         onDisk.fences.note(fences, at: position)
         onDisk.cut.note(stability.cut, at: position)
@@ -61,8 +61,8 @@ extension Replicator {
     }
 
     /// What we tell others that we have applied: what would still be here after a crash.
-    private var announcedFences: Versions {
-        guard let log = node.window.log, !faults.contains(.announcesUnsynced) else { return fences }
+    private var announcedFences: VersionVector {
+        guard let log = node.backlog.log, !faults.contains(.announcesUnsynced) else { return fences }
         onDisk.fences.advance(to: log.durablePosition)
         return onDisk.fences.latest
     }
@@ -70,7 +70,7 @@ extension Replicator {
     /// The cut by which others may settle: they take it that we had nothing of theirs left to hear up to there, also when we
     /// come back from a crash.
     private var announcedCut: Stamp {
-        guard let log = node.window.log, !faults.contains(.announcesUnsynced) else { return stability.cut }
+        guard let log = node.backlog.log, !faults.contains(.announcesUnsynced) else { return stability.cut }
         onDisk.cut.advance(to: log.durablePosition)
         return onDisk.cut.latest
     }
@@ -104,7 +104,7 @@ extension Replicator {
     /// A life after a crash begins where the stamps end that this one has reserved: what is promised beyond, it would
     /// not keep.
     private var reservedTick: UInt64 {
-        guard let lease = node.window.log?.leaseMilliseconds, lease != .max else { return .max }
+        guard let lease = node.backlog.log?.leaseMilliseconds, lease != .max else { return .max }
         return UInt64(max(lease - Stamp.epochMilliseconds, 0)) << Stamp.counterBits
     }
 
@@ -128,7 +128,7 @@ extension Replicator {
 
     private func writeLater(than tick: UInt64) {
         past.promise(tick)
-        node.window.log?.reserve(Stamp(tick: tick, replica: replica))
+        node.backlog.log?.reserve(Stamp(tick: tick, replica: replica))
         for partition in 0..<Slots.partitionCount { executor.raiseFence(partition, tick: tick) }
     }
 
@@ -136,7 +136,7 @@ extension Replicator {
     func take(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         if heartbeat.fenceTick > 0 { fences.advance(to: Stamp(tick: heartbeat.fenceTick, replica: peer.replica)) }
-        let applied = Versions(heartbeat.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
+        let applied = VersionVector(heartbeat.applied.map { Stamp(tick: $0.tick, replica: $0.replica) })
         recount()
         promoteJoiners()
         closeDepartures()
@@ -156,7 +156,7 @@ extension Replicator {
     /// What is announced is on the disk, and so are the fences themselves: others settle by them, and after a crash this
     /// node has to see that it has whatever they have settled.
     private func enterFences() {
-        guard node.window.log != nil else { return }
+        guard node.backlog.log != nil else { return }
         noteNews()
         if onDisk.cutsEntered.lacks(cut: stability.cut, fences: fences), !faults.contains(.forgetsFences) {
             enterCuts()
@@ -166,22 +166,22 @@ extension Replicator {
     /// Now and then, so that a log that is replayed need not keep the history of all it holds; not where nothing has
     /// been entered that they have not passed yet.
     private func enterSettleCut() {
-        guard node.window.log != nil else { return }
+        guard node.backlog.log != nil else { return }
         noteNews()
         let now = executor.context.pointee.nowMilliseconds
         if onDisk.cutsEntered.lacks(settleCut: stability.settleCut, nowMilliseconds: now) { enterCuts() }
     }
 
     private func noteNews() {
-        guard node.window.end != onDisk.cutsEntered.position else { return }
+        guard node.backlog.end != onDisk.cutsEntered.position else { return }
         let latest = max(executor.context.pointee.nowMilliseconds, executor.latestMomentMilliseconds())
-        onDisk.cutsEntered.noteNews(upTo: node.window.end, latestMilliseconds: latest)
+        onDisk.cutsEntered.noteNews(upTo: node.backlog.end, latestMilliseconds: latest)
     }
 
     private func enterCuts() {
         executor.enter(.cuts(cut: stability.cut, settleCut: stability.settleCut, fences: fences))
         onDisk.cutsEntered.note(
-            stability, fences: fences, position: node.window.end,
+            stability, fences: fences, position: node.backlog.end,
             nowMilliseconds: executor.context.pointee.nowMilliseconds)
     }
 

@@ -3,7 +3,7 @@
 /// A state machine without sockets, clocks or threads. The shell (Server's peer thread, or the simulator) opens
 /// connections when told to, moves bytes in and out, and calls `turn` when time has passed or frames were
 /// written; what it is to do comes back as actions. Links stand in `Replicator+Links`, the two directions in
-/// `+Sending` and `+Receiving`, peers behind the window in `+LogService`, fences and cuts in `+Stability`, state
+/// `+Sending` and `+Receiving`, peers behind the backlog in `+LogService`, fences and cuts in `+Stability`, state
 /// transfer in `+Repair`, the member table in `+Members`, and whether we are in it in `+Standing`. These
 /// extensions send, log and lock; the values in `States` own the phases and their transitions.
 import Base
@@ -13,10 +13,10 @@ import Engine
 import Replication
 import Synchronization
 
-public final class Replicator<Lending: PartitionLending> {
+public final class Replicator<Locking: PartitionLocking> {
     let settings: ReplicationSettings
     let node: Node
-    var executor: Executor<Lending>
+    var executor: Executor<Locking>
     var random: SeededRandom
     var actions: [PeerAction] = []
 
@@ -30,7 +30,7 @@ public final class Replicator<Lending: PartitionLending> {
     var detector: FailureDetector
     var stability = Stability()
     /// For each replica the fence behind which everything of it has been applied here, in all partitions.
-    var fences = Versions()
+    var fences = VersionVector()
     /// There are peers, or there will be: the partitions' cuts come from here.
     var isCounting = false
     /// Cuts or fences have moved, and the partitions have not heard of it.
@@ -69,7 +69,7 @@ public final class Replicator<Lending: PartitionLending> {
     var gifts = Gifts()
 
     public init(
-        node: Node, lending: Lending, settings: ReplicationSettings, statistics: LoopStatistics, random: SeededRandom,
+        node: Node, locking: Locking, settings: ReplicationSettings, statistics: LoopStatistics, random: SeededRandom,
         recovered: RecoveredPast = RecoveredPast()
     ) {
         self.settings = settings
@@ -77,7 +77,7 @@ public final class Replicator<Lending: PartitionLending> {
         incarnation = recovered.incarnation ?? settings.incarnation
         var random = random
         executor = Executor(
-            node: node, lending: lending, statistics: statistics, random: SeededRandom(seed: random.next()))
+            node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: random.next()))
         executor.context.pointee.streamReceipts = StreamReceipts()
         detector = FailureDetector(
             own: node.replica, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
@@ -108,7 +108,7 @@ public final class Replicator<Lending: PartitionLending> {
     /// The disk has a cluster.
     private func resumeMembership(_ now: Moment) {
         // A restored directory has no member table.
-        let wasSole = !members.replicas.isEmpty && !past.isCopy && !past.isUnsure && executor.isSole
+        let wasStandalone = !members.replicas.isEmpty && !past.isCopy && !past.isUnsure && executor.isStandalone
         members.admit(identity)
         // The process may have ended between taking a name and giving up the one before.
         for former in members.present where isOurs(former) && former.replica != replica {
@@ -116,7 +116,7 @@ public final class Replicator<Lending: PartitionLending> {
         }
         recount()
         for entry in members.present where entry.replica.node != replica.node { addTarget(entry.address) }
-        let asks = formation.isJoining || !targets.isEmpty && (hasEverMet || !wasSole)
+        let asks = formation.isJoining || !targets.isEmpty && (hasEverMet || !wasStandalone)
         if asks || hasEverMet { startCountingPartitions() }
         resumeDepartures()
         node.isLoading = !formation.isMember
@@ -249,7 +249,7 @@ struct ReplicationCounters {
 /// A node that we have shaken hands with.
 struct Peer {
     var identity: PeerIdentity
-    /// What of its window has been applied here, for going on where a link broke off.
+    /// What of its backlog has been applied here, for going on where a link broke off.
     var resumePosition: UInt64?
     /// The same, as far as it is on the disk.
     var resumeOnDisk: UInt64?

@@ -26,7 +26,7 @@ extension Executor {
 
     /// Runs the script of a call, whose partitions are held. Its writes go into the draft.
     mutating func evaluate(_ call: inout Invocation) {
-        let start = lending.ticks()
+        let start = locking.ticks()
         ticksAtStart = start
         var failure: CommandError?
         do throws(CommandError) {
@@ -44,7 +44,7 @@ extension Executor {
     mutating func manageScripts(_ call: inout Invocation) {
         guard let (host, lua) = openLua() else { return invoke(&call) }
         call.scriptState = .passUnretained(lua)
-        ticksAtStart = lending.ticks()
+        ticksAtStart = locking.ticks()
         var failure: CommandError?
         beginLua(call.command.pointee.parent?.isWord("function") == true ? .function : .script, call, host)
         do { try call.command.pointee.handler(&call) } catch { failure = error }
@@ -56,7 +56,7 @@ extension Executor {
     private mutating func openLua() -> (host: ScriptRun, lua: ScriptState)? {
         guard let memoryBytesMax = node.scriptMemoryBytesMax else { return nil }
         if scripts == nil {
-            let host = ScriptRun(node, lending)
+            let host = ScriptRun(node, locking)
             scripts = ScriptState(host, node, memoryBytesMax: memoryBytesMax).map { (host, $0) }
         }
         guard let (host, lua) = scripts else { return nil }
@@ -119,10 +119,10 @@ extension Executor {
     /// Holds the partition of the stored texts no longer than `read` takes, so that a long script does not keep others from it.
     private mutating func borrowStoredCode(_ read: () -> Void) -> Bool {
         let isBorrowed =
-            !held.contains(StoredCode.partition) && lending.tryAcquire(StoredCode.partition)
+            !held.contains(StoredCode.partition) && locking.tryAcquire(StoredCode.partition)
         guard isBorrowed || take(PartitionSet(StoredCode.partition)) else { return false }
         read()
-        if isBorrowed { lending.release(StoredCode.partition) }
+        if isBorrowed { locking.release(StoredCode.partition) }
         return true
     }
 
@@ -171,7 +171,7 @@ extension Executor {
         if case .hash(let hash) = script.source, let known = node.scripts.find(hash) { return known.rules }
         if reserved.contains(StoredCode.partition) { return nil }
         var rules: ScriptRules?
-        lending.acquire(StoredCode.partition)
+        locking.acquire(StoredCode.partition)
         withStoredCode { call in
             if case .hash(let hash) = script.source {
                 rules = call.loadedScript(hash).flatMap { try? Script($0, hash) }?.rules
@@ -179,7 +179,7 @@ extension Executor {
                 rules = node.scripts.libraries.rules(ofFunction: arguments[1], generation: call.readLibraries())
             }
         }
-        lending.release(StoredCode.partition)
+        locking.release(StoredCode.partition)
         return rules
     }
 
@@ -196,9 +196,9 @@ extension Executor {
     /// Once a tick on one loop, so that libraries from peers and from the log show in INFO before the first FCALL. Runs no text.
     /// Returns whether there is work for `examineLibrary`.
     public func lookAfterLibraries(steadyMilliseconds: Int64) -> Bool {
-        if node.scripts.libraries.generation != node.scripts.generation, lending.tryAcquire(StoredCode.partition) {
+        if node.scripts.libraries.generation != node.scripts.generation, locking.tryAcquire(StoredCode.partition) {
             withStoredCode { $0.readLibraries() }
-            lending.release(StoredCode.partition)
+            locking.release(StoredCode.partition)
         }
         guard let memoryBytesMax = node.scriptMemoryBytesMax else { return false }
         node.scripts.libraries.scheduleRetries(nowMilliseconds: steadyMilliseconds, memoryBytesMax: memoryBytesMax)
@@ -219,9 +219,9 @@ extension Executor {
     /// Once a tick: frees this thread's copies of deleted libraries and its garbage, and reports its memory.
     public mutating func lookAfterScripts() {
         guard let (host, lua) = scripts else { return }
-        if lua.libraries.isBehind, lending.tryAcquire(StoredCode.partition) {
+        if lua.libraries.isBehind, locking.tryAcquire(StoredCode.partition) {
             withStoredCode { lua.libraries.follow(generation: $0.readLibraries()) }
-            lending.release(StoredCode.partition)
+            locking.release(StoredCode.partition)
         }
         host.shrinkReply()
         if lua.memoryBytes > host.reportedBytes { lua.collectGarbage() }

@@ -58,11 +58,11 @@ final class ScriptRun: ScriptHost {
     private static var loggedBytesMax: Int { 4096 }
 
     @inline(__always)
-    init<Lending: PartitionLending>(_ node: Node, _ lending: Lending) {
+    init<Locking: PartitionLocking>(_ node: Node, _ locking: Locking) {
         self.node = node
-        ticks = { lending.ticks() }
+        ticks = { locking.ticks() }
         runCommand = { arguments, caller, reply in
-            let executor = caller.executor.assumingMemoryBound(to: Executor<Lending>.self)
+            let executor = caller.executor.assumingMemoryBound(to: Executor<Locking>.self)
             return executor.pointee.callFromScript(arguments, &caller, reply)
         }
         reply.initialize(to: ReplyWriter())

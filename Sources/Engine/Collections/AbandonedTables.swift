@@ -24,7 +24,7 @@ extension Partition {
 
     /// Leaves nothing in a collection; what is still remembered of it goes as well.
     mutating func removeAll(from collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext) {
-        returns.noteVanishing(collection.pointee.latest)
+        resurrectedKeys.noteVanishing(collection.pointee.latest)
         let table = UnsafeMutablePointer<Table>.allocate(capacity: 1)
         table.moveInitialize(from: collection.table, count: 1)
         collection.table.initialize(to: Table(hashSeed: hashSeed))

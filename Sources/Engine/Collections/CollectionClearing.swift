@@ -10,7 +10,7 @@ extension Partition {
     mutating func mergeClear(
         of key: DatabaseKey, _ delta: Delta, _ frame: FrameContext, _ context: inout ExecutionContext
     ) {
-        returns.hasRemoval = true
+        resurrectedKeys.hasRemoval = true
         receiver.rememberUnseen(delta, of: key, in: frame)
         guard let found = key.key.withView({ findCollection(key.type, key.database, $0, hash(of: $0)) }) else { return }
         mergeClear(found.entry.collection, frame.knowing(delta.seenAhead), &context)
@@ -26,8 +26,8 @@ extension Partition {
         assert(!hasCells(in: collection, clearedBy: frame), "a clear has missed a cell")
         // Plain cells that stay are not rewritten. The clear may still cover concurrent values of them that have not arrived.
         guard let earliestKept else { return }
-        returns.noteRemoval(frame.stamp)
-        returns.noteKept(from: earliestKept)
+        resurrectedKeys.noteRemoval(frame.stamp)
+        resurrectedKeys.noteKept(from: earliestKept)
         // For WATCH a peer's DEL is a write, even where it removes nothing.
         announce(collection.pointee.database, collection.pointee.owner.key, removing: collection.pointee.type, &context)
     }

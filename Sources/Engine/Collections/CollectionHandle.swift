@@ -91,7 +91,7 @@ public struct CollectionHandle {
         let member = element(name)
         let isNew = member.liveEntry() == nil
         // One that is there is written anew where another node may be removing it.
-        if !isNew, key.partition.pointee.isSole { return false }
+        if !isNew, key.partition.pointee.isStandalone { return false }
         noteWrite(isNews: isNew)
         collection.noteWritten(member.hash)
         member.set(.bytes(.empty))

@@ -120,15 +120,15 @@ struct CollectionLifetime {
     func writeRecord() {
         guard collection.pointee.database < Limits.databasesMax else { return }
         guard collection.count > 0 else { return clearMarks() }
-        let isSole = partition.pointee.isSole
-        let isBirth = !isSole && (collection.pointee.isFlushed || collection.pointee.isRefilled)
+        let isStandalone = partition.pointee.isStandalone
+        let isBirth = !isStandalone && (collection.pointee.isFlushed || collection.pointee.isRefilled)
         var deadline = collection.pointee.draftedDeadline == 0 ? nil : collection.pointee.draftedDeadline
         let marks = cell(.empty, collection.pointee.table.deadlineHash)
         let position = collection.marksCell
         if position == nil, deadline == nil, !isBirth { return }
         let isPartlyExpired = collection.horizon(at: context.pointee.nowMilliseconds) != 0
         if isPartlyExpired { removeExpiredElements() }
-        if isSole, deadline == nil, !isPartlyExpired {
+        if isStandalone, deadline == nil, !isPartlyExpired {
             // A node without peers keeps one mark. It must be as late as a write whose stamp has passed the deadline.
             deadline = collection.firstEnd
             guard deadline ?? .max <= partition.pointee.draftStamp.unixMilliseconds else { return }
@@ -206,7 +206,7 @@ extension Partition {
     mutating func writeLifetimeRecords(_ context: inout ExecutionContext) {
         for index in collections.touched.indices {
             let collection = collections.touched[index]
-            if isSole, !collection.pointee.mayHaveMarks, collection.pointee.draftedDeadline == 0 { continue }
+            if isStandalone, !collection.pointee.mayHaveMarks, collection.pointee.draftedDeadline == 0 { continue }
             if collection.pointee.writes == .none { continue }
             writeLifetimeRecord(of: collection, &context)
         }

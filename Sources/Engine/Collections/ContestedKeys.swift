@@ -97,8 +97,8 @@ extension Partition {
     mutating func removeLosersOfExpired(_ context: inout ExecutionContext) {
         let keys = collections.expiredContests.sorted()
         collections.expiredContests = []
-        let time = isSole ? context.nowMilliseconds : settleCut.unixMilliseconds
-        let cut = isSole ? .distantFuture : settleCut
+        let time = isStandalone ? context.nowMilliseconds : settleCut.unixMilliseconds
+        let cut = isStandalone ? .distantFuture : settleCut
         for key in keys {
             withHandle(key, &context) { key in
                 guard key.partition.pointee.entries(key.database, key.name, key.hash).allSatisfy({ $0.stamp <= cut }),

@@ -63,9 +63,9 @@ extension CollectionHandle {
     /// ZADD of one member. One that has the score already (`isNews` is false) is written anew only where another node may be
     /// removing it.
     public func setScore(_ score: Double, of name: ByteView, isNews: Bool = true, mark: ScoreMark? = nil) {
-        if !isNews, key.partition.pointee.isSole { return }
+        if !isNews, key.partition.pointee.isStandalone { return }
         let member = elementToChange(name, isNews: isNews)
-        guard let mark, !key.partition.pointee.isSole else { return spell(score) { member.set(.bytes($0)) } }
+        guard let mark, !key.partition.pointee.isStandalone else { return spell(score) { member.set(.bytes($0)) } }
         spell(score) { member.draftSet(.bytes($0), merging: .score(mark)) }
     }
 
@@ -83,7 +83,7 @@ extension CollectionHandle {
         var text: [UInt8] = []
         spell(sum) { text = $0.array }
         // Increments have 17 decimals. A sum with more would go out as a new score, and replace a concurrent one.
-        guard !key.partition.pointee.isSole, Self.roundedScores ~= sum.magnitude,
+        guard !key.partition.pointee.isStandalone, Self.roundedScores ~= sum.magnitude,
             let rounded = text.withView({ Amount(rounding: $0) })?.text
         else {
             member.draftIncrementFloat(to: text)
@@ -137,7 +137,7 @@ extension CollectionHandle {
     public func replace(at place: Int, with value: NewValue) {
         withName(at: place) { name in
             let element = elementToChange(name)
-            if key.partition.pointee.isSole || isPushedByDraft(element) { return element.set(value) }
+            if key.partition.pointee.isStandalone || isPushedByDraft(element) { return element.set(value) }
             element.draftSet(value, merging: .replacesPushed)
         }
     }

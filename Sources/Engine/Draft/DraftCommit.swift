@@ -144,7 +144,7 @@ extension UnsafeMutablePointer<Partition> {
             return key.effect.contains(.sets)
         }
         if key.effect.contains(.sets) || key.effect.isEmpty { return true }
-        guard pointee.isSole else { return false }
+        guard pointee.isStandalone else { return false }
         // See `KeyHandle.isOvertaken`.
         guard let old = key.old, old.hasDeadline, !key.effect.contains(.clears) else { return true }
         return old.deadlineMilliseconds > pointee.draftStamp.unixMilliseconds
@@ -156,7 +156,7 @@ extension UnsafeMutablePointer<Partition> {
         let entry = key.pointee.entry
         entry.isDrafted = false
         entry.stamp = pointee.draftStamp
-        guard let old = key.pointee.old else { return pointee.returns.noteInsert(pointee.draftStamp) }
+        guard let old = key.pointee.old else { return pointee.resurrectedKeys.noteInsert(pointee.draftStamp) }
         // Without an effect there is no record, and the key is as old as it was.
         if key.pointee.effect.isEmpty { entry.stamp = old.stamp }
         entry.waits = old.waits

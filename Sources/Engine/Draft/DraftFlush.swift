@@ -128,7 +128,7 @@ extension UnsafeMutablePointer<Partition> {
             let flush = context.pointee.draft.flushes[number].pointee
             number = context.pointee.draft.flushes.next(number)
             if flush.isDropped { continue }
-            pointee.returns.hasRemoval = true
+            pointee.resurrectedKeys.hasRemoval = true
             if let collection = pointee.collection(of: flush.table) {
                 commitFlush(of: collection, flush, context)
                 continue
@@ -198,7 +198,8 @@ extension UnsafeMutablePointer<Partition> {
     /// Gives the cells that have a history, or show more than the frame's versions cover, back to the draft, deleted: the
     /// record of each names what its author had seen.
     private func takeHistories(
-        from aside: UnsafeMutablePointer<Table>, into table: UnsafeMutablePointer<Table>, _ dependencies: Versions?,
+        from aside: UnsafeMutablePointer<Table>, into table: UnsafeMutablePointer<Table>,
+        _ dependencies: VersionVector?,
         _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
         var histories: [(entry: Entry, hash: UInt64)] = []

@@ -40,7 +40,7 @@ struct ExpiredRemoval {
 extension Partition {
     /// Whether the cut has stood still for long enough that a key may be young.
     func mayHaveYoungKeys(at nowMilliseconds: Int64) -> Bool {
-        if isSole || members.isEmpty || receiver.faults.contains(.keepsYoungExpired) { return false }
+        if isStandalone || members.isEmpty || receiver.faults.contains(.keepsYoungExpired) { return false }
         return nowMilliseconds > cut.unixMilliseconds + ExpiredRemoval.hearingMilliseconds
     }
 
@@ -162,7 +162,8 @@ extension Partition {
 
     /// To be called when a cell is stored that has lifetime marks and no value, or the marks of an empty collection.
     mutating func noteOrphan(_ place: CellPlace, modified: Stamp) {
-        guard !isSole, modified.unixMilliseconds > cut.unixMilliseconds + ExpiredRemoval.hearingMilliseconds else {
+        guard !isStandalone, modified.unixMilliseconds > cut.unixMilliseconds + ExpiredRemoval.hearingMilliseconds
+        else {
             return
         }
         removal.orphans.insert(DatabaseKey(place), awaiting: modified)

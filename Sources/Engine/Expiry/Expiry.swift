@@ -33,7 +33,7 @@ struct ExpirySweep {
 extension Partition {
     @inline(__always)
     mutating func insert(_ entry: Entry, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64) {
-        returns.noteInsert(entry.stamp)
+        resurrectedKeys.noteInsert(entry.stamp)
         hang(entry, table, hash)
         if !collections.isEmpty, table >= tables, table < tables + databaseCount {
             noteNeighbours(table - tables, entry.key, hash)
@@ -98,15 +98,15 @@ extension Partition {
     /// still hold a write that would have moved it. A history goes only as a whole, and once it has settled.
     func mayReclaim(_ entry: Entry, _ nowMilliseconds: Int64) -> Bool {
         if entry.kind == .collection {
-            if isSole { return entry.collection.isExpired(at: nowMilliseconds) }
+            if isStandalone { return entry.collection.isExpired(at: nowMilliseconds) }
             return entry.stamp <= settleCut && entry.collection.isExpired(at: settleCut.unixMilliseconds)
         }
-        if entry.isUnsettled, !isSole, entry.stamp > settleCut { return false }
+        if entry.isUnsettled, !isStandalone, entry.stamp > settleCut { return false }
         guard let state = entry.unsettledState else {
-            return isSole || receiver.faults.contains(.reclaimsByClock)
+            return isStandalone || receiver.faults.contains(.reclaimsByClock)
                 || entry.stamp <= settleCut && settleCut.unixMilliseconds >= entry.deadlineMilliseconds
         }
-        if isSole { return !state.exists(at: nowMilliseconds) }
+        if isStandalone { return !state.exists(at: nowMilliseconds) }
         return state.modified <= settleCut && !state.exists(at: settleCut.unixMilliseconds)
     }
 

@@ -135,7 +135,7 @@ extension Partition {
     mutating func state(of entry: Entry) -> KeyState {
         let deadline = entry.hasDeadline ? entry.deadlineMilliseconds : nil
         let stamp = entry.isDrafted ? draftStamp : entry.stamp
-        let isSettled = stamp <= settleCut || isSole
+        let isSettled = stamp <= settleCut || isStandalone
         switch entry.kind {
         case .general: return entry.general.takeUnretainedValue().state
         case .collection: return KeyState()
@@ -157,10 +157,10 @@ extension Partition {
         var state = state
         let position = handle.slot
         let isMarks = handle.collection != nil && handle.place.part == .deadline
-        let isHeld = !isSole && !isMarks && (handle.decidesContest(state) || handle.isBehindHorizon)
+        let isHeld = !isStandalone && !isMarks && (handle.decidesContest(state) || handle.isBehindHorizon)
         if isMarks {
-            state.settleMarks(isSole ? state.modified : settleCut, expiredBy: isSole ? .min : nil)
-        } else if isSole {
+            state.settleMarks(isStandalone ? state.modified : settleCut, expiredBy: isStandalone ? .min : nil)
+        } else if isStandalone {
             state.settle(state.modified, expiredBy: .min)
         } else if !isHeld {
             state.settle(settleCut)
@@ -169,7 +169,7 @@ extension Partition {
         if let own = ownReset(among: spent) { state.dropReset(own) }
         if state.isBlank {
             // A remove that came ahead of all it removes finds nothing, and is one all the same.
-            returns.noteVanishing(state.modified)
+            resurrectedKeys.noteVanishing(state.modified)
             if let position { discard(position, handle.table, handle.hash) }
             return
         }
@@ -177,7 +177,7 @@ extension Partition {
             compact.value.withView { handle.putPlain($0, compact.deadline, compact.dot, position) }
             return
         }
-        let waits = !isSole && state.modified > settleCut
+        let waits = !isStandalone && state.modified > settleCut
         if waits, !isMarks, let counter = CompactCounter(state), store(counter, at: position, for: handle) { return }
         if isMarks || waits && state.cell.exists, MarkedValue.with(state, { $0.store(at: position, for: handle) }) {
             return

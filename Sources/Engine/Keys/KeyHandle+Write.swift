@@ -46,7 +46,7 @@ public enum IncrementFailure: Error {
 extension KeyHandle {
     @inline(__always)
     func shortWay(_ position: SlotPosition?) -> Bool {
-        guard partition.pointee.isSole else { return false }
+        guard partition.pointee.isStandalone else { return false }
         guard let entry = position?.entry else { return true }
         return !entry.isUnsettled && !isOvertaken(entry)
     }
@@ -55,7 +55,7 @@ extension KeyHandle {
     /// peers it may still be there.
     @inline(__always)
     private func writtenPosition() -> SlotPosition? {
-        partition.pointee.isSole ? liveEntry() : slot
+        partition.pointee.isStandalone ? liveEntry() : slot
     }
 
     /// Whether the stamp of a write passes the key's deadline: the key has expired, or stamps lead the clock. A reader of
@@ -89,7 +89,8 @@ extension KeyHandle {
     /// Spares the copy of a large value that no log and no peer would read.
     @inline(__always)
     func omitsRecord(valueBytes: Int) -> Bool {
-        guard valueBytes > Limits.windowFrameBytesMax, !context.pointee.keepsLargeRecords, partition.pointee.isSole
+        guard valueBytes > Limits.backlogFrameBytesMax, !context.pointee.keepsLargeRecords,
+            partition.pointee.isStandalone
         else { return false }
         context.pointee.hasOmittedRecord = true
         return true
@@ -109,14 +110,14 @@ extension KeyHandle {
     @inline(__always)
     func clearsPlainly(_ entry: Entry, _ record: inout PlainRecord) -> Bool {
         guard entry.isUnsettled, entry.kind != .marked else { return true }
-        guard entry.kind == .counter, !partition.pointee.isSole, !isOvertaken(entry) else { return false }
+        guard entry.kind == .counter, !partition.pointee.isStandalone, !isOvertaken(entry) else { return false }
         return entry.stamp <= partition.pointee.settleCut || addResets(of: CompactCounter(entry), to: &record)
     }
 
     /// Whether this plain value is a HyperLogLog to which a peer may be adding: see `CRDT/Merge/Epochs`.
     @inline(__always)
     func beginsEpoch(deleting entry: Entry) -> Bool {
-        guard !partition.pointee.isSole, collection == nil else { return false }
+        guard !partition.pointee.isStandalone, collection == nil else { return false }
         switch entry.kind {
         case .bytes: return HyperLogLog.form(of: entry.inlineBytes) != nil
         case .marked: return HyperLogLog.form(of: entry.markedText) != nil
@@ -198,7 +199,7 @@ extension KeyHandle {
         guard addRun(amount, to: &record, entry) else { return false }
         let living = record.clears ? nil : entry
         if deadline == nil {
-            guard let living, !partition.pointee.isSole,
+            guard let living, !partition.pointee.isStandalone,
                 living.hasDeadline || living.kind == .counter && living.counterHasDeadlineMarks
             else { return true }
         }

@@ -97,7 +97,7 @@ extension KeyHandle {
         if isVisible { return isBehindCollection ? nil : position }
         if entry.hasDeadline {
             partition.pointee.reclaimExpired(position, table, hash, &context.pointee)
-        } else if partition.pointee.isSole, !entry.isDrafted {
+        } else if partition.pointee.isStandalone, !entry.isDrafted {
             // A short write that follows takes the slot for free.
             partition.pointee.discard(position, table, hash)
         }

@@ -9,13 +9,13 @@ import CRDT
 struct Dependencies {
     struct Origin {
         let replica: Replica
-        var versions: Versions
+        var versions: VersionVector
     }
 
     /// Of each origin, what its last frame applied here depends on.
     private(set) var origins: [Origin] = []
     /// As this replica's last frame told them.
-    private(set) var told = Versions()
+    private(set) var told = VersionVector()
     private(set) var tellsAll = true
     /// The next frame of this replica has something to tell.
     private(set) var hasNews = true
@@ -36,7 +36,7 @@ struct Dependencies {
     }
 
     /// This replica's next frame, which its log has, builds on what the last one told.
-    mutating func resume(told versions: Versions) {
+    mutating func resume(told versions: VersionVector) {
         told = versions
         tellsAll = false
         hasNews = true
@@ -44,14 +44,14 @@ struct Dependencies {
 
     /// All dependencies of a frame of this replica's own log.
     @inline(__always)
-    mutating func retell(_ stamps: borrowing FewStamps, isAll: Bool) -> Versions {
-        if isAll { told = Versions() }
+    mutating func retell(_ stamps: borrowing FewStamps, isAll: Bool) -> VersionVector {
+        if isAll { told = VersionVector() }
         for place in 0..<stamps.count { told.advance(to: stamps[place]) }
         return told
     }
 
     @inline(__always)
-    mutating func take(_ versions: borrowing Versions, author: Replica) -> FewStamps {
+    mutating func take(_ versions: borrowing VersionVector, author: Replica) -> FewStamps {
         var stamps = FewStamps()
         for stamp in versions.stamps where stamp.replica != author && (tellsAll || stamp > told[stamp.replica]) {
             stamps.append(stamp)
@@ -69,13 +69,13 @@ struct Dependencies {
     /// All dependencies of a frame that follows the last one of its origin here, which has `index`, and will be
     /// applied.
     @inline(__always)
-    mutating func whole(_ stamps: borrowing FewStamps, isAll: Bool, at index: Int) -> Versions {
-        if isAll { origins[index].versions = Versions() }
+    mutating func whole(_ stamps: borrowing FewStamps, isAll: Bool, at index: Int) -> VersionVector {
+        if isAll { origins[index].versions = VersionVector() }
         for place in 0..<stamps.count { origins[index].versions.advance(to: stamps[place]) }
         return origins[index].versions
     }
 
-    mutating func remember(_ versions: Versions, of replica: Replica) {
+    mutating func remember(_ versions: VersionVector, of replica: Replica) {
         if let index = origins.firstIndex(where: { $0.replica == replica }) {
             origins[index].versions = versions
         } else {

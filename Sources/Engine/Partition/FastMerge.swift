@@ -47,7 +47,7 @@ extension Partition {
 
     @inline(__always)
     private func admitsFastMerge(_ frame: borrowing FrameContext) -> Bool {
-        !isSole && receiver.faults.isEmpty && frame.stamp > settleCut
+        !isStandalone && receiver.faults.isEmpty && frame.stamp > settleCut
     }
 
     @inline(__always)
@@ -88,7 +88,7 @@ extension Partition {
             onlyRemoves && record.resetCount == 0 && record.place.isInCollection
             && findCollection(of: record.place) == nil
         guard findsNothing || applyToCell(record, frame, &context) else { return false }
-        if onlyRemoves { returns.hasRemoval = true }
+        if onlyRemoves { resurrectedKeys.hasRemoval = true }
         if record.clears, !frame.isCovered(by: receiver.versions) { receiver.pendingClears.insert(copy frame, of: key) }
         return true
     }

@@ -36,7 +36,7 @@ extension Partition {
             while let at = position {
                 position = visitCells(database, from: at) { place, slot in
                     guard let state = slot.entry.unsettledState else { return }
-                    if place.part == .deadline, isSole || state.modified <= settleCut {
+                    if place.part == .deadline, isStandalone || state.modified <= settleCut {
                         if state.lifetime.horizon(at: .min) != 0 { history.keptStrings += 1 }
                         return
                     }

@@ -28,12 +28,12 @@ public struct Partition: ~Copyable {
     var cut = Stamp.zero
     var announcedByAll = Stamp.zero
     /// For each replica the stamp up to which everything of it has been applied, be it written here or not.
-    var fences = Versions()
+    var fences = VersionVector()
     /// Handed down with the cuts.
     public var members = MemberProgress()
     var dependencyChain = Dependencies()
     /// Keys whose stamps do not tell of a remove that came before.
-    var returns = Returns()
+    var resurrectedKeys = ResurrectedKeys()
     /// Keys in general form, to be settled when the cut moves.
     var unsettled = WaitingKeys()
     /// Counters that have not settled.
@@ -50,7 +50,7 @@ public struct Partition: ~Copyable {
     /// The latest stamp of this replica that a peer's state has shown.
     var ownPast = Stamp.zero
     /// What that frame of this replica had told of its dependencies.
-    var ownTold = Versions()
+    var ownTold = VersionVector()
     /// The latest stamp of this replica that a former life of the node has written.
     var formerOwnPast = Stamp.zero
     /// Snapshots being written.
@@ -173,7 +173,7 @@ public struct Partition: ~Copyable {
         latestOwnStamp = receiver.versions[replica]
         // What others told of the former generation is not this one's past.
         if !receiver.faults.contains(.inheritsFormerWrites) { ownPast = latestOwnStamp }
-        ownTold = Versions()
+        ownTold = VersionVector()
         if receiver.faults.contains(.dropsSnapshotDependencies) { dependencyChain.forget(replica) }
         dependencyChain.goOn(as: replica)
     }
@@ -205,7 +205,7 @@ public struct Partition: ~Copyable {
     @inline(__always)
     public mutating func closeDraft() {
         latestOwnStamp = draftStamp
-        returns.noteWrite(draftStamp)
+        resurrectedKeys.noteWrite(draftStamp)
         settleTouched(draftStamp, isOwnFrame: true)
         draftStamp = .zero
     }
@@ -218,11 +218,11 @@ public struct Partition: ~Copyable {
     }
 
     /// Whether this node is the only member: then everything it has written is stable.
-    public internal(set) var isSole = true
+    public internal(set) var isStandalone = true
     /// The versions do not cover all that is here: see SeenAhead.
     private(set) var holdsAhead = false
     /// Of each replica the latest that may be here beyond them.
-    var ahead = Versions() { didSet { holdsAhead = !ahead.stamps.isEmpty } }
+    var ahead = VersionVector() { didSet { holdsAhead = !ahead.stamps.isEmpty } }
 
     // MARK: Entries
 
@@ -274,7 +274,7 @@ public struct Partition: ~Copyable {
 
     /// A write leaves nothing of the key.
     mutating func discard(_ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64) {
-        returns.noteVanishing(position.entry.stamp)
+        resurrectedKeys.noteVanishing(position.entry.stamp)
         forget(position, table, hash)
     }
 
@@ -316,6 +316,6 @@ extension UnsafeMutablePointer<Partition> {
     /// The table must not be replaced meanwhile. A small entry spans two lines more often than not, a counter that has
     /// not settled always.
     public func prefetchEntry(database: Int, hash: UInt64) {
-        pointee.tables[database].prefetchEntry(hash, secondLineOffset: pointee.isSole ? 48 : 64)
+        pointee.tables[database].prefetchEntry(hash, secondLineOffset: pointee.isStandalone ? 48 : 64)
     }
 }

@@ -15,10 +15,10 @@ extension Partition {
             }
         }
         settleTouched(.zero)
-        receiver.versions = Versions()
+        receiver.versions = VersionVector()
         receiver.deferred = Deferred()
         receiver.pendingClears = PendingClears()
-        (ahead, fences, ownTold) = (Versions(), Versions(), Versions())
+        (ahead, fences, ownTold) = (VersionVector(), VersionVector(), VersionVector())
         (cut, announcedByAll, settlesAfter) = (.zero, .zero, .zero)
         (latestOwnStamp, ownPast, formerOwnPast) = (.zero, .zero, .zero)
         dependencyChain = Dependencies()

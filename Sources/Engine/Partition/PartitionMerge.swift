@@ -21,14 +21,14 @@ public enum MergeOutcome: Equatable, Sendable {
 
 extension Partition {
     /// For each replica the highest stamp applied here, this one's own included.
-    public var versions: Versions {
+    public var versions: VersionVector {
         var versions = receiver.versions
         versions.advance(to: latestOwnStamp)
         return versions
     }
 
     /// What a frame of this replica depends on: everything applied here from others.
-    public var dependencies: Versions { receiver.versions }
+    public var dependencies: VersionVector { receiver.versions }
 
     /// The highest stamp of `origin` applied here.
     @inline(__always)
@@ -70,7 +70,7 @@ extension Partition {
         guard place == .next else { return refusal(place, of: stamp.replica) }
         guard let index = dependencyChain.last(of: stamp.replica) else {
             guard hasAllDependencies else { return .gap(after: prev) }
-            let whole = Versions(dependencies.array)
+            let whole = VersionVector(dependencies.array)
             return merge(
                 FrameContext(stamp: stamp, dependencies: whole, prev: prev, cut: cut), records: records, &context)
         }
@@ -116,7 +116,7 @@ extension Partition {
         guard notifies ? applyAndNotify(records, copy frame, &context) : apply(records, frame, &context) else {
             return .malformed
         }
-        returns.noteWrite(frame.stamp)
+        resurrectedKeys.noteWrite(frame.stamp)
         settleTouched(frame.stamp)
         receiver.advance(to: frame.stamp)
         dependencyChain.noteNews()
@@ -192,7 +192,7 @@ extension Partition {
     }
 
     mutating func mergeClear(_ database: Int, _ frame: FrameContext, _ context: inout ExecutionContext) {
-        returns.hasRemoval = true
+        resurrectedKeys.hasRemoval = true
         if !frame.isCovered(by: receiver.versions) {
             receiver.pendingClears.insert(frame, ofDatabase: database)
         }
@@ -224,7 +224,9 @@ extension Partition {
         settleCounters(&context)
         settleTouched(.zero)
         dropSpentResets(hasOwnPast: false, &context)
-        guard !isSole, momentMilliseconds > settleCut.unixMilliseconds + PruningPace.stallMilliseconds else { return }
+        guard !isStandalone, momentMilliseconds > settleCut.unixMilliseconds + PruningPace.stallMilliseconds else {
+            return
+        }
         pruneWaitingCounters()
         pruneUnsettled()
     }
@@ -239,7 +241,7 @@ extension Partition {
     }
 
     private mutating func settleHistories(_ context: inout ExecutionContext) {
-        guard !unsettled.isEmpty, isSole || settleCut > unsettled.cut else { return }
+        guard !unsettled.isEmpty, isStandalone || settleCut > unsettled.cut else { return }
         for key in unsettled.take(at: settleCut) {
             withHandle(key, &context) { handle in
                 guard let entry = handle.slot?.entry, entry.kind == .general else { return }

@@ -35,12 +35,12 @@ extension Partition {
         if stamp.replica == replica {
             let whole = dependencyChain.retell(dependencies, isAll: hasAllDependencies)
             let frame = FrameContext(stamp: stamp, dependencies: whole, prev: prev, cut: cut)
-            return isSole ? replayAlone(frame, records, &context) : replayOwn(frame, records, &context)
+            return isStandalone ? replayAlone(frame, records, &context) : replayOwn(frame, records, &context)
         }
         guard let index = dependencyChain.last(of: stamp.replica) else {
             guard hasAllDependencies else { return .gap(after: prev) }
             let frame = FrameContext(
-                stamp: stamp, dependencies: Versions(dependencies.array), prev: prev, cut: cut)
+                stamp: stamp, dependencies: VersionVector(dependencies.array), prev: prev, cut: cut)
             let outcome = mergeNext(frame, records, &context)
             if outcome == .applied { dependencyChain.remember(frame.dependencies, of: frame.origin) }
             return outcome
@@ -124,9 +124,9 @@ extension Partition {
     /// that it has settled up to a cut and not that it has everything up to there is taken for one that lost its
     /// memory.
     public mutating func replayCuts(
-        cut: Stamp, settleCut: Stamp, fences: Versions, _ context: inout ExecutionContext
+        cut: Stamp, settleCut: Stamp, fences: VersionVector, _ context: inout ExecutionContext
     ) {
-        guard !isSole else { return }
+        guard !isStandalone else { return }
         self.fences.formUnion(fences)
         self.cut = max(self.cut, cut)
         announcedByAll = max(announcedByAll, settleCut)
@@ -167,11 +167,11 @@ extension Partition {
 extension UnsafeMutablePointer<Partition> {
     /// As it was before anything was written, for the same replica.
     public func startOver() {
-        let isSole = pointee.isSole
+        let isStandalone = pointee.isStandalone
         var fresh = Partition(
             index: pointee.index, replica: pointee.replica, databases: pointee.databaseCount,
             hashSeed: pointee.hashSeed, pages: pointee.pages)
-        fresh.isSole = isSole
+        fresh.isStandalone = isStandalone
         deinitialize(count: 1)
         initialize(to: fresh)
     }

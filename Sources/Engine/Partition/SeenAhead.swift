@@ -8,7 +8,7 @@ import CRDT
 
 extension Partition {
     /// There are parts here that go by these stamps.
-    mutating func noteSeen(_ stamps: Versions) { ahead.formUnion(stamps) }
+    mutating func noteSeen(_ stamps: VersionVector) { ahead.formUnion(stamps) }
 
     /// Whether a key here may show a write that the versions do not cover.
     public var showsMore: Bool {
@@ -18,12 +18,12 @@ extension Partition {
     }
 
     /// What a frame written now depends on, where more may be here than that covers; nil where all of it is covered.
-    mutating func dependenciesBehind() -> Versions? {
+    mutating func dependenciesBehind() -> VersionVector? {
         guard holdsAhead else { return nil }
         receiver.versions.advance(to: latestOwnStamp)
         let covered = receiver.versions
         let cut = announcedCut
-        ahead = Versions(ahead.stamps.filter { $0 > cut && !covered.covers($0) })
+        ahead = VersionVector(ahead.stamps.filter { $0 > cut && !covered.covers($0) })
         return holdsAhead && !receiver.faults.contains(.forgetsSeenAhead) ? covered : nil
     }
 

@@ -9,7 +9,7 @@ import Synchronization
 
 public struct QuotaHandle {
     public let key: KeyHandle
-    unowned(unsafe) let desk: QuotaDesk
+    unowned(unsafe) let desk: QuotaCoordinator
     public unowned(unsafe) let account: QuotaAccount
     public private(set) var now: QuotaTime
 
@@ -18,7 +18,7 @@ public struct QuotaHandle {
 
     /// Nil where the key is no quota.
     @inline(__always)
-    public init?(_ key: KeyHandle, _ desk: QuotaDesk, steadyMilliseconds: Int64) {
+    public init?(_ key: KeyHandle, _ desk: QuotaCoordinator, steadyMilliseconds: Int64) {
         guard let cells = key.shownCollection()?.entry.collection, cells.pointee.type == .quota else { return nil }
         self.init(anyKey: key, desk, steadyMilliseconds: steadyMilliseconds)
         if cells.pointee.isTouched || !account.share.hasRule { workOutShare() }
@@ -27,7 +27,7 @@ public struct QuotaHandle {
 
     /// Also for a key whose quota has been deleted.
     @inline(__always)
-    public init(anyKey key: KeyHandle, _ desk: QuotaDesk, steadyMilliseconds: Int64) {
+    public init(anyKey key: KeyHandle, _ desk: QuotaCoordinator, steadyMilliseconds: Int64) {
         let wall = key.context.pointee.nowMilliseconds
         let now = QuotaTime(
             steady: steadyMilliseconds, wall: wall, stamp: max(wall, key.partition.pointee.clock.unixMilliseconds))
@@ -45,7 +45,7 @@ public struct QuotaHandle {
     }
 
     @inline(never)
-    private static func open(_ key: KeyHandle, _ desk: QuotaDesk, _ now: QuotaTime) -> QuotaAccount {
+    private static func open(_ key: KeyHandle, _ desk: QuotaCoordinator, _ now: QuotaTime) -> QuotaAccount {
         let roster = desk.roster
         let booking = key.quotaLedger.booking(of: roster.own.node)
         // A ledger without a rule only has parts to give back, for which a rate of whichever numbers will do.
@@ -229,21 +229,23 @@ extension KeyHandle {
     }
 
     /// Not while the cells of a deleted budget are going, and a new one only where the node knows its owners.
-    public func mayMakeBudget(_ desk: QuotaDesk, steadyMilliseconds: Int64) -> Bool {
+    public func mayMakeBudget(_ desk: QuotaCoordinator, steadyMilliseconds: Int64) -> Bool {
         let ledger = quotaLedger
-        if ledger.isClosing, !partition.pointee.isSole { return false }
+        if ledger.isClosing, !partition.pointee.isStandalone { return false }
         return !ledger.deals.isEmpty
             || desk.mayDivide(steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds)
     }
 
     /// QUOTASET. `left` is of a restored budget. False, and nothing changed, where the node cannot make the budget yet.
-    public func setQuota(_ rule: QuotaRule, left: Int64? = nil, _ desk: QuotaDesk, steadyMilliseconds: Int64) -> Bool {
+    public func setQuota(_ rule: QuotaRule, left: Int64? = nil, _ desk: QuotaCoordinator, steadyMilliseconds: Int64)
+        -> Bool
+    {
         if rule.kind == .budget {
             let (ledger, roster) = (quotaLedger, desk.roster)
             // On a node that is alone a DEL is stable at once.
-            let isNew = ledger.deals.isEmpty || partition.pointee.isSole && quotaRule?.kind != .budget
+            let isNew = ledger.deals.isEmpty || partition.pointee.isStandalone && quotaRule?.kind != .budget
             guard mayMakeBudget(desk, steadyMilliseconds: steadyMilliseconds) else { return false }
-            if isNew, partition.pointee.isSole { for cell in ledger.budgetCells { change(cell) { $0.delete() } } }
+            if isNew, partition.pointee.isStandalone { for cell in ledger.budgetCells { change(cell) { $0.delete() } } }
             if isNew, let left {
                 change(.opening) { cell in Array("\(rule.limit - left)".utf8).withView { cell.set(.bytes($0)) } }
             }

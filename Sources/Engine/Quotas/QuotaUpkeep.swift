@@ -74,7 +74,7 @@ extension QuotaHandle {
             + [isThere ? key.describe()?.stamp : nil]
         let since = stamps.reduce(account.orphanedMilliseconds ?? now.stamp) { max($0, $1?.unixMilliseconds ?? 0) }
         (account.orphanedMilliseconds, account.nextUpkeepMilliseconds) = (since, now.steady)
-        guard key.partition.pointee.isSole || key.partition.pointee.settleCut.unixMilliseconds > since else {
+        guard key.partition.pointee.isStandalone || key.partition.pointee.settleCut.unixMilliseconds > since else {
             return true
         }
         if ledger.isClosing || account.share.faults.contains(.forgetsBudgetsAtOnce) {
@@ -99,7 +99,7 @@ extension UnsafeMutablePointer<Partition> {
     }
 
     public func withQuota<Result>(
-        _ key: DatabaseKey, _ desk: QuotaDesk, steadyMilliseconds: Int64,
+        _ key: DatabaseKey, _ desk: QuotaCoordinator, steadyMilliseconds: Int64,
         _ context: UnsafeMutablePointer<ExecutionContext>,
         _ body: (QuotaHandle) -> Result
     ) -> Result {
@@ -122,7 +122,7 @@ extension UnsafeMutablePointer<Partition> {
 
     /// One slice: a bucket of ledgers, which peers may have written, and some of the accounts.
     public func keepQuotasUp(
-        _ desk: QuotaDesk, steadyMilliseconds now: Int64, _ context: UnsafeMutablePointer<ExecutionContext>
+        _ desk: QuotaCoordinator, steadyMilliseconds now: Int64, _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
         let (keys, next) = quotaLedgers(from: pointee.quotas.ledgerPosition)
         for key in keys {

@@ -117,7 +117,7 @@ public struct GroupHandle {
     /// which a third has added.
     public func hasSeenEntry(_ id: StreamID) -> Bool {
         let partition = stream.cells.key.partition
-        guard !partition.pointee.isSole,
+        guard !partition.pointee.isStandalone,
             let stamp = StreamName.pending.prefix(name, then: id.bytes).withView({
                 stream.cells.element($0).describe()?.stamp
             })

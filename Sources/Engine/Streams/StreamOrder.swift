@@ -12,7 +12,7 @@ import CRDT
 extension StreamHandle {
     /// Whether entries, trimmed ones included, were added by more than one node.
     public var hasSeveralWriters: Bool {
-        if cells.key.partition.pointee.isSole { return false }
+        if cells.key.partition.pointee.isStandalone { return false }
         let nodes = ledger.numbers.lazy.map { Replica(rawValue: $0.lane & 1023).node }
         return nodes.contains { $0 != nodes.first }
     }

@@ -110,7 +110,7 @@ extension KeyHandle {
 
     /// A string in general form that waits to settle and that readers see whole.
     var stateChangeableInPlace: (entry: Entry, general: GeneralState)? {
-        guard collection == nil, !partition.pointee.isSole, let entry = slot?.entry, entry.kind == .general,
+        guard collection == nil, !partition.pointee.isStandalone, let entry = slot?.entry, entry.kind == .general,
             !entry.isGone, entry.stamp > partition.pointee.settleCut, !hasRival
         else { return nil }
         let general = entry.general.takeUnretainedValue()

@@ -110,7 +110,7 @@ struct MarkedValue {
             entry = handle.move(text, to: .marked, after: headBytes, position, deadline: deadline, stamp: modified)
         }
         writeHead(to: entry.valueAddress, bytes: headBytes)
-        if !entry.waits, !partition.pointee.isSole, modified > partition.pointee.settleCut {
+        if !entry.waits, !partition.pointee.isStandalone, modified > partition.pointee.settleCut {
             entry.waits = true
             partition.pointee.waitingCounters.append(WaitingCounters.Place(handle, tick: modified.tick))
         }
@@ -130,15 +130,15 @@ struct MarkedValue {
     /// Stores it as `KeyState.settle` or `settleMarks` would leave it. Returns false, with nothing changed, where the general
     /// rules are needed.
     mutating func settleAndStore(at position: SlotPosition?, for handle: KeyHandle) -> Bool {
-        let isSole = handle.partition.pointee.isSole
-        let cut = isSole ? modified : handle.partition.pointee.settleCut
+        let isStandalone = handle.partition.pointee.isStandalone
+        let cut = isStandalone ? modified : handle.partition.pointee.settleCut
         guard winner != nil else {
-            if modified <= cut { marks.keepDecidingMark(at: isSole ? .min : cut.unixMilliseconds) }
+            if modified <= cut { marks.keepDecidingMark(at: isStandalone ? .min : cut.unixMilliseconds) }
             store(at: position, for: handle)
             return true
         }
         let deadline = deadline
-        guard !isSole, deadline ?? .max > cut.unixMilliseconds, !handle.isKeptUnsettled else { return false }
+        guard !isStandalone, deadline ?? .max > cut.unixMilliseconds, !handle.isKeptUnsettled else { return false }
         if modified <= cut || marks.isBlank && winner?.dot == modified {
             _ = handle.move(text, to: .bytes, after: 0, position, deadline: deadline, stamp: modified)
             return true

@@ -41,7 +41,7 @@ extension Partition {
 
     /// To be called before a cell is stored. `former` is its entry until now, whose spent resets are in the queue already.
     mutating func enqueue(spent: [Stamp], of handle: KeyHandle, modified: Stamp, former: Entry?) {
-        if spent.isEmpty || isSole || receiver.faults.contains(.resetsWaitForAll) { return }
+        if spent.isEmpty || isStandalone || receiver.faults.contains(.resetsWaitForAll) { return }
         let known = former?.spentResets ?? []
         let cell = WaitingCounters.Place(handle, tick: modified.tick)
         for dot in spent where !known.contains(dot) { spentResets.insert(dot, of: cell) }
@@ -81,7 +81,7 @@ extension Partition {
         // Heartbeats speak for an author that writes nothing here. Its frames also cover what an absent member wrote after
         // its last fence.
         let announced = members.applied(by: author)
-        let told = dependencyChain.last(of: author).map { dependencyChain.origins[$0].versions } ?? Versions()
+        let told = dependencyChain.last(of: author).map { dependencyChain.origins[$0].versions } ?? VersionVector()
         func isApplied(upTo latest: Stamp) -> Bool {
             let origin = latest.replica
             // A frame that is older than the increment cannot have removed it.

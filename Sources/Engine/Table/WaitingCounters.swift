@@ -82,7 +82,7 @@ extension KeyHandle {
             return value.settleAndStore(at: position, for: self)
         }
         var counter = CompactCounter(position.entry)
-        let cut = partition.pointee.isSole ? counter.modified : partition.pointee.settleCut
+        let cut = partition.pointee.isStandalone ? counter.modified : partition.pointee.settleCut
         return !isKeptUnsettled && counter.settle(cut) && partition.pointee.store(counter, at: position, for: self)
     }
 }
@@ -123,7 +123,7 @@ extension Partition {
     /// One slice.
     mutating func settleCounters(_ context: inout ExecutionContext) {
         if waitingCounters.isEmpty { return }
-        let cut = isSole ? Stamp.distantFuture : settleCut
+        let cut = isStandalone ? Stamp.distantFuture : settleCut
         // Settling counts as no use of a key.
         let leavesAccessAlone = context.leavesAccessAlone
         context.leavesAccessAlone = true
@@ -271,7 +271,7 @@ extension Partition {
         }
         return CompactCounter(
             plain: number, stamp: entry.stamp, deadline: entry.hasDeadline ? entry.deadlineMilliseconds : nil,
-            isSettled: isSole || entry.stamp <= settleCut)
+            isSettled: isStandalone || entry.stamp <= settleCut)
     }
 
     /// Gives a counter the general form, for callers that look at what a deadline has left of it.
@@ -281,7 +281,7 @@ extension Partition {
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
         give(state, to: entry)
-        if !isSole { unsettled.insert(DatabaseKey(handle.place)) }
+        if !isStandalone { unsettled.insert(DatabaseKey(handle.place)) }
     }
 
     /// The stamp that a write would have now.

@@ -28,7 +28,7 @@ public final class JoinWalk {
     private let largeCellsMin: Int
 
     private var phase = Phase.beginning
-    private var known = StateContext(versions: Versions())
+    private var known = StateContext(versions: VersionVector())
     private var keptFrom = Stamp.distantFuture
     /// Clients' writes during the walk are later than this.
     private var start = Stamp.zero

@@ -42,7 +42,7 @@ final class JoinedCollection {
     private(set) var differences = JoinDifferences()
     /// Cells here of which the join leaves nothing.
     private var droppedCount = 0
-    private var latestStaged = Versions()
+    private var latestStaged = VersionVector()
     private var earliestStaged = Stamp.distantFuture
 
     init(_ key: DatabaseKey, cellsExpected: Int, in partition: UnsafeMutablePointer<Partition>) {
@@ -87,8 +87,8 @@ final class JoinedCollection {
             staged.exchangeCells(with: collection)
             partition.pointee.announce(key.database, name, &context.pointee)
         }
-        partition.pointee.returns.noteInsert(earliestStaged)
-        if droppedCount > 0 { partition.pointee.returns.noteVanishing(version.latest) }
+        partition.pointee.resurrectedKeys.noteInsert(earliestStaged)
+        if droppedCount > 0 { partition.pointee.resurrectedKeys.noteVanishing(version.latest) }
         joiner.noteReplaced(cells: differences.count, stamps: latestStaged)
     }
 }

@@ -14,7 +14,7 @@ public struct PartitionDigest: Equatable, Sendable {
     public var buckets: [UInt128] = []
 
     /// The value of `versions` for a version vector.
-    public static func name(of versions: Versions, key: (UInt64, UInt64)) -> UInt64 {
+    public static func name(of versions: VersionVector, key: (UInt64, UInt64)) -> UInt64 {
         if versions.stamps.isEmpty { return 0 }
         var fingerprint = Fingerprint(key: key)
         for stamp in versions.stamps { fingerprint.combine(stamp.rawValue) }
@@ -33,7 +33,7 @@ public struct KeyDigest: Equatable, Sendable {
 
 /// The sums that were computed last, and when they are valid.
 struct DigestCache {
-    var versions = Versions()
+    var versions = VersionVector()
     var digest: PartitionDigest?
     var key: (UInt64, UInt64) = (0, 0)
     /// No cell expires within these Unix milliseconds, so the sums are the same for all of them.
@@ -41,7 +41,7 @@ struct DigestCache {
     /// Counts the changes of data that the versions do not show, so that a survey under way notices them.
     private(set) var invalidations = 0
 
-    func digest(of versions: Versions, before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest? {
+    func digest(of versions: VersionVector, before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest? {
         self.versions == versions && self.key == key && times.contains(milliseconds) ? digest : nil
     }
 

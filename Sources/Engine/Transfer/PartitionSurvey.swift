@@ -27,7 +27,7 @@ public struct PartitionSurvey {
     private let subject: Subject
     private let milliseconds: Int64
     private let clusterKey: (UInt64, UInt64)
-    private var versions: Versions?
+    private var versions: VersionVector?
     private var cursor = CellCursor()
     private var open = KeySum()
     private var openModified = Stamp.zero
@@ -126,7 +126,7 @@ public struct PartitionSurvey {
         keys[index].cellCount += open.cellCount
     }
 
-    private mutating func finish(_ partition: UnsafeMutablePointer<Partition>, _ versions: Versions) {
+    private mutating func finish(_ partition: UnsafeMutablePointer<Partition>, _ versions: VersionVector) {
         closeKey()
         digest.versions = PartitionDigest.name(of: versions, key: clusterKey)
         switch subject {

@@ -50,13 +50,13 @@ public struct StateExport: Sendable {
             versions: versions, fences: partition.pointee.fences, settleCut: partition.pointee.settleCut,
             deferred: partition.pointee.receiver.deferred, pendingClears: partition.pointee.receiver.pendingClears)
         // A node that counts only itself has a cut that no peer has agreed to.
-        head.cut = partition.pointee.isSole ? .zero : partition.pointee.cut
+        head.cut = partition.pointee.isStandalone ? .zero : partition.pointee.cut
         head.chains = partition.pointee.exportChains
         head.encode(to: &out)
     }
 
     /// The lowest coverage among replicas of which this node has news.
-    private func firstNews(_ versions: Versions) -> Stamp {
+    private func firstNews(_ versions: VersionVector) -> Stamp {
         var lowest = Stamp.distantFuture
         for stamp in versions.stamps {
             let there = request.coverage(of: stamp.replica)
@@ -93,7 +93,7 @@ public struct StateExport: Sendable {
 
     /// For tools that put a state together without a partition.
     public static func beginSlice(
-        versions: Versions, fences: Versions, settleCut: Stamp, into out: inout ByteBuffer
+        versions: VersionVector, fences: VersionVector, settleCut: Stamp, into out: inout ByteBuffer
     ) {
         out.forgetLastPlace()
         out.append(Tag.slice)
@@ -110,8 +110,8 @@ public struct StateExport: Sendable {
     private func write(
         _ entry: Entry, _ place: CellPlace, _ partition: UnsafeMutablePointer<Partition>, _ out: inout ByteBuffer
     ) {
-        let mayBeBack = partition.pointee.returns.mayContain(entry.stamp)
-        let stamp = mayBeBack ? partition.pointee.returns.raised : entry.stamp
+        let mayBeBack = partition.pointee.resurrectedKeys.mayContain(entry.stamp)
+        let stamp = mayBeBack ? partition.pointee.resurrectedKeys.raised : entry.stamp
         if stamp <= since {
             out.append(Tag.name)
             out.append(littleEndian: Self.nameHash(place, salt: salt))
@@ -189,15 +189,15 @@ extension StateEntry {
 
 extension Partition {
     /// Differs from one state to the next, and no client can tell it in advance.
-    func exportSalt(_ versions: Versions) -> UInt64 {
+    func exportSalt(_ versions: VersionVector) -> UInt64 {
         var bytes = ByteBuffer(capacity: 64)
         bytes.append(versions)
         return keyHash(bytes.view, seed: hashSeed)
     }
 
-    fileprivate var exportChains: [(replica: Replica, versions: Versions)] {
+    fileprivate var exportChains: [(replica: Replica, versions: VersionVector)] {
         var chains = dependencyChain.origins.map { (replica: $0.replica, versions: $0.versions) }
-        chains.append((replica, Versions(dependencyChain.told.stamps.filter { $0.replica != replica })))
+        chains.append((replica, VersionVector(dependencyChain.told.stamps.filter { $0.replica != replica })))
         return chains
     }
 }

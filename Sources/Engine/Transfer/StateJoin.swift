@@ -145,15 +145,15 @@ extension Partition {
             }
         }
         // What the sender has removed it has not told.
-        returns.noteRemoval(there.versions.stamps.max() ?? .zero)
-        returns.noteKept(from: joiner.keptFrom)
+        resurrectedKeys.noteRemoval(there.versions.stamps.max() ?? .zero)
+        resurrectedKeys.noteKept(from: joiner.keptFrom)
         receiver.versions.advance(to: latestOwnStamp)
         for stamp in there.versions.stamps where stamp.replica != replica { receiver.versions.advance(to: stamp) }
         receiver.deferred.purge(receiver.versions)
         receiver.pendingClears.purge(receiver.versions)
         if there.versions[replica] > ownPast {
             ownPast = there.versions[replica]
-            ownTold = joiner.head.chains.first { $0.replica == replica }?.versions ?? Versions()
+            ownTold = joiner.head.chains.first { $0.replica == replica }?.versions ?? VersionVector()
         }
         // A former life's too: what is settled there is told from it here as well. It has promised to write nothing more up
         // to there.

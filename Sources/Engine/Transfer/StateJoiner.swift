@@ -14,7 +14,7 @@ struct StateJoiner {
     /// of it may never have come here, and nothing of the key tells of that.
     var keptFrom = Stamp.distantFuture
     /// What the sender's keys show beyond its head's versions, of each replica the latest.
-    private(set) var seenAhead = Versions()
+    private(set) var seenAhead = VersionVector()
     /// The sender's cuts hold here too, once this is done.
     var raisesCut = false
 
@@ -91,7 +91,7 @@ struct StateJoiner {
     }
 
     /// Plain cells have come in as a whole collection. `stamps` has the latest of each replica.
-    mutating func noteReplaced(cells: Int, stamps: Versions) {
+    mutating func noteReplaced(cells: Int, stamps: VersionVector) {
         keysChanged += cells
         for stamp in stamps.stamps where !head.context.versions.covers(stamp) { seenAhead.advance(to: stamp) }
     }

@@ -11,10 +11,10 @@ public enum StateFailure: Error, Equatable {
 public struct StateHead: Sendable {
     public var salt: UInt64 = 0
     /// What the sender knew before it wrote the first key.
-    public var context = StateContext(versions: Versions())
+    public var context = StateContext(versions: VersionVector())
     public var cut = Stamp.zero
     /// What the last frame of each origin depends on.
-    public var chains: [(replica: Replica, versions: Versions)] = []
+    public var chains: [(replica: Replica, versions: VersionVector)] = []
 
     public init() {}
 }
@@ -281,7 +281,7 @@ extension ByteReader {
     }
 
     private mutating func readClear() -> FrameContext? {
-        var clear = FrameContext(stamp: stamp(), dependencies: Versions(), prev: stamp(), cut: stamp())
+        var clear = FrameContext(stamp: stamp(), dependencies: VersionVector(), prev: stamp(), cut: stamp())
         clear.dependencies = versions()
         return isValid && !clear.stamp.isZero ? clear : nil
     }

@@ -5,20 +5,20 @@ import Base
 import CRDT
 
 public struct StateRequest: Equatable, Sendable {
-    public var versions: Versions
+    public var versions: VersionVector
     /// For each replica a stamp up to which everything of it has been applied.
-    public var fences: Versions
+    public var fences: VersionVector
     /// There is no key here, so nothing can have been deleted either.
     public var isEmpty: Bool
 
-    public init(versions: Versions, fences: Versions, isEmpty: Bool) {
+    public init(versions: VersionVector, fences: VersionVector, isEmpty: Bool) {
         self.versions = versions
         self.fences = fences
         self.isEmpty = isEmpty
     }
 
     /// Of a node that has nothing.
-    public static let everything = StateRequest(versions: Versions(), fences: Versions(), isEmpty: true)
+    public static let everything = StateRequest(versions: VersionVector(), fences: VersionVector(), isEmpty: true)
 
     public func encode(to out: inout ByteBuffer) {
         out.append(StateExport.version)
@@ -49,7 +49,7 @@ extension Partition {
 }
 
 extension ByteBuffer {
-    mutating func append(_ versions: Versions) {
+    mutating func append(_ versions: VersionVector) {
         append(varint: versions.stamps.count)
         for stamp in versions.stamps { append(littleEndian: stamp.rawValue) }
     }
@@ -59,19 +59,19 @@ extension ByteBuffer {
 
 extension ByteReader {
     /// Ascending by replica, one stamp each; anything else fails.
-    mutating func versions() -> Versions {
+    mutating func versions() -> VersionVector {
         let count = count()
         guard count <= Replica.countMax, count <= remaining / 8 else {
             fail()
-            return Versions()
+            return VersionVector()
         }
-        var versions = Versions()
+        var versions = VersionVector()
         var last: Replica?
         for _ in 0..<count {
             let stamp = stamp()
             guard !stamp.isZero, last.map({ $0 < stamp.replica }) ?? true else {
                 fail()
-                return Versions()
+                return VersionVector()
             }
             last = stamp.replica
             versions.advance(to: stamp)

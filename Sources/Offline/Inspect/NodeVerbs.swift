@@ -7,13 +7,13 @@ import RESP
 enum VersionsVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let names = try NodeAccess.nodes(tool.arguments)
-        var seen: [(node: String, latest: Versions, partitions: [(Int, Versions)])] = []
+        var seen: [(node: String, latest: VersionVector, partitions: [(Int, VersionVector)])] = []
         for name in names {
             let reply = try NodeAccess.connect(name, tool.arguments).ask("A2.VERSIONS")
-            var latest = Versions()
-            var partitions: [(Int, Versions)] = []
+            var latest = VersionVector()
+            var partitions: [(Int, VersionVector)] = []
             for entry in reply.entries ?? [] {
-                var versions = Versions()
+                var versions = VersionVector()
                 for pair in entry.value.entries ?? [] {
                     if let stamp = pair.value.text.flatMap({ StampText.stamp($0) }) { versions.advance(to: stamp) }
                 }
@@ -46,8 +46,8 @@ enum VersionsVerb {
         return ExitStatus.success
     }
 
-    private static func printText(_ seen: [(node: String, latest: Versions, partitions: Int)], _ tool: Tool) {
-        var newest = Versions()
+    private static func printText(_ seen: [(node: String, latest: VersionVector, partitions: Int)], _ tool: Tool) {
+        var newest = VersionVector()
         for node in seen { newest.formUnion(node.latest) }
         for node in seen {
             tool.print("\(node.node): writes in \(node.partitions) of \(Slots.partitionCount) partitions")

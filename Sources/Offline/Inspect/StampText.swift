@@ -52,7 +52,7 @@ enum StampText {
 extension JSONOutput {
     mutating func field(_ name: StaticString, _ stamp: Stamp) { field(name, stamp.description) }
 
-    mutating func field(_ name: StaticString, _ versions: Versions) {
+    mutating func field(_ name: StaticString, _ versions: VersionVector) {
         array(name) { json in for stamp in versions.stamps { json.value(stamp.description) } }
     }
 
@@ -65,8 +65,8 @@ extension JSONObject {
         return stamp
     }
 
-    func versions(_ name: String) throws(ToolFailure) -> Versions {
-        var versions = Versions()
+    func versions(_ name: String) throws(ToolFailure) -> VersionVector {
+        var versions = VersionVector()
         for text in try texts(name) {
             guard let stamp = StampText.stamp(text), versions[stamp.replica].isZero else {
                 throw wrong(name, "a list of stamps, one of each replica")

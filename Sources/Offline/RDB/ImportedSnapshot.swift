@@ -203,13 +203,13 @@ extension StateExport {
     /// The state of a partition whose `entries` were all written under one stamp, by a replica that had seen nothing.
     static func ofOneMoment(_ entries: ByteView, _ stamp: Stamp, partition: Int) -> [UInt8] {
         var head = StateHead()
-        let versions = entries.isEmpty ? Versions() : Versions([stamp])
+        let versions = entries.isEmpty ? VersionVector() : VersionVector([stamp])
         head.context.versions = versions
         head.salt = UInt64(partition)
-        head.chains = [(replica: stamp.replica, versions: Versions())]
+        head.chains = [(replica: stamp.replica, versions: VersionVector())]
         var state = ByteBuffer(capacity: entries.count + 128)
         head.encode(to: &state)
-        beginSlice(versions: versions, fences: Versions(), settleCut: .zero, into: &state)
+        beginSlice(versions: versions, fences: VersionVector(), settleCut: .zero, into: &state)
         state.append(entries)
         endSlice(into: &state)
         endState(into: &state)

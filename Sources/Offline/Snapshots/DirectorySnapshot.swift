@@ -62,7 +62,7 @@ final class DirectorySnapshot: SnapshotSource {
         framesReplayed = replayer.framesReplayed
         replayer.finish(as: latest, leaseMilliseconds: Int64(identity.leaseUnixMilliseconds))
         origin = SnapshotOrigin(
-            replica: latest, countsOthers: origin.countsOthers || !node.partitions[0].pointee.isSole,
+            replica: latest, countsOthers: origin.countsOthers || !node.partitions[0].pointee.isStandalone,
             clusterID: origin.clusterID)
     }
 

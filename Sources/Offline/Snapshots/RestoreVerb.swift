@@ -210,7 +210,7 @@ struct RestorePlan {
     }
 
     /// The last generation of a node that the snapshot knows of; nil where it knows of none.
-    private static func latestGeneration(of node: UInt8, _ versions: Versions, _ own: Replica) -> UInt8? {
+    private static func latestGeneration(of node: UInt8, _ versions: VersionVector, _ own: Replica) -> UInt8? {
         var latest: UInt8? = own.node == node ? own.generation : nil
         for stamp in versions.stamps where stamp.replica.node == node {
             latest = max(latest ?? 0, stamp.replica.generation)

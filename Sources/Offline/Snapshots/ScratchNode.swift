@@ -9,7 +9,7 @@ import Replication
 import Storage
 
 /// No other thread is there: nothing to lock.
-struct Undisturbed: PartitionLending {
+struct Undisturbed: PartitionLocking {
     func acquire(_ partition: Int) {}
     func release(_ partition: Int) {}
     func ticks() -> UInt64 { 0 }
@@ -22,10 +22,10 @@ final class ScratchNode {
     private let snapshot: SnapshotReader?
     private let cluster: String
     private let memory: UnsafeMutableRawPointer
-    private let windowMemory: UnsafeMutableRawPointer
+    private let backlogMemory: UnsafeMutableRawPointer
 
     private static let strideBytes = (MemoryLayout<Partition>.size + 63) & ~63
-    private static let windowBytes = 1 << 16
+    private static let backlogBytes = 1 << 16
 
     /// Without a snapshot it is the node at the beginning of its log.
     init(_ identity: Identity, _ snapshot: SnapshotReader?) throws(ToolFailure) {
@@ -40,8 +40,8 @@ final class ScratchNode {
         origin.clusterID = KeptReplication(identity.members)?.cluster.id
         self.origin = origin
         memory = .allocate(byteCount: Self.strideBytes * Slots.partitionCount, alignment: 64)
-        windowMemory = .allocate(byteCount: Self.windowBytes, alignment: 64)
-        windowMemory.initializeMemory(as: UInt8.self, repeating: 0, count: Self.windowBytes)
+        backlogMemory = .allocate(byteCount: Self.backlogBytes, alignment: 64)
+        backlogMemory.initializeMemory(as: UInt8.self, repeating: 0, count: Self.backlogBytes)
         for index in 0..<Slots.partitionCount {
             (memory + index * Self.strideBytes).bindMemory(to: Partition.self, capacity: 1).initialize(
                 to: Partition(index: index, replica: origin.replica, hashSeed: Entropy.seed))
@@ -52,7 +52,7 @@ final class ScratchNode {
     deinit {
         for index in 0..<Slots.partitionCount { partitions[index].deinitialize(count: 1) }
         memory.deallocate()
-        windowMemory.deallocate()
+        backlogMemory.deallocate()
     }
 
     /// Loads these partitions of the snapshot. The result takes their log.
@@ -61,7 +61,7 @@ final class ScratchNode {
     > {
         let node = Node(
             replica: origin.replica, databaseCount: Limits.storedDatabases, partitions: partitions,
-            window: Window(capacity: Self.windowBytes, memory: windowMemory), statistics: [])
+            backlog: Backlog(capacity: Self.backlogBytes, memory: backlogMemory), statistics: [])
         var replayer = LogReplayer<Undisturbed>(
             node: node, cluster: cluster, share: range.lowerBound, of: 1, below: range.upperBound,
             countsOthers: origin.countsOthers, nowMilliseconds: nowMilliseconds)

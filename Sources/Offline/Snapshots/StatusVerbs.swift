@@ -92,7 +92,7 @@ struct SnapshotSurvey {
     let digest: StateDigest
     /// As a node with this data would answer A2.DIGEST now.
     let now: StateDigest
-    private(set) var versions = Versions()
+    private(set) var versions = VersionVector()
     private(set) var cut = Stamp.zero
     private(set) var stateBytes = 0
     private(set) var pendingRemoves = 0
@@ -105,7 +105,7 @@ struct SnapshotSurvey {
         let key = description.clusterKey
         var digest = StateDigest(beforeMilliseconds: .min, key: key)
         var now = StateDigest(beforeMilliseconds: SystemClock.wallMilliseconds, key: key)
-        var versions = Versions()
+        var versions = VersionVector()
         var cut = Stamp.zero
         var bytes = 0
         var pending = 0

@@ -74,7 +74,7 @@ struct UndoPlan {
     private mutating func compare(_ partition: Int, _ target: UndoTarget) throws(ToolFailure) {
         let later = try past.laterWrites(partition)
         let now = SystemClock.wallMilliseconds
-        var fetched: (keys: [UInt64: PresentKey], versions: Versions)?
+        var fetched: (keys: [UInt64: PresentKey], versions: VersionVector)?
         try past.forEachKey(in: partition) { (then) throws(ToolFailure) in
             guard let key = then.living(at: now) else { return note(.expired, then) }
             if fetched == nil { fetched = try fetch(partition, target, at: now) }
@@ -94,14 +94,14 @@ struct UndoPlan {
     }
 
     private func fetch(_ partition: Int, _ target: UndoTarget, at now: Int64) throws(ToolFailure) -> (
-        [UInt64: PresentKey], Versions
+        [UInt64: PresentKey], VersionVector
     ) {
         let state = try target.present.state(partition)
         var keys: [UInt64: PresentKey] = [:]
         try past.keys.forEach(in: state, partition: partition, at: now) {
             keys[hash($0)] = PresentKey(value: $0.value, deadline: $0.deadline, fieldDeadlines: $0.fieldDeadlines)
         }
-        return (keys, state.withView { try? StateReader($0).head.context.versions } ?? Versions())
+        return (keys, state.withView { try? StateReader($0).head.context.versions } ?? VersionVector())
     }
 
     private mutating func decide(_ verdict: Verdict, _ key: VisibleKey, _ partition: Int, present: VisibleKey?) {

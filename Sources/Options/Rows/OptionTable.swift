@@ -13,7 +13,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
     case tlsPort, tlsCertFile, tlsKeyFile, tlsKeyFilePass, tlsCACertFile, tlsCACertDir, tlsAuthClients
     case tlsAuthClientsUser, tlsProtocols, tlsCiphers, tlsCiphersuites
-    case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, windowBytes
+    case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, backlogBytes
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
     case logSegmentBytes, repairFromPeers
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
@@ -231,7 +231,7 @@ public enum OptionTable {
             .lfuDecayTime, section: "memory", .integer(natural), "1", changeable: true,
             "Minutes after which an access counter is lowered by one."),
         OptionRow(
-            .windowBytes, section: "memory", .bytes(1 << 20...1 << 29), "64mb",
+            .backlogBytes, section: "memory", .bytes(1 << 20...1 << 29), "64mb",
             "Recent writes kept in memory for peers, and on their way to the log; rounded up to a power of two."),
     ]
 

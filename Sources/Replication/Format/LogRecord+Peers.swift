@@ -1,4 +1,4 @@
-/// What of the log a peer is sent that has fallen behind the window: what the window would have had for it.
+/// What of the log a peer is sent that has fallen behind the backlog: what the backlog would have had for it.
 import Base
 
 public enum FramesOfEntry {

@@ -18,7 +18,7 @@ public enum LogRecordKind: Int, Sendable {
     case event = 5
 
     /// As what an entry of the log buffer goes into the log; nil for marks, which do not.
-    public init?(_ kind: Window.Kind) {
+    public init?(_ kind: Backlog.Kind) {
         switch kind {
         case .groupBegins, .groupEnds: return nil
         case .own, .ownLarge, .foreign: self = .frames
@@ -46,7 +46,7 @@ public enum LogEvent: Equatable, Sendable {
     /// From here on there are peers: what only this node has of a partition is not stable.
     case startsCounting(partition: Int)
     /// What every member has applied, what may be forgotten, and up to where everything of each replica is here.
-    case cuts(cut: Stamp, settleCut: Stamp, fences: Versions)
+    case cuts(cut: Stamp, settleCut: Stamp, fences: VersionVector)
 
     public func encode(to out: inout ByteBuffer) {
         switch self {
@@ -81,7 +81,7 @@ public enum LogEvent: Equatable, Sendable {
             let count = reader.count()
             guard reader.isValid, count <= reader.remaining / 8 else { return nil }
             let fences = (0..<count).map { _ in reader.stamp() }
-            event = .cuts(cut: cut, settleCut: settleCut, fences: Versions(fences))
+            event = .cuts(cut: cut, settleCut: settleCut, fences: VersionVector(fences))
         default: return nil
         }
         return reader.isValid && reader.isAtEnd ? event : nil

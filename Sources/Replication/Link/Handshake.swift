@@ -15,7 +15,7 @@ import Base
 public struct EstablishedPeer: Equatable, Sendable {
     public var identity: PeerIdentity
     public var protocolVersion: UInt8
-    /// How far the acceptor has applied the dialler's window; nil: it does not know.
+    /// How far the acceptor has applied the dialler's backlog; nil: it does not know.
     public var resume: UInt64?
     /// No cut in the peer's cluster was later than this; zero for one that never had a peer.
     public var horizon = Stamp.zero

@@ -2,7 +2,7 @@
 import Base
 
 public struct HandshakeFacts: Sendable {
-    /// How far the window of an incarnation has been applied here.
+    /// How far the backlog of an incarnation has been applied here.
     public struct ResumePoint: Equatable, Sendable {
         public var replica: Replica
         public var incarnation: UInt128
@@ -31,7 +31,7 @@ public struct HandshakeFacts: Sendable {
         self.resumePoints = resumePoints
     }
 
-    /// Positions of another incarnation are positions in another window.
+    /// Positions of another incarnation are positions in another backlog.
     public func resumePoint(of identity: PeerIdentity) -> UInt64? {
         resumePoints.first { $0.replica == identity.replica && $0.incarnation == identity.incarnation }?.position
     }

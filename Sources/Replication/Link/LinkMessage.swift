@@ -15,17 +15,17 @@ public enum LinkMessage: Equatable {
     case challenge(Challenge)
     /// The dialler is content with the acceptor.
     case consent
-    /// How far the acceptor has applied the dialler's window; nil: it does not know this incarnation's.
+    /// How far the acceptor has applied the dialler's backlog; nil: it does not know this incarnation's.
     case welcome(resume: UInt64?)
     case refuse(Refusal)
     /// In place of the handshake, between nodes that do not share a cluster.
     case introduction(Introduction)
 
     // From the upstream.
-    /// Frames as the window holds them, one behind the other, and the window's position after the last whole one. The
+    /// Frames as the backlog holds them, one behind the other, and the backlog's position after the last whole one. The
     /// last may be incomplete: the next message of frames continues it.
     case frames(position: UInt64, frames: ByteView)
-    /// The window has moved past the downstream: what lies before this position comes by repair.
+    /// The backlog has moved past the downstream: what lies before this position comes by repair.
     case jumped(position: UInt64)
     case heartbeat(Heartbeat)
     /// What the sender's clients have begun or ceased to listen to; on a new link, all of it.
@@ -177,12 +177,12 @@ public struct Refusal: Error, Equatable, Sendable {
     }
 }
 
-/// A fence and what its author knows: sent behind everything the window held before `position`.
+/// A fence and what its author knows: sent behind everything the backlog held before `position`.
 public struct Heartbeat: Equatable, Sendable {
     /// No further stamp of the sender has this tick or a lower one.
     public var fenceTick: UInt64
     public var unixMilliseconds: Int64
-    /// Where the sender's window ended at the fence.
+    /// Where the sender's backlog ended at the fence.
     public var position: UInt64
     /// For each replica the highest fence behind which the sender has applied everything, in all partitions.
     public var applied: [AppliedFence]
@@ -266,7 +266,7 @@ public struct PeerReport: Equatable, Sendable {
 }
 
 public struct Acknowledgement: Equatable, Sendable {
-    /// Everything of the upstream's window before this has been applied.
+    /// Everything of the upstream's backlog before this has been applied.
     public var appliedPosition: UInt64
     /// Everything before this is durable.
     public var durablePosition: UInt64
@@ -302,9 +302,9 @@ public struct VersionsReport: Equatable, Sendable {
 
 public struct PartitionVersions: Equatable, Sendable {
     public var partition: Int
-    public var versions: Versions
+    public var versions: VersionVector
 
-    public init(partition: Int, versions: Versions) {
+    public init(partition: Int, versions: VersionVector) {
         self.partition = partition
         self.versions = versions
     }

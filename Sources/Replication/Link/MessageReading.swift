@@ -304,13 +304,13 @@ extension ByteReader {
         return entry
     }
 
-    /// Ascending by replica, as `Versions` has them.
+    /// Ascending by replica, as `VersionVector` has them.
     fileprivate mutating func partitionVersions() -> PartitionVersions? {
         guard let partition = partition() else { return nil }
         guard let stamps = list({ $0.stamp() }) else { return nil }
         for (stamp, next) in zip(stamps, stamps.dropFirst()) where stamp.replica >= next.replica { return nil }
         guard stamps.allSatisfy({ !$0.isZero && $0.replica.node > 0 }) else { return nil }
-        return PartitionVersions(partition: partition, versions: Versions(stamps))
+        return PartitionVersions(partition: partition, versions: VersionVector(stamps))
     }
 
     fileprivate mutating func peerReport() -> PeerReport? {

@@ -52,14 +52,14 @@ extension ByteBuffer {
         patch(littleEndian: crc, at: mark + MessageEnvelope.lengthBytes)
     }
 
-    /// Opens a message of frames: append them straight from the window.
+    /// Opens a message of frames: append them straight from the backlog.
     public mutating func beginFrames() -> Int {
         let mark = beginMessage(.frames)
         append(littleEndian: UInt64(0))
         return mark
     }
 
-    /// `position` is the window's after the last frame.
+    /// `position` is the backlog's after the last frame.
     public mutating func endFrames(_ mark: Int, position: UInt64) {
         patch(littleEndian: position, at: mark + MessageEnvelope.prefixBytes + 1)
         endMessage(mark)

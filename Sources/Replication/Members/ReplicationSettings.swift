@@ -83,7 +83,7 @@ public struct ReplicationTiming: Equatable, Sendable {
 public struct ReplicationBounds: Equatable, Sendable {
     /// Frames waiting for a gap to be filled, in all partitions together.
     public var heldFrameBytesMax = 64 * 1024 * 1024
-    /// Unsent bytes of one link; a slower peer falls out of the window and repairs.
+    /// Unsent bytes of one link; a slower peer falls out of the backlog and repairs.
     public var linkOutputBytesMax = 16 * 1024 * 1024
     /// So much of a partition's state is written at a time.
     public var stateMessageBytesMax = 256 * 1024

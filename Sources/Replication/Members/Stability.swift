@@ -12,9 +12,9 @@ public struct Stability: Sendable {
     private struct Member: Sendable {
         let replica: Replica
         /// Fences: for each replica the stamp up to which this member has everything.
-        var applied = Versions()
+        var applied = VersionVector()
         /// The same from heartbeats with a fence. Without one, frames of the member's former run may still come.
-        var appliedWithFence = Versions()
+        var appliedWithFence = VersionVector()
         var announcedCut = Stamp.zero
     }
 
@@ -44,7 +44,7 @@ public struct Stability: Sendable {
     }
 
     /// A member has announced which fences it has applied, its own last one among them, and its cut.
-    public mutating func note(applied: Versions, cut: Stamp, by replica: Replica) {
+    public mutating func note(applied: VersionVector, cut: Stamp, by replica: Replica) {
         guard let index = members.firstIndex(where: { $0.replica == replica }) else { return }
         members[index].applied.formUnion(applied)
         members[index].announcedCut = max(members[index].announcedCut, cut)
@@ -52,7 +52,7 @@ public struct Stability: Sendable {
     }
 
     /// The same announcement came with a fence, so everything that the member wrote before it is here.
-    public mutating func confirm(applied: Versions, by replica: Replica) {
+    public mutating func confirm(applied: VersionVector, by replica: Replica) {
         guard let index = members.firstIndex(where: { $0.replica == replica }) else { return }
         members[index].appliedWithFence.formUnion(applied)
     }
@@ -60,8 +60,8 @@ public struct Stability: Sendable {
     public var progress: MemberProgress { MemberProgress(members.map { ($0.replica, $0.appliedWithFence) }) }
 
     /// The fences a member has announced.
-    public func applied(by replica: Replica) -> Versions {
-        members.first { $0.replica == replica }?.applied ?? Versions()
+    public func applied(by replica: Replica) -> VersionVector {
+        members.first { $0.replica == replica }?.applied ?? VersionVector()
     }
 
     /// The stamp up to which `own` and each of the `linked` members have all writes of each other. Unlike the cut it goes

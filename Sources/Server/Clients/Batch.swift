@@ -185,7 +185,7 @@ struct Batch: ~Copyable {
                 if case .none = effect { continue }
                 loop.carryOut(effect, command, arguments, slot, connection)
             } else {
-                guard loop.runWithCare(item.command, arguments, slot, connection) else {
+                guard loop.runSlowPath(item.command, arguments, slot, connection) else {
                     // It has not run, and keeps its arguments until it does.
                     connection.pointee.parser.putBack(
                         item.firstArgument..<item.firstArgument + item.argumentCount,

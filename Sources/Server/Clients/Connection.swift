@@ -53,7 +53,7 @@ struct Connection: ~Copyable {
     /// In one of the loop's lists for this turn.
     var isReady = false
     var isScheduled = false
-    /// Where the window ended when the latest reply was made: it goes out once the log is durable up to there.
+    /// Where the backlog ended when the latest reply was made: it goes out once the log is durable up to there.
     var replyPosition: UInt64 = 0
     /// The same under every fsync policy, of a reply that hands out tokens of a quota; 0 where there was none.
     var spendingPosition: UInt64 = 0

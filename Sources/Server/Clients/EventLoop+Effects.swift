@@ -16,7 +16,7 @@ extension EventLoop {
     }
 
     /// Runs one command the long way. False when it is held back instead.
-    func runWithCare(
+    func runSlowPath(
         _ command: Command.Reference?, _ arguments: Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
@@ -109,7 +109,7 @@ extension EventLoop {
         if connection.pointee.isHeld { connection.pointee.unwantedReplies = mark }
         if before == .skipNext, after == .skipNext {
             session.pointee.replyMode = .on
-            session.pointee.refreshNeedsCare()
+            session.pointee.refreshNeedsSlowPath()
         }
     }
 
@@ -222,7 +222,7 @@ extension EventLoop {
             // What it wrote in earlier turns, too, is to be on the disk before its reply, and what it has read; but on a
             // full disk readers are not to wait.
             if withholds, kept.hasWrites || node.diskGate == nil {
-                connection.pointee.replyPosition = node.window.end
+                connection.pointee.replyPosition = node.backlog.end
             }
             letGo(slot, connection)
         }

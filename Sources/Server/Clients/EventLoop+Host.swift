@@ -31,7 +31,7 @@ extension EventLoop {
         case .monitor:
             if !connection.session.pointee.isMonitor {
                 connection.session.pointee.isMonitor = true
-                connection.session.pointee.refreshNeedsCare()
+                connection.session.pointee.refreshNeedsSlowPath()
                 monitors.append(slot)
                 shared.monitorCount.add(1, ordering: .relaxed)
             }

@@ -40,7 +40,7 @@ extension EventLoop {
 
     private func awaitsDisk(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
         let position = max(withholds ? connection.pointee.replyPosition : 0, connection.pointee.spendingPosition)
-        return position > 0 && position > node.window.log?.durablePosition ?? .max
+        return position > 0 && position > node.backlog.log?.durablePosition ?? .max
     }
 
     /// Goes to the disk for what they wait for, or has the log thread go where that would keep this loop away for long.
@@ -48,7 +48,7 @@ extension EventLoop {
         // From here on the thread that syncs the log tells this loop.
         counters.repliesWithheld.store(withheld.count, ordering: .sequentiallyConsistent)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
-        let end = node.window.end
+        let end = node.backlog.end
         if !withholds {
             // Only replies of quotas wait, and the loop's other clients are not to wait with them.
             if node.diskGate == nil { shared.log?.post(.sync) }
@@ -56,11 +56,11 @@ extension EventLoop {
             counters.isAtDisk.store(true, ordering: .relaxed)
             pump.commit(for: index)
         } else {
-            shared.log?.ringIfAsleep(node.window)
+            shared.log?.ringIfAsleep(node.backlog)
         }
         sendWithheld()
         // Another was at the disk, and brought there what was waited for, but not what this turn wrote without a reply.
-        if withheld.isEmpty, let log = shared.log, log.buffer.durablePosition < end { log.ringIfAsleep(node.window) }
+        if withheld.isEmpty, let log = shared.log, log.buffer.durablePosition < end { log.ringIfAsleep(node.backlog) }
     }
 
     /// What waited for no more than the disk has now.

@@ -55,6 +55,6 @@ extension EventLoop {
     func noteSpending(_ connection: UnsafeMutablePointer<Connection>) {
         guard executor.context.pointee.quotas.needsDisk else { return }
         executor.context.pointee.quotas.needsDisk = false
-        connection.pointee.spendingPosition = node.window.end
+        connection.pointee.spendingPosition = node.backlog.end
     }
 }

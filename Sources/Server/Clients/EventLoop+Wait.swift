@@ -10,7 +10,7 @@ import Synchronization
 /// What a client waits for.
 struct PeerWait {
     let request: PeerWaitRequest
-    /// Where the window ended when it asked.
+    /// Where the backlog ended when it asked.
     let position: UInt64
     let untilMilliseconds: Int64
 }
@@ -19,7 +19,7 @@ extension EventLoop {
     func wait(_ request: PeerWaitRequest, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let now = steadyMilliseconds
         let until = request.timeoutMilliseconds == 0 ? Int64.max : now + Int64(request.timeoutMilliseconds)
-        let wait = PeerWait(request: request, position: node.window.end, untilMilliseconds: until)
+        let wait = PeerWait(request: request, position: node.backlog.end, untilMilliseconds: until)
         if isSatisfied(wait) { return tell(wait, connection) }
         hold(slot, connection, .peers(wait))
         // The peer thread has not told this loop of what peers acknowledged before the client counted as waiting.

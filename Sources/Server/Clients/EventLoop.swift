@@ -93,7 +93,7 @@ final class EventLoop {
         parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
         poller = try Poller(capacity: 512)
         executor = Executor(
-            node: node, lending: shared.locks, statistics: node.statistics[index],
+            node: node, locking: shared.locks, statistics: node.statistics[index],
             random: SeededRandom(seed: Entropy.seed))
         executor.longScripts = .handOver
         executor.context.pointee.quotas.attempt = .first
@@ -130,8 +130,8 @@ final class EventLoop {
             ringForListeners()
             if !pushed.isEmpty { schedulePushed() }
             flushScheduled()
-            shared.peers.bell.ringIfAsleep(node.window)
-            if withheld.isEmpty { shared.log?.ringIfAsleep(node.window) } else { seeToWithheld() }
+            shared.peers.bell.ringIfAsleep(node.backlog)
+            if withheld.isEmpty { shared.log?.ringIfAsleep(node.backlog) } else { seeToWithheld() }
             if !doomed.isEmpty { closeDoomed() }
             if !handshakes.due.isEmpty { shakeHands() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
@@ -164,7 +164,7 @@ final class EventLoop {
     func lookAtLog() {
         guard let log = shared.log else { return }
         withholds = log.buffer.isSynchronous.load(ordering: .relaxed)
-        holdsWrites = log.mustHold(node.window, nowMilliseconds: executor.context.pointee.nowMilliseconds)
+        holdsWrites = log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds)
     }
 
     /// Not at all while there is work, which the tick may have left; else until the next tick, or the end of a wait.
@@ -242,7 +242,7 @@ final class EventLoop {
         if let log = shared.log { withholds = log.buffer.isSynchronous.load(ordering: .relaxed) }
         // On a full disk nothing is written here, and what peers' frames wait for is not to be waited for by readers.
         if withholds, executor.context.pointee.framesWritten != framesBefore || node.diskGate == nil {
-            connection.pointee.replyPosition = node.window.end
+            connection.pointee.replyPosition = node.backlog.end
         }
         if connection.reply.pointee.hasOutput || connection.pointee.closesAfterReply
             || connection.pointee.hasEnded

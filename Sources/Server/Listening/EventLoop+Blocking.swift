@@ -96,7 +96,7 @@ extension EventLoop {
         } else {
             waiter.restitution = []
         }
-        connection.pointee.replyPosition = node.window.end
+        connection.pointee.replyPosition = node.backlog.end
         letGo(waiter.client.slot, connection)
     }
 

@@ -79,7 +79,7 @@ extension EventLoop {
         subscribers.set(slot, topic, listens: listens)
         node.channels.count(topic, listens ? 1 : -1, onLoop: index)
         connection.session.pointee.isSubscribed = !connection.pointee.subscriptions.isEmpty
-        connection.session.pointee.refreshNeedsCare()
+        connection.session.pointee.refreshNeedsSlowPath()
     }
 
     /// RESET, and the end of a connection.
@@ -94,7 +94,7 @@ extension EventLoop {
         if session.pointee.tracking != nil { node.tracking.set(nil, of: session) }
         guard session.pointee.isMonitor else { return }
         session.pointee.isMonitor = false
-        session.pointee.refreshNeedsCare()
+        session.pointee.refreshNeedsSlowPath()
         monitors.removeAll { $0 == slot }
         shared.monitorCount.subtract(1, ordering: .relaxed)
     }

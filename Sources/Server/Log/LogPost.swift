@@ -43,13 +43,13 @@ final class LogPost: Sendable {
     let syncsLazily = Atomic<Bool>(false)
     /// Where the next batch of the log begins.
     let endPosition = Atomic<UInt64>(0)
-    /// Of the log: everything before is on the disk. Told before the window's is.
+    /// Of the log: everything before is on the disk. Told before the backlog's is.
     let durableEnd = Atomic<UInt64>(0)
     let isRunning = Atomic<Bool>(false)
     /// The settings say `fsync always`. The buffer follows at once, or once the identity no longer promises it.
     /// Its lock also orders the changes of `buffer.isSynchronous`.
     private let isAlways = Guarded(false)
-    /// Since the window ended here peers and clients have been told only what was on the disk; .max while that is not so.
+    /// Since the backlog ended here peers and clients have been told only what was on the disk; .max while that is not so.
     private let synchronousFrom = Atomic<UInt64>(.max)
     /// Whether this node has all that it ever wrote under its name, or still asks its peers for it.
     let knowsOwnPast = Atomic<Bool>(true)
@@ -70,7 +70,7 @@ final class LogPost: Sendable {
 
     /// Called by every thread that may have written. What is on the disk already is no reason to wake the log thread.
     @inline(__always)
-    func ringIfAsleep(_ window: Window) { bell.ringIfAsleep(window, besides: buffer.durablePosition) }
+    func ringIfAsleep(_ backlog: Backlog) { bell.ringIfAsleep(backlog, besides: buffer.durablePosition) }
 
     func post(_ request: Request) {
         requests.withLock { $0.append(request) }
@@ -154,18 +154,18 @@ final class LogPost: Sendable {
         }
         let wasAlways = isAlways.withLock { $0 }
         buffer.leaseMilliseconds = try keeper.renewLease(
-            latestMilliseconds: latest, logPosition: logPosition, ending: ending(wasAlways, shared.node.window))
+            latestMilliseconds: latest, logPosition: logPosition, ending: ending(wasAlways, shared.node.backlog))
         // A client may have set `always` while the identity was being written.
         isAlways.withLock { if !$0, !wasAlways { buffer.isSynchronous.store(false, ordering: .relaxed) } }
         return hasSeenAll
     }
 
     /// What a crash would be from here on. What was told before the policy was `always` has to be on the disk as well.
-    private func ending(_ isAlways: Bool, _ window: Window) -> Identity.Ending {
+    private func ending(_ isAlways: Bool, _ backlog: Backlog) -> Identity.Ending {
         if !isAlways {
             synchronousFrom.store(.max, ordering: .relaxed)
         } else if synchronousFrom.load(ordering: .relaxed) == .max {
-            synchronousFrom.store(window.end, ordering: .relaxed)
+            synchronousFrom.store(backlog.end, ordering: .relaxed)
         }
         let isWhole =
             buffer.durablePosition >= synchronousFrom.load(ordering: .relaxed)
@@ -177,12 +177,12 @@ final class LogPost: Sendable {
     /// fits into the other half. At the end of the lease: the disk may stand still, and a stamp behind it may be given
     /// again after a crash.
     @inline(__always)
-    func mustHold(_ window: Window, nowMilliseconds: Int64) -> Bool {
+    func mustHold(_ backlog: Backlog, nowMilliseconds: Int64) -> Bool {
         if nowMilliseconds >= buffer.leaseMilliseconds {
             holdForLease()
             return true
         }
-        if isBehind(window) { hold() }
+        if isBehind(backlog) { hold() }
         return holdsWrites.load(ordering: .relaxed)
     }
 
@@ -200,7 +200,7 @@ final class LogPost: Sendable {
         if !holdsWrites.exchange(true, ordering: .sequentiallyConsistent) { bell.wakeUp.signal() }
     }
 
-    func isBehind(_ window: Window) -> Bool { buffer.backlogBytes(end: window.end) > window.capacity / 2 }
+    func isBehind(_ backlog: Backlog) -> Bool { buffer.pendingBytes(end: backlog.end) > backlog.capacity / 2 }
 
     /// By every loop, because the thread that is at the disk may stand still there.
     func lookAtAge(_ steadyMilliseconds: Int64) {

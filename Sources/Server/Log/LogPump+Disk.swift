@@ -87,7 +87,7 @@ extension LogPump {
     func letWritesGoOn() {
         guard post.holdsWrites.load(ordering: .relaxed) else { return }
         let hasLease = SystemClock.wallMilliseconds < post.buffer.leaseMilliseconds
-        let hasRoom = post.buffer.backlogBytes(end: window.end) < window.capacity / 4
+        let hasRoom = post.buffer.pendingBytes(end: backlog.end) < backlog.capacity / 4
         guard hasLease, hasRoom, !post.isTooOld(SystemClock.monotonicMilliseconds) else { return }
         post.holdsWrites.store(false, ordering: .sequentiallyConsistent)
         for mailbox in shared.mailboxes { mailbox.post(.resumePaused) }

@@ -1,4 +1,4 @@
-/// Moves what the window gets to the disk, in batches. A thread that needs that turns it, one at a time.
+/// Moves what the backlog gets to the disk, in batches. A thread that needs that turns it, one at a time.
 ///
 /// The log thread does at its pace. With `fsync always` a loop whose replies wait for the disk goes there itself, where
 /// the disk is quick: to wake a thread, and to be woken by it, would take as long as the sync. A loop that finds
@@ -19,7 +19,7 @@ import Synchronization
 final class LogPump: @unchecked Sendable {
     let shared: ProcessState
     let post: LogPost
-    let window: Window
+    let backlog: Backlog
     /// Guards everything below that changes and is not atomic.
     private let lock = Lock()
     /// A thread has come while another was here.
@@ -27,13 +27,13 @@ final class LogPump: @unchecked Sendable {
     /// The last sync was over sooner than another thread would have seen to it.
     let isDiskQuick = Atomic<Bool>(true)
     var writer: LogWriter<SystemDisk>
-    /// Of the window: everything before is in the batch, or written.
+    /// Of the backlog: everything before is in the batch, or written.
     private var position: UInt64
     var batch = ByteBuffer(capacity: 1 << 20)
     private var batchEntries = 0
     /// Transactions of which the batch has the beginning and not the end: they are not to be torn.
     private var openGroups = 0
-    /// Of the window: everything before has been handed to the system.
+    /// Of the backlog: everything before has been handed to the system.
     var writtenPosition: UInt64
     private(set) var lastWriteMilliseconds: Int64 = 0
     var lastSyncMilliseconds: Int64 = 0
@@ -54,20 +54,20 @@ final class LogPump: @unchecked Sendable {
         self.shared = shared
         self.post = post
         writer = store.takeWriter()
-        window = shared.node.window
-        position = window.start
-        writtenPosition = window.start
+        backlog = shared.node.backlog
+        position = backlog.start
+        writtenPosition = backlog.start
         counts = shared.node.persistence.withLock { $0 }
         post.endPosition.store(writer.endPosition, ordering: .relaxed)
         post.durableEnd.store(writer.durablePosition, ordering: .relaxed)
-        post.buffer.note(LogPlace(window: position, log: writer.endPosition))
+        post.buffer.note(LogPlace(backlog: position, log: writer.endPosition))
     }
 
     // MARK: The threads that turn it
 
     /// What the log thread goes by when it rests.
     struct Rest {
-        /// Of the window: how far it has been read.
+        /// Of the backlog: how far it has been read.
         let position: UInt64
         let hasBatch: Bool
         let hasOpenGroup: Bool
@@ -114,7 +114,7 @@ final class LogPump: @unchecked Sendable {
         try syncIfDue(atOnce: wantsSync)
     }
 
-    /// By a loop whose replies wait: all that is whole in the window now goes to the disk. Returns at once if another
+    /// By a loop whose replies wait: all that is whole in the backlog now goes to the disk. Returns at once if another
     /// thread is here; that thread tells the loop when it leaves.
     func commit(for loop: Int) {
         guard tryEnter() else { return }
@@ -122,7 +122,7 @@ final class LogPump: @unchecked Sendable {
         if isFinished { return }
         let now = SystemClock.monotonicMilliseconds
         // What others write from here on they see to themselves.
-        let end = window.end
+        let end = backlog.end
         do throws(StorageError) {
             try lookForRoom(now)
             // What another thread was just writing before this loop did is whole after a sync.
@@ -202,11 +202,11 @@ final class LogPump: @unchecked Sendable {
 
     // MARK: Writing
 
-    /// Everything that is in the window before `end`, in batches. Leaves the last where the disk has no room for it, or
+    /// Everything that is in the backlog before `end`, in batches. Leaves the last where the disk has no room for it, or
     /// where a transaction is still being entered.
     private func writeAll(upTo end: UInt64 = .max, _ now: Int64) throws(StorageError) {
         if try !flushWhole(now) { return }
-        while position < end, let entry = window.entryForLog(at: position) {
+        while position < end, let entry = backlog.entryForLog(at: position) {
             if let kind = LogRecordKind(entry.kind)?.rawValue {
                 if let beside = post.buffer.takeBeside(position) {
                     // By itself, if there is room for what came before it.
@@ -214,7 +214,7 @@ final class LogPump: @unchecked Sendable {
                     try take(entry.length, kind, beside)
                 } else {
                     LogEntry.appendHead(kind: kind, length: entry.length, into: &batch)
-                    window.copy(position, entry.length, into: &batch)
+                    backlog.copy(position, entry.length, into: &batch)
                 }
                 batchEntries += 1
             } else {
@@ -235,7 +235,7 @@ final class LogPump: @unchecked Sendable {
 
     private func take(_ length: Int, _ kind: Int, _ beside: LargeBody) throws(StorageError) {
         LogEntry.appendHead(kind: kind, length: length + beside.view.count, into: &batch)
-        window.copy(position, length, into: &batch)
+        backlog.copy(position, length, into: &batch)
         batch.append(beside.view)
     }
 
@@ -248,7 +248,7 @@ final class LogPump: @unchecked Sendable {
         } catch {
             guard error.isFull else { throw error }
             noteFull(error, now)
-            // A writer who waits for room in the window would have it tried all the time.
+            // A writer who waits for room in the backlog would have it tried all the time.
             nextFlushMilliseconds = now + Self.roomlessMilliseconds
             return false
         }
@@ -258,7 +258,7 @@ final class LogPump: @unchecked Sendable {
         lastWriteMilliseconds = now
         counts.batches &+= 1
         post.endPosition.store(writer.endPosition, ordering: .releasing)
-        post.buffer.note(LogPlace(window: writtenPosition, log: writer.endPosition))
+        post.buffer.note(LogPlace(backlog: writtenPosition, log: writer.endPosition))
         if post.unsyncedSinceMilliseconds.load(ordering: .relaxed) == 0 {
             post.unsyncedSinceMilliseconds.store(now, ordering: .relaxed)
         }

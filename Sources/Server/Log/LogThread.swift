@@ -48,7 +48,7 @@ final class LogThread {
                     sleep(rest)
                     continue
                 }
-                if rest.position == shared.node.window.end, !rest.hasBatch { break }
+                if rest.position == shared.node.backlog.end, !rest.hasBatch { break }
                 if rest.isDiskFull, !hopesForRoom() { return endWithoutRoom() }
             }
             let end = pump.finish()
@@ -124,7 +124,7 @@ final class LogThread {
         if rest.hasUnsynced || hasWritten, !isSynchronous {
             return pause(milliseconds: hasWritten ? Self.paceMilliseconds : 50)
         }
-        guard post.bell.arm(shared.node.window, seen: rest.position) else {
+        guard post.bell.arm(shared.node.backlog, seen: rest.position) else {
             // The loops see to it by themselves, and this thread would be in their way.
             if isSynchronous, pump.isDiskQuick.load(ordering: .relaxed) { pause(milliseconds: 1) }
             return
@@ -133,6 +133,6 @@ final class LogThread {
         post.bell.disarm()
     }
 
-    /// Unless another thread asks for something, or waits for room in the window.
+    /// Unless another thread asks for something, or waits for room in the backlog.
     private func pause(milliseconds: Int) { _ = poller.wait(timeoutMilliseconds: milliseconds) }
 }

@@ -125,7 +125,7 @@ final class SnapshotThread {
 
     /// Nil where the process ends first.
     private func write(_ now: Int64) throws(StorageError) -> SnapshotFacts? {
-        let walk = SnapshotWalk(shared.node, lending: shared.locks)
+        let walk = SnapshotWalk(shared.node, locking: shared.locks)
         let origin = walk.origin
         // Whatever is not in the log yet at this moment comes behind this position.
         let start = log.endPosition.load(ordering: .acquiring)
@@ -165,7 +165,7 @@ final class SnapshotThread {
     /// Until all that the walk may have seen is on the disk. Returns where the log is durable then; nil where the
     /// process ends first.
     private func waitForDisk() -> UInt64? {
-        let walked = shared.node.window.end
+        let walked = shared.node.backlog.end
         log.post(.sync)
         while log.buffer.durablePosition < walked {
             if log.snapshots.isEnding || !log.isRunning.load(ordering: .relaxed) { return nil }

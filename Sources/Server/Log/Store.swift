@@ -24,8 +24,8 @@ final class Store: Sendable {
     /// The replica that the node writes as, as far as its identity knows.
     let replica: Replica
     let incarnation: UInt128
-    /// Positions of the window before this one belong to former lives of the node.
-    let windowStart: UInt64
+    /// Positions of the backlog before this one belong to former lives of the node.
+    let backlogStart: UInt64
     private let identity: Identity
     private let directory: DirectoryBox
     private let manifest: Guarded<Manifest>
@@ -35,8 +35,8 @@ final class Store: Sendable {
     private var isAsLeft: Bool { identity.ending == .clean && !keeper.isCopy }
     private let logger: Logger
 
-    /// A window never grows by more than four megabytes a millisecond.
-    private static let windowBytesPerMillisecondBits: UInt64 = 22
+    /// A backlog never grows by more than four megabytes a millisecond.
+    private static let backlogBytesPerMillisecondBits: UInt64 = 22
 
     private init(
         _ directory: consuming DataDirectory<SystemDisk>, _ identity: consuming IdentityFile<SystemDisk>,
@@ -51,7 +51,7 @@ final class Store: Sendable {
         incarnation = self.identity.owner.incarnation
         keeper = IdentityKeeper(identity)
         let latest = max(SystemClock.wallMilliseconds, Int64(self.identity.leaseUnixMilliseconds))
-        windowStart = UInt64(max(latest - Stamp.epochMilliseconds, 0)) << Self.windowBytesPerMillisecondBits
+        backlogStart = UInt64(max(latest - Stamp.epochMilliseconds, 0)) << Self.backlogBytesPerMillisecondBits
         manifest = Guarded(try Manifest.read(from: directory))
         self.directory = DirectoryBox(directory)
     }
@@ -134,7 +134,7 @@ final class Store: Sendable {
         } catch {
             throw .storage(error)
         }
-        if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.window) }
+        if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }
         report(found.start, found.log, load, shared)
         return try past(load, found.log)
     }
@@ -204,11 +204,11 @@ final class Store: Sendable {
     }
 
     /// Peers that were away since a former life of this node are served from what it wrote in its log. After a crash no
-    /// place of before counts: what it has lost has taken its place in the window with it.
-    private func notePlaces(_ log: RecoveredLog, _ window: Window) {
+    /// place of before counts: what it has lost has taken its place in the backlog with it.
+    private func notePlaces(_ log: RecoveredLog, _ backlog: Backlog) {
         guard let kept = KeptReplication(identity.members), let first = log.firstPosition else { return }
-        for place in LogPlaces.fitting(kept.places, window: window.start, log: first...log.end) {
-            window.log?.note(place)
+        for place in LogPlaces.fitting(kept.places, backlog: backlog.start, log: first...log.end) {
+            backlog.log?.note(place)
         }
     }
 
@@ -282,7 +282,7 @@ final class Store: Sendable {
         return taken
     }
 
-    /// For a peer that has fallen behind the window.
+    /// For a peer that has fallen behind the backlog.
     func frames(
         from position: UInt64, entryBytesMax: Int
     ) throws(LogReadFailure) -> LogFrameReader<SystemDisk> {

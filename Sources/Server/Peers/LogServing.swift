@@ -1,4 +1,4 @@
-/// The thread that reads the log for peers that have fallen behind the window; what it reads the peer thread sends.
+/// The thread that reads the log for peers that have fallen behind the backlog; what it reads the peer thread sends.
 ///
 /// Nothing is read that the other side has not asked for, and it asks for one piece of a link at a time, so that the
 /// memory is bounded by a piece for each such peer and one batch here. Segments are opened to be read and stay open

@@ -21,7 +21,7 @@ struct FramePace {
 
     private static let turnsPerMillisecond = 4
 
-    /// A turn begins, with the window ending there.
+    /// A turn begins, with the backlog ending there.
     mutating func note(_ position: UInt64, _ milliseconds: Int64) {
         if milliseconds != self.milliseconds { (self.milliseconds, turns) = (milliseconds, 0) }
         if position != self.position { turns += 1 }
@@ -100,7 +100,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     func run() {
         machine.start(now)
         while true {
-            let seen = shared.node.window.end
+            let seen = shared.node.backlog.end
             pace.note(seen, now.monotonicMilliseconds)
             shared.ringForLetters()
             let wanted = machine.turn(now)
@@ -115,7 +115,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             expire()
             wakeThoseWhoWait()
             if case .closing(let until) = phase, sockets.isEmpty || now.monotonicMilliseconds >= until { return }
-            sleep(until: wanted, windowSeen: seen)
+            sleep(until: wanted, backlogSeen: seen)
         }
     }
 
@@ -129,10 +129,10 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     private func ringForLog() {
         guard machine.logEntriesWritten != logEntriesSeen else { return }
         logEntriesSeen = machine.logEntriesWritten
-        shared.log?.ringIfAsleep(shared.node.window)
+        shared.log?.ringIfAsleep(shared.node.backlog)
     }
 
-    private func sleep(until wantedMilliseconds: Int64, windowSeen: UInt64) {
+    private func sleep(until wantedMilliseconds: Int64, backlogSeen: UInt64) {
         var wake = wantedMilliseconds
         for socket in sockets.values {
             if let deadline = socket.deadlineMilliseconds { wake = min(wake, deadline) }
@@ -150,7 +150,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             isArmed = false
             timeout = 1
         }
-        if isArmed, !post.bell.arm(shared.node.window, seen: windowSeen) { timeout = 0 }
+        if isArmed, !post.bell.arm(shared.node.backlog, seen: backlogSeen) { timeout = 0 }
         let count = poller.wait(timeoutMilliseconds: Int(clamping: timeout))
         if isArmed { post.bell.disarm() }
         now = Self.moment

@@ -6,9 +6,9 @@ import OS
 import Options
 import Replication
 
-extension Replicator: PeerMachine where Lending == PartitionLocks {}
+extension Replicator: PeerMachine where Locking == PartitionLocks {}
 
-extension Replicator where Lending == PartitionLocks {
+extension Replicator where Locking == PartitionLocks {
     /// To be made on the peer thread, which alone ever sees it.
     convenience init(
         _ shared: ProcessState, _ options: PeerOptions, listeners: [String], incarnation: UInt128? = nil,
@@ -20,7 +20,7 @@ extension Replicator where Lending == PartitionLocks {
         if !listeners.isEmpty { replication.entrance = shared.node.entrance(at: replication.advertise.host) }
         if let incarnation { replication.incarnation = incarnation }
         self.init(
-            node: shared.node, lending: shared.locks, settings: replication,
+            node: shared.node, locking: shared.locks, settings: replication,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
             random: SeededRandom(seed: Entropy.seed), recovered: recovered)
     }

@@ -7,7 +7,7 @@ import Core
 import Engine
 import OS
 
-struct PartitionLocks: PartitionLending, @unchecked Sendable {
+struct PartitionLocks: PartitionLocking, @unchecked Sendable {
     private let memory: UnsafeMutableRawPointer
     private let strideBytes: Int
 

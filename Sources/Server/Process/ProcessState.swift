@@ -87,7 +87,7 @@ final class ProcessState: Sendable {
     }
 
     /// So much waits to be written that nothing more is taken from peers.
-    var isLogBehind: Bool { log.map { $0.isBehind(node.window) } ?? false }
+    var isLogBehind: Bool { log.map { $0.isBehind(node.backlog) } ?? false }
 
     var limits: ConnectionLimits { limitsBox.withLock { $0 } }
 

@@ -1,7 +1,7 @@
 /// The process: binds its addresses, makes the node, starts a thread per loop and one for the peers. `Runtime+Wait`
 /// sees it to its end.
 ///
-/// Everything is made before the first thread starts: the memory of all partitions, the window, one mailbox for
+/// Everything is made before the first thread starts: the memory of all partitions, the backlog, one mailbox for
 /// each loop. From then on a loop owns its connections, and partitions are shared behind their locks.
 import Base
 import Commands
@@ -21,7 +21,7 @@ struct RuntimeSettings: Sendable {
     var peers = PeerOptions()
     var nodeNumber: UInt8 = 1
     var threads = 1
-    var windowBytes = 64 << 20
+    var backlogBytes = 64 << 20
     /// Where the node is kept; nil for one that lives in memory alone.
     var store: Store?
     /// What CONFIG shows and changes.
@@ -127,15 +127,15 @@ final class Runtime {
         let replica = settings.store?.replica ?? Replica(node: settings.nodeNumber, generation: 0)
         let locks = PartitionLocks(
             replica: replica, databases: Limits.storedDatabases, hashSeed: Entropy.seed, pages: source)
-        let windowMemory = pages.allocateZeroed(settings.windowBytes)
+        let backlogMemory = pages.allocateZeroed(settings.backlogBytes)
         let log = try settings.store.map { (store) throws(SystemError) in try makeLog(store.keeper, logger) }
-        let window = Window(
-            capacity: settings.windowBytes, memory: windowMemory, start: settings.store?.windowStart ?? 0,
+        let backlog = Backlog(
+            capacity: settings.backlogBytes, memory: backlogMemory, start: settings.store?.backlogStart ?? 0,
             log: log?.buffer)
-        try populator.start(also: windowMemory, settings.windowBytes)
+        try populator.start(also: backlogMemory, settings.backlogBytes)
         let box = SharedBox()
         let node = Node(
-            replica: replica, databaseCount: Limits.storedDatabases, partitions: locks.array, window: window,
+            replica: replica, databaseCount: Limits.storedDatabases, partitions: locks.array, backlog: backlog,
             // The last is the script thread's.
             statistics: (0...settings.threads).map { _ in
                 LoopStatistics(rowCount: CommandTable.shared.rowCount)

@@ -45,7 +45,7 @@ public enum ServerMain {
         chosen.nodeNumber = UInt8(max(settings.integer(.nodeID), 1))
         chosen.threads = loopCount
         // Positions in it are cut out of numbers that only grow.
-        chosen.windowBytes = 1 << (Int.bitWidth - (settings.integer(.windowBytes) - 1).leadingZeroBitCount)
+        chosen.backlogBytes = 1 << (Int.bitWidth - (settings.integer(.backlogBytes) - 1).leadingZeroBitCount)
         chosen.options = settings
         chosen.configurationPath = launch.configurationPath
         if !settings.flag(.ephemeral) { chosen.store = try Store.open(settings, logger) }

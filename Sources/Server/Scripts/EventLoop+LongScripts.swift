@@ -39,8 +39,8 @@ extension EventLoop {
         let bytes = job.standIn.reply.pointee.takeAll()
         deliver(reply: job.standIn.reply.pointee.hasOverflowed ? nil : bytes, to: connection)
         reply.pointee.protocolVersion = job.standIn.reply.pointee.protocolVersion
-        connection.pointee.replyPosition = node.window.end
-        if job.needsDisk { connection.pointee.spendingPosition = node.window.end }
+        connection.pointee.replyPosition = node.backlog.end
+        if job.needsDisk { connection.pointee.spendingPosition = node.backlog.end }
         if case .hostList(let requests) = job.effect { connection.pointee.owed = requests }
         renewUser(connection)
         letGo(job.client.slot, connection)

@@ -76,7 +76,7 @@ final class ScriptThread {
 
     func run() {
         var executor = Executor(
-            node: shared.node, lending: shared.locks, statistics: shared.node.statistics[shared.mailboxes.count],
+            node: shared.node, locking: shared.locks, statistics: shared.node.statistics[shared.mailboxes.count],
             random: SeededRandom(seed: Entropy.seed))
         while true {
             let hasExamined = executor.examineLibrary()
@@ -123,7 +123,7 @@ final class ScriptThread {
         reserve(partitions)
         executor.keepOut(of: partitions.complement)
         var now = SystemClock.wallMilliseconds
-        while shared.log?.mustHold(shared.node.window, nowMilliseconds: now) == true, shared.node.diskGate == nil {
+        while shared.log?.mustHold(shared.node.backlog, nowMilliseconds: now) == true, shared.node.diskGate == nil {
             sleep(milliseconds: 5)
             now = SystemClock.wallMilliseconds
         }

@@ -1,4 +1,4 @@
-/// One peer's way through the log, batch by batch: the frames that this node has written, as the window had them.
+/// One peer's way through the log, batch by batch: the frames that this node has written, as the backlog had them.
 ///
 /// The log is being written meanwhile, and segments may be removed: those that are open stay readable, and what is
 /// missing after that, or cannot be read, is said and ends the way.
@@ -37,7 +37,7 @@ public final class LogFrameReader<D: Disk> {
     /// What is written into a batch at most, behind which one entry more may come.
     private static var batchBytesMax: Int { 2 << 20 }
 
-    /// A batch begins at `position`. `entryBytesMax`: how large an entry of the window can be. Of a larger one only the
+    /// A batch begins at `position`. `entryBytesMax`: how large an entry of the backlog can be. Of a larger one only the
     /// front is held in memory, unless the peer needs it.
     public init(
         _ directory: borrowing DataDirectory<D>, from position: UInt64, entryBytesMax: Int

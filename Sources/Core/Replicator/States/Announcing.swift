@@ -4,7 +4,7 @@ import Replication
 
 struct HeartbeatPace {
     private(set) var nextMilliseconds: Int64 = 0
-    /// The end of the window and the count of applied frames at the last heartbeat.
+    /// The end of the backlog and the count of applied frames at the last heartbeat.
     private var position: UInt64 = 0
     private var framesApplied: UInt64 = 0
 
@@ -27,9 +27,9 @@ struct HeartbeatPace {
 struct CutsEntered {
     private var cut = Stamp.zero
     private var settleCut = Stamp.zero
-    private var fences = Versions()
+    private var fences = VersionVector()
     private var unixMilliseconds = Int64.min
-    /// Where the window ended when it was last looked at.
+    /// Where the backlog ended when it was last looked at.
     private(set) var position: UInt64 = 0
     /// No write in the log is later than this.
     private var newsMilliseconds = Int64.max
@@ -43,7 +43,7 @@ struct CutsEntered {
     }
 
     /// Fences that have passed every write in the log say as much as later ones, which would fill an idle node's disk.
-    func lacks(cut newCut: Stamp, fences newFences: Versions) -> Bool {
+    func lacks(cut newCut: Stamp, fences newFences: VersionVector) -> Bool {
         hasNews || isWorthEntering(newCut, over: cut)
             || newFences.stamps.contains { isWorthEntering($0, over: fences[$0.replica]) }
     }
@@ -57,7 +57,7 @@ struct CutsEntered {
         stamp > entered && entered.unixMilliseconds <= newsMilliseconds
     }
 
-    mutating func note(_ stability: Stability, fences: Versions, position: UInt64, nowMilliseconds: Int64) {
+    mutating func note(_ stability: Stability, fences: VersionVector, position: UInt64, nowMilliseconds: Int64) {
         cut = stability.cut
         settleCut = stability.settleCut
         self.fences = fences
@@ -69,13 +69,13 @@ struct CutsEntered {
 
 /// What the disk has of this node's replication.
 struct OnDisk {
-    var fences = DurableProgress<Versions>(Versions())
+    var fences = DurableProgress<VersionVector>(VersionVector())
     var cut = DurableProgress<Stamp>(.zero)
     var cutsEntered = CutsEntered()
     /// Where the log was durable when peers were last told of it.
     var acknowledgedPosition: UInt64 = 0
     var membersVersion: UInt64 = 0
-    /// How far the disk has each peer's window, former runs included.
+    /// How far the disk has each peer's backlog, former runs included.
     var resumePoints: [HandshakeFacts.ResumePoint] = []
     var nextResumePointsMilliseconds: Int64 = 0
 }

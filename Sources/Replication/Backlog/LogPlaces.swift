@@ -1,18 +1,18 @@
-/// Where positions of the window stand in the log: what lets a peer that has fallen out of the window be served from
+/// Where positions of the backlog stand in the log: what lets a peer that has fallen out of the backlog be served from
 /// the log's segments.
 ///
 /// A place is the beginning of a batch of the log. Not every batch is one: places lie some hundred kilobytes apart, and
 /// a peer that begins at the place before its position gets a little twice, which costs nothing but the sending. The
-/// end of what is written is always known exactly, because there the window takes over again.
+/// end of what is written is always known exactly, because there the backlog takes over again.
 
 public struct LogPlace: Equatable, Sendable {
-    /// A position of the window …
-    public var window: UInt64
+    /// A position of the backlog …
+    public var backlog: UInt64
     /// … and where in the log the entries from there on begin.
     public var log: UInt64
 
-    public init(window: UInt64, log: UInt64) {
-        self.window = window
+    public init(backlog: UInt64, log: UInt64) {
+        self.backlog = backlog
         self.log = log
     }
 }
@@ -47,21 +47,22 @@ public struct LogPlaces: Sendable {
     private static var sampleMax: Int { 64 }
 
     /// What a former life left: as far as the log has it still, and in the order that it must have.
-    public static func fitting(_ places: [LogPlace], window start: UInt64, log range: ClosedRange<UInt64>) -> [LogPlace]
+    public static func fitting(_ places: [LogPlace], backlog start: UInt64, log range: ClosedRange<UInt64>)
+        -> [LogPlace]
     {
         var fitting: [LogPlace] = []
-        for place in places where place.window < start && range.contains(place.log) {
-            if let last = fitting.last, place.window < last.window || place.log < last.log { return [] }
+        for place in places where place.backlog < start && range.contains(place.log) {
+            if let last = fitting.last, place.backlog < last.backlog || place.log < last.log { return [] }
             fitting.append(place)
         }
         return fitting
     }
 
-    /// Everything before `place.window` stands before `place.log`.
+    /// Everything before `place.backlog` stands before `place.log`.
     public mutating func note(_ place: LogPlace) {
         if let newest {
             precondition(
-                place.window >= newest.window && place.log >= newest.log, "a place \(place) behind \(newest)")
+                place.backlog >= newest.backlog && place.log >= newest.log, "a place \(place) behind \(newest)")
         }
         newest = place
         if let last = places.last, place.log - last.log < spacingBytes { return }
@@ -81,13 +82,13 @@ public struct LogPlaces: Sendable {
         places.removeFirst(count)
     }
 
-    /// From here on the log has everything that the window had from `position` on; nil where it does not reach back.
+    /// From here on the log has everything that the backlog had from `position` on; nil where it does not reach back.
     public func place(before position: UInt64) -> LogPlace? {
-        if let newest, newest.window <= position { return newest }
-        return last { $0.window <= position }
+        if let newest, newest.backlog <= position { return newest }
+        return last { $0.backlog <= position }
     }
 
-    /// Up to which position of the window everything stands before `log`.
+    /// Up to which position of the backlog everything stands before `log`.
     public func place(atLog log: UInt64) -> LogPlace? {
         if let newest, newest.log <= log { return newest }
         return last { $0.log <= log }

@@ -1,4 +1,4 @@
-/// The records of this node's large frames, kept for peers beside the window's ring, which has only their headers.
+/// The records of this node's large frames, kept for peers beside the backlog's ring, which has only their headers.
 ///
 /// They take at most the ring's capacity, or four times the largest of them: the ring, too, holds at least four of its
 /// entries. So no frame is too large to be sent, and a peer loses its place only by being several frames behind.
@@ -17,7 +17,7 @@ public final class LargeBody: @unchecked Sendable, Equatable {
 
 struct LargeFrames: Sendable {
     private struct Kept {
-        /// The positions of its header's entry in the window.
+        /// The positions of its header's entry in the backlog.
         let positions: Range<UInt64>
         let records: LargeBody
     }

@@ -1,6 +1,6 @@
-/// The log's side of the window: how far it has been read, and what stands beside the ring.
+/// The log's side of the backlog: how far it has been read, and what stands beside the ring.
 ///
-/// Peers may fall behind the window; the log must not, because what it has not read would be lost. Clients are held
+/// Peers may fall behind the backlog; the log must not, because what it has not read would be lost. Clients are held
 /// back long before the ring is full of unread entries; a thread that writes all the same waits here for room.
 import Base
 import CIntrinsics
@@ -60,7 +60,7 @@ public final class LogBuffer: Sendable {
         return Stamp(tick: tick, replica: Replica(rawValue: 0)).asCut
     }
 
-    /// Everything of the window before this position would be there after a crash.
+    /// Everything of the backlog before this position would be there after a crash.
     public var durablePosition: UInt64 { durable.load(ordering: .acquiring) }
 
     /// Peers are to hear nothing of what stands before this position until it is durable, whatever the fsync policy.
@@ -74,8 +74,8 @@ public final class LogBuffer: Sendable {
 
     public var tellsOnlyDurable: Bool { isSynchronous.load(ordering: .relaxed) || withheldPosition != nil }
 
-    /// Bytes that wait to be written, where the window ends at `end`.
-    public func backlogBytes(end: UInt64) -> Int {
+    /// Bytes that wait to be written, where the backlog ends at `end`.
+    public func pendingBytes(end: UInt64) -> Int {
         Int(truncatingIfNeeded: end &- consumedPosition.load(ordering: .relaxed))
             + besideBytes.load(ordering: .relaxed)
     }
@@ -117,13 +117,13 @@ public final class LogBuffer: Sendable {
 
     public func noteDurable(upTo position: UInt64) { durable.store(position, ordering: .releasing) }
 
-    /// Everything before `place.window` has been written to the log, where it ends at `place.log`.
+    /// Everything before `place.backlog` has been written to the log, where it ends at `place.log`.
     public func note(_ place: LogPlace) { places.withLock { $0.note(place) } }
 
     /// The log before this position of it is gone.
     public func forgetPlaces(before log: UInt64) { places.withLock { $0.forget(before: log) } }
 
-    // MARK: Peers that have fallen behind the window
+    // MARK: Peers that have fallen behind the backlog
 
     public var placesNow: LogPlaces { places.withLock { $0 } }
 
@@ -133,6 +133,6 @@ public final class LogBuffer: Sendable {
         return places.withLock { $0.place(before: durable) }
     }
 
-    /// Up to which position of the window everything stands before `log`.
+    /// Up to which position of the backlog everything stands before `log`.
     public func place(atLog log: UInt64) -> LogPlace? { places.withLock { $0.place(atLog: log) } }
 }

@@ -8,7 +8,7 @@ import Testing
 
 private final class Ring: Sendable {
     private let address: UInt
-    let window: Window
+    let backlog: Backlog
 
     init(_ capacity: Int) {
         let memory = UnsafeMutableRawPointer.allocate(byteCount: capacity, alignment: 64)
@@ -16,21 +16,21 @@ private final class Ring: Sendable {
         address = UInt(bitPattern: memory)
         // What is in fresh memory must not matter.
         memory.initializeMemory(as: UInt8.self, repeating: 0xA5, count: capacity)
-        window = Window(capacity: capacity, memory: memory)
+        backlog = Backlog(capacity: capacity, memory: memory)
     }
 
     deinit { UnsafeMutableRawPointer(bitPattern: address)?.deallocate() }
 
     func append(_ frame: [UInt8], splitAt split: Int) {
         Array(frame[..<split]).withView { header in
-            Array(frame[split...]).withView { window.append(header, $0) }
+            Array(frame[split...]).withView { backlog.append(header, $0) }
         }
     }
 
-    func read(at position: UInt64) -> (Window.Reading, [UInt8]) {
+    func read(at position: UInt64) -> (Backlog.Reading, [UInt8]) {
         var buffer = ByteBuffer()
         buffer.append("mark")
-        let reading = window.read(at: position, into: &buffer)
+        let reading = backlog.read(at: position, into: &buffer)
         return (reading, Array(buffer.array.dropFirst(4)))
     }
 }
@@ -64,7 +64,7 @@ private final class Tally: Sendable {
     let failures = Mutex<[String]>([])
 }
 
-@Suite struct WindowTests {
+@Suite struct BacklogTests {
     @Test("Frames come back whole and in order, around the end of the memory many times")
     func wrapAround() {
         let ring = Ring(4096)
@@ -88,7 +88,7 @@ private final class Tally: Sendable {
                 position = next
             } else {
                 #expect(ring.read(at: position) == (.end, []))
-                #expect(position == ring.window.end)
+                #expect(position == ring.backlog.end)
             }
         }
         #expect(position > 20 * 4096)
@@ -101,9 +101,9 @@ private final class Tally: Sendable {
         #expect(ring.read(at: 0).1 == frame(writer: 1, number: 0, count: 1000))
         for number: UInt32 in 3..<6 { ring.append(frame(writer: 1, number: number, count: 1000), splitAt: 5) }
         #expect(ring.read(at: 0) == (.lost, []))
-        #expect(ring.read(at: ring.window.end) == (.end, []))
+        #expect(ring.read(at: ring.backlog.end) == (.end, []))
         // The last ones are still there.
-        let position = ring.window.end - 1016
+        let position = ring.backlog.end - 1016
         #expect(ring.read(at: position).1 == frame(writer: 1, number: 5, count: 1000))
     }
 
@@ -112,7 +112,7 @@ private final class Tally: Sendable {
         let ring = Ring(4096)
         var position: UInt64 = 0
         for _ in 0..<10 {
-            for count in [ring.window.frameBytesMax, 0, 1, 7, 8, 9] {
+            for count in [ring.backlog.frameBytesMax, 0, 1, 7, 8, 9] {
                 let bytes = [UInt8](repeating: UInt8(count & 0xFF), count: count)
                 ring.append(bytes, splitAt: count / 2)
                 let (reading, read) = ring.read(at: position)
@@ -157,7 +157,7 @@ private final class Tally: Sendable {
                     sched_yield()
                 case .skipped(let next), .largeFrame(_, let next): position = next
                 case .lost:
-                    position = ring.window.end
+                    position = ring.backlog.end
                 case .frame(let next):
                     position = next
                     tally.read.add(1, ordering: .relaxed)

@@ -4,7 +4,7 @@ import Testing
 
 @testable import Commands
 
-@Suite struct PastCommandsTests {
+@Suite struct HistoryCommandsTests {
     private func pass(seconds: Int64, _ harness: NodeHarness) {
         harness.nowMilliseconds += seconds * 1000
         harness.publishCounters()

@@ -1,7 +1,7 @@
 /// The version vector of one partition: for each replica the highest stamp applied.
 ///
 /// A sorted array, because a cluster has a handful of replicas and the order reaches digests and the wire.
-public struct Versions: Equatable, Sendable {
+public struct VersionVector: Equatable, Sendable {
     public private(set) var stamps: [Stamp] = []
 
     public init() {}
@@ -20,7 +20,7 @@ public struct Versions: Equatable, Sendable {
     @inlinable
     public func covers(_ dot: Stamp) -> Bool { dot <= self[dot.replica] }
 
-    public func covers(_ other: Versions) -> Bool {
+    public func covers(_ other: VersionVector) -> Bool {
         other.stamps.allSatisfy { covers($0) }
     }
 
@@ -42,11 +42,11 @@ public struct Versions: Equatable, Sendable {
         stamps.append(stamp)
     }
 
-    public mutating func formUnion(_ other: Versions) {
+    public mutating func formUnion(_ other: VersionVector) {
         for stamp in other.stamps { advance(to: stamp) }
     }
 }
 
-extension Versions: CustomStringConvertible {
+extension VersionVector: CustomStringConvertible {
     public var description: String { "[" + stamps.map(\.description).joined(separator: " ") + "]" }
 }

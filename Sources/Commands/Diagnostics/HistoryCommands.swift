@@ -4,7 +4,7 @@ import RESP
 
 private let flags: CommandFlags = [.admin, .noScript, .loading, .stale]
 
-let pastCommands: [Command] = [
+let historyCommands: [Command] = [
     Command(
         name: "A2.EVENTS", arity: -1, flags: flags.union(.readsAllKeys), arguments: "[since-unix-ms]",
         summary:

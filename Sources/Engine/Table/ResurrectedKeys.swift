@@ -8,7 +8,7 @@
 import Base
 import CRDT
 
-struct Returns {
+struct ResurrectedKeys {
     private struct Span {
         var first = Stamp.distantFuture
         /// The latest remove before the latest of its returns.

@@ -1,4 +1,4 @@
-/// The window: the recent entries of this node's log, kept in memory for its peers; the tail of the log buffer.
+/// The backlog: the recent entries of this node's log, kept in memory for its peers; the tail of the log buffer.
 ///
 /// One ring for the whole node, written by every loop. Space is reserved while the entry's partition is
 /// locked, so that per partition the order in the ring is the order in which things were applied; the bytes may
@@ -17,16 +17,16 @@ import Base
 import CIntrinsics
 import Synchronization
 
-public final class Window: @unchecked Sendable {
+public final class Backlog: @unchecked Sendable {
     /// What an entry is.
     public enum Kind: UInt32, Sendable {
         /// Frames written here.
         case own = 0
-        /// A frame written here whose records stand beside the window.
+        /// A frame written here whose records stand beside the backlog.
         case ownLarge = 1
         /// A frame that a peer wrote.
         case foreign = 2
-        /// A state, key states, an event: see `LogRecord`. What is large stands beside the window.
+        /// A state, key states, an event: see `LogRecord`. What is large stands beside the backlog.
         case state = 3
         case keyStates = 4
         case event = 5
@@ -53,13 +53,13 @@ public final class Window: @unchecked Sendable {
     private static let wordBytes = 8
     private static let lengthBits: UInt64 = 29
 
-    /// `memory` is all zero, as the system hands it out: what another window left there at the same positions would pass
+    /// `memory` is all zero, as the system hands it out: what another backlog left there at the same positions would pass
     /// for entries of this one between their reservation and their writing.
     public init(capacity: Int, memory: UnsafeMutableRawPointer, start: UInt64 = 0, log: LogBuffer? = nil) {
         precondition(
             capacity >= 4096 && capacity & (capacity - 1) == 0 && capacity <= 1 << Self.lengthBits,
-            "window of \(capacity) bytes")
-        precondition(start % 8 == 0, "a window that starts at \(start)")
+            "backlog of \(capacity) bytes")
+        precondition(start % 8 == 0, "a backlog that starts at \(start)")
         self.capacity = capacity
         self.memory = memory
         self.start = start
@@ -86,16 +86,16 @@ public final class Window: @unchecked Sendable {
     @inline(__always)
     public func append(_ header: ByteView, _ body: ByteView, _ kind: Kind = .own) {
         let length = header.count + body.count
-        precondition(length <= frameBytesMax, "an entry of \(length) bytes in a window of \(capacity)")
+        precondition(length <= frameBytesMax, "an entry of \(length) bytes in a backlog of \(capacity)")
         let position = reserve(length)
         write(header, at: position + UInt64(Self.wordBytes))
         write(body, at: position + UInt64(Self.wordBytes + header.count))
         publish(position, length, kind)
     }
 
-    /// Appends an entry most of which stands beside the window, for the log alone.
+    /// Appends an entry most of which stands beside the backlog, for the log alone.
     public func append(_ header: ByteView, beside body: consuming ByteBuffer, _ kind: Kind) {
-        guard let log else { preconditionFailure("bytes beside a window without a log") }
+        guard let log else { preconditionFailure("bytes beside a backlog without a log") }
         let position = reserve(header.count)
         log.put(LargeBody(body), at: position)
         write(header, at: position + UInt64(Self.wordBytes))
@@ -168,7 +168,7 @@ public final class Window: @unchecked Sendable {
         case skipped(next: UInt64)
         /// Nothing is written there yet.
         case end
-        /// The window has moved past this position.
+        /// The backlog has moved past this position.
         case lost
     }
 

@@ -65,7 +65,7 @@ public struct QuotaRoster: Equatable, Sendable {
     public func reaches(_ node: UInt8) -> Bool { members.contains { $0.owner.node == node && $0.isReachable } }
 }
 
-public final class QuotaDesk: Sendable {
+public final class QuotaCoordinator: Sendable {
     private let current: Guarded<QuotaRoster>
     private let version = Atomic<UInt64>(1)
     /// Until when a majority has promised not to take this node's share, on both clocks: the steady one stands still in a suspend.

@@ -2,7 +2,7 @@
 ///
 /// Core names the partitions it needs, in ascending order, and is lent them; it never learns whether a lock
 /// stands behind that. The server lends under locks, the simulator lends what no other thread can reach.
-public protocol PartitionLending: Sendable {
+public protocol PartitionLocking: Sendable {
     func acquire(_ partition: Int)
     /// Returns whether it is lent: at once, in any order.
     func tryAcquire(_ partition: Int) -> Bool
@@ -13,7 +13,7 @@ public protocol PartitionLending: Sendable {
     func ticks() -> UInt64
 }
 
-extension PartitionLending {
+extension PartitionLocking {
     public func handOver(_ partition: Int) { release(partition) }
 
     /// Where one thread runs everything.
