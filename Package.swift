@@ -4,12 +4,13 @@ import PackageDescription
 
 /// The layers, bottom up. An arrow means "may import"; Tests/TidyTests enforces it, because SwiftPM does not.
 ///
-///     a2 → Server Bench Console Offline
+///     a2 → Server Bench Console Offline Manual
 ///     Server → Core Storage Options TLS     Offline → Core Storage Client     Storage → Replication OS
 ///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options TLS
 ///     OS → Base CLinux                  TLS → OS COpenSSL
 ///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
 ///     Core → Commands           Commands → Engine RESP Replication Options CLua      Engine → CRDT
+///     Manual → Commands
 ///     Replication → CRDT        CRDT RESP Options → Base → CIntrinsics          CLua → CIntrinsics
 let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"] != nil
 
@@ -40,8 +41,10 @@ let optimizedForTests: Set = [
 ]
 
 func settings(of name: String) -> [SwiftSetting] {
-    // The console waits for people and for the network. Optimizing it would add a tenth to the release build.
-    if name == "Console" { return settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))] }
+    // Their speed does not matter, and optimizing the console would add a tenth to the release build.
+    if name == "Console" || name == "Manual" {
+        return settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
+    }
     guard !isUnoptimized, optimizedForTests.contains(name) else { return settings }
     return settings + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 }
@@ -72,6 +75,7 @@ let package = Package(
         module("Engine", ["Base", "CIntrinsics", "CRDT"]),
         module("Commands", ["Base", "CIntrinsics", "CLua", "CRDT", "Replication", "Engine", "RESP", "Options"]),
         module("Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "Commands"]),
+        module("Manual", ["Commands", "Options"]),
         module("OS", ["Base", "CLinux"]),
         module("Storage", ["Base", "CIntrinsics", "Replication", "OS"]),
         // Linked dynamically, so that Debian's security updates reach it.
@@ -95,7 +99,7 @@ let package = Package(
             ]),
         .executableTarget(
             name: "a2",
-            dependencies: ["Base", "Commands", "OS", "Options", "Client", "Server", "Bench", "Console", "Offline"],
+            dependencies: ["Base", "Manual", "OS", "Options", "Client", "Server", "Bench", "Console", "Offline"],
             swiftSettings: settings),
 
         // Drives real processes; shared by every test target that does.
@@ -126,6 +130,7 @@ let package = Package(
         tests(
             "CommandsTests",
             ["Base", "CRDT", "RESP", "Replication", "Engine", "Options", "Commands", "Core", "TestSupport"]),
+        tests("ManualTests", ["Commands", "Manual", "Options", "TestSupport"]),
         tests("OptionsTests", ["Base", "Options", "TestSupport"]),
         tests(
             "ServerTests",

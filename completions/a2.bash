@@ -397,8 +397,9 @@ _a2() {
     "generate "*)
         case $previous in
         --out) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --man-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="unit dockerfile compose kubernetes dashboard alerts debian --out -h --help"
+        [[ -n $words ]] || words="unit dockerfile compose kubernetes dashboard alerts debian --out --man-dir -h --help"
         ;;
     "completions "*)
         [[ -n $words ]] || words="bash zsh fish -h --help"

@@ -753,6 +753,7 @@ complete -c a2 -n '__a2_is certificates client' -s h -l help -d 'Show help and e
 
 complete -c a2 -n '__a2_is generate' -a 'unit dockerfile compose kubernetes dashboard alerts debian'
 complete -c a2 -n '__a2_is generate' -l out -x -a '(__fish_complete_directories)' -d 'Write into this directory, and overwrite nothing. Default: print.'
+complete -c a2 -n '__a2_is generate' -l man-dir -x -a '(__fish_complete_directories)' -d 'For debian: the man directory of a2\'s source. Default: ./man.'
 complete -c a2 -n '__a2_is generate' -s h -l help -d 'Show help and exit.'
 
 complete -c a2 -n '__a2_is completions' -a 'bash zsh fish'

@@ -1,4 +1,5 @@
-/// `a2 generate`. It stands here because a package has the whole manual in it.
+/// `a2 generate`: prints the templates of the Manual module, or writes them into a directory.
+import Manual
 import OS
 import Options
 
@@ -14,7 +15,7 @@ func generate(_ arguments: Arguments) throws(UsageError) -> Int32 {
         case "kubernetes": [("a2.yaml", ContainerFiles.kubernetes)]
         case "dashboard": [("dashboard.json", MonitoringFiles.dashboard)]
         case "alerts": [("alerts.yaml", MonitoringFiles.alerts)]
-        case "debian": try debianFiles()
+        case "debian": try debianFiles(manDirectory: arguments.value("man-dir") ?? "man")
         default: throw UsageError("generate needs one of: \(arguments.subcommand.operandWords.joined(separator: ", "))")
         }
     guard let directory = arguments.value("out"), !directory.isEmpty else {
@@ -34,8 +35,8 @@ func generate(_ arguments: Arguments) throws(UsageError) -> Int32 {
     }
 }
 
-/// No scripts: systemd makes the user and the directories.
-private func debianFiles() throws(UsageError) -> [GeneratedFile] {
+/// The package needs no maintainer scripts, because systemd creates the user and the directories.
+private func debianFiles(manDirectory: String) throws(UsageError) -> [GeneratedFile] {
     #if arch(arm64)
         let architecture = "arm64"
     #else
@@ -64,5 +65,13 @@ private func debianFiles() throws(UsageError) -> [GeneratedFile] {
         "fish": "fish/vendor_completions.d/a2.fish",
     ]
     files += completions.map { ("usr/share/\($1)", Completions.script(for: $0) ?? "") }
-    return files + ManualPages.names.map { ("usr/share/man/man\($0.suffix(1))/\($0)", manualPage($0) ?? "") }
+    for name in ManualPages.generated + ManualPages.handwritten {
+        let path = "\(manDirectory)/\(name)"
+        if let text = ManualPages.page(name) ?? (try? String(decoding: Files.read(path), as: UTF8.self)) {
+            files.append(("usr/share/man/man\(name.suffix(1))/\(name)", text))
+        } else {
+            Terminal.printError("a2: cannot read \(path), so the package will lack this page; set --man-dir\n")
+        }
+    }
+    return files
 }

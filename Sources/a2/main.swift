@@ -2,6 +2,7 @@
 import Bench
 import Client
 import Console
+import Manual
 import OS
 import Offline
 import Options
@@ -41,8 +42,8 @@ private func run(_ words: [String]) -> Int32 {
         case "certificates": return CertificatesMain.run(arguments)
         case "generate": return try generate(arguments)
         case "console": return ConsoleMain.run(arguments)
-        case "completions": return print(arguments, from: Completions.script(for:))
-        case "man": return print(arguments, from: manualPage(_:))
+        case "completions": return print(arguments, oneOf: arguments.subcommand.operandWords, Completions.script)
+        case "man": return print(arguments, oneOf: ManualPages.generated, ManualPages.page)
         case "version":
             Terminal.print("a2 \(Version.number)\n")
             return ExitStatus.success
@@ -65,10 +66,10 @@ private func help(_ arguments: Arguments) throws(UsageError) -> Int32 {
     return ExitStatus.success
 }
 
-private func print(_ arguments: Arguments, from render: (String) -> String?) -> Int32 {
+private func print(_ arguments: Arguments, oneOf names: [String], _ render: (String) -> String?) -> Int32 {
     let name = arguments.operands.first ?? ""
     guard let text = render(name) else {
-        let words = arguments.subcommand.operandWords.joined(separator: ", ")
+        let words = names.joined(separator: ", ")
         return fail("\(arguments.subcommand.name) needs one of: \(words)", ExitStatus.usage)
     }
     Terminal.print(text)

@@ -81,7 +81,7 @@ public struct Arguments: Sendable {
             "unknown \(isFlag ? "flag" : "subcommand") '\(name)'" + didYouMean(name, known) + "\nTry 'a2 help'.")
     }
 
-    static func didYouMean(_ word: String, _ known: [String], prefix: String = "") -> String {
+    public static func didYouMean(_ word: String, _ known: [String], prefix: String = "") -> String {
         nearestWord(to: word, among: known).map { "; did you mean '\(prefix)\($0)'?" } ?? ""
     }
 

@@ -3,7 +3,7 @@ import Base
 
 extension OptionRow {
     /// The value as TOML has it; sizes that are whole units in units.
-    func literal(_ value: OptionValue) -> String {
+    public func literal(_ value: OptionValue) -> String {
         switch value {
         case .flag(let on): return on ? "true" : "false"
         case .integer(let number):

@@ -1,7 +1,7 @@
 /// `a2 bench` on the command line. Letters are redis-benchmark's where it has one.
 
 extension Subcommand {
-    static let bench = Subcommand(
+    public static let bench = Subcommand(
         "bench", "Measure nodes: throughput, latency, convergence.",
         verbs: [benchRun, benchLoad, benchConverge, benchVersus, benchCompare, benchReplay], defaultVerb: "run",
         description: "Letters mean what they mean to redis-benchmark.",

@@ -1,7 +1,7 @@
 /// `a2 certificates` on the command line.
 
 extension Subcommand {
-    static let certificates = Subcommand(
+    public static let certificates = Subcommand(
         "certificates", "Make certificates for TLS.",
         flags: [
             CommandFlag("dir", value: "DIR", "Where the files are. Default: ./certificates."),

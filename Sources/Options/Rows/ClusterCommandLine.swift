@@ -1,7 +1,7 @@
 /// `a2 cluster` on the command line.
 
 extension Subcommand {
-    static let cluster = Subcommand(
+    public static let cluster = Subcommand(
         "cluster", "Found a cluster.", flags: SharedFlags.nodes + SharedFlags.credentials + [SharedFlags.json],
         verbs: [
             Subcommand(

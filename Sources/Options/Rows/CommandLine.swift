@@ -149,8 +149,7 @@ public struct Subcommand: Sendable {
             "help", "Show help for a subcommand.", operands: "[SUBCOMMAND [VERB]]", operandsMax: 2,
             examples: [("a2 help serve", "every option of serve")]),
         Subcommand(
-            "man", "Print a page of the manual.", operands: "PAGE", operandsMin: 1, operandsMax: 1,
-            operandWords: ManualPages.names, isHidden: true),
+            "man", "Print a generated manual page.", operands: "PAGE", operandsMin: 1, operandsMax: 1, isHidden: true),
     ]
 
     public static var visible: [Subcommand] { all.filter { !$0.isHidden } }

@@ -1,7 +1,7 @@
 /// `a2 console` on the command line. Letters are redis-cli's where it has one.
 
 extension Subcommand {
-    static let console = Subcommand(
+    public static let console = Subcommand(
         "console", "Talk to one node or several, line by line or in a script.",
         operands: "[NODE] [COMMAND [ARGUMENT...]]",
         operandsMax: .max, flags: SharedFlags.connection + SharedFlags.nodes + consoleFlags + SharedFlags.output,

@@ -1,7 +1,7 @@
 /// `a2 inspect` on the command line.
 
 extension Subcommand {
-    static let inspect = Subcommand(
+    public static let inspect = Subcommand(
         "inspect", "Look into logs, snapshots and running nodes.",
         flags: [SharedFlags.json, SharedFlags.quiet],
         verbs: [

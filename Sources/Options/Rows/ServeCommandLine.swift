@@ -1,7 +1,7 @@
 /// `a2 serve` on the command line; its options stand in OptionTable.
 
 extension Subcommand {
-    static let serve = Subcommand(
+    public static let serve = Subcommand(
         "serve", "Run a node.",
         flags: [
             CommandFlag("check-config", "Print the merged configuration with its sources and exit."),

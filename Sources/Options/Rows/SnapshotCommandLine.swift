@@ -1,7 +1,7 @@
 /// `a2 snapshot` on the command line.
 
 extension Subcommand {
-    static let snapshot = Subcommand(
+    public static let snapshot = Subcommand(
         "snapshot", "Save, check, restore and convert snapshots.",
         flags: [SharedFlags.json, SharedFlags.quiet],
         verbs: [

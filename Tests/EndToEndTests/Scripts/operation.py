@@ -1,7 +1,9 @@
 """The steps of DeploymentTests: operation.py BINARY NAME."""
-import http.client, json, re, socket, subprocess
+import http.client, json, os, pathlib, re, socket, subprocess
 import redis
 from nodes import *
+
+PAGES = pathlib.Path(__file__).resolve().parents[3] / "man"
 
 
 def serving(flags="", number=1):
@@ -154,7 +156,10 @@ def cluster_client():
 
 
 def package():
+    os.symlink(PAGES, "man")
     assert a2("generate debian --out tree").returncode == 0 and a2("generate debian --out tree").returncode == 1
+    assert {page.name for page in pathlib.Path("tree/usr/share/man").glob("*/*")} == set(os.listdir(PAGES))
+    assert "missing/a2-undo.7" in a2("generate debian --out other --man-dir missing").stderr
     for line in "dpkg-deb --root-owner-group -Znone -b tree a2.deb", "dpkg-deb -x a2.deb root", "root/usr/bin/a2 serve --check-config --config root/etc/a2/a2.toml":
         subprocess.run(line.split(), check=True, stdout=subprocess.DEVNULL)
     known = a2("help serve").stdout

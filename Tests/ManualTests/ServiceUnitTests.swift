@@ -3,6 +3,7 @@ import Glibc
 import TestSupport
 import Testing
 
+@testable import Manual
 @testable import Options
 
 @Suite struct ServiceUnitTests {

@@ -1,6 +1,7 @@
 /// What `a2 serve --generate-unit` prints: a unit of systemd that runs a2 with the flags beside it.
 ///
 /// For systemd 252 and later. What it forbids, a2 does not need.
+import Options
 
 public enum ServiceUnit {
     /// Nothing a unit should say, because every user may read it, or cannot, because it starts in another directory.

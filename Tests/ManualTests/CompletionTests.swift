@@ -4,6 +4,7 @@ import Glibc
 import TestSupport
 import Testing
 
+@testable import Manual
 @testable import Options
 
 @Suite(.blocking) struct CompletionTests {

@@ -1,4 +1,5 @@
 /// What `a2 generate` writes for Docker, Compose and Kubernetes.
+import Options
 
 public enum ContainerFiles {
     public static let dockerfile = #"""

@@ -1,9 +1,7 @@
 /// a2-commands(7): the rows as people read them. The repository keeps the output.
-import Options
+import Commands
 
-public enum CommandPages {
-    public static let manualName = "a2-commands.7"
-
+enum CommandPages {
     /// Groups in the order in which the table has them, each with its commands in that order.
     private static var groups: [(title: String, commands: [Command])] {
         var groups: [(title: String, commands: [Command])] = []
@@ -43,7 +41,7 @@ public enum CommandPages {
         }
     }
 
-    public static var manual: String {
+    static var manual: String {
         var text = Mdoc.head("a2-commands", "7", "commands that a2 serves")
         text += ".Sh DESCRIPTION\n"
         text += "The commands of Redis that a2 knows, and those of its own, as the server's COMMAND DOCS tells them.\n"
@@ -71,10 +69,12 @@ public enum CommandPages {
 
     private static func item(_ row: Command, named name: String) -> String {
         var text = ".It Ic \(Mdoc.argument(name))"
-        text += row.arguments.isEmpty ? "\n" : " Ar \(Mdoc.argument(row.arguments.description))\n"
+        text += row.arguments.description.isEmpty ? "\n" : " Ar \(Mdoc.argument(row.arguments.description))\n"
         text += Mdoc.text(ended(row.summary.description)) + "\n"
         if row.isContainer { return text }
-        if !row.conflict.isEmpty { text += Mdoc.text("Concurrently: \(ended(row.conflict.description))") + "\n" }
+        if !row.conflict.description.isEmpty {
+            text += Mdoc.text("Concurrently: \(ended(row.conflict.description))") + "\n"
+        }
         let origin = row.group.description == "a2" ? "a2" : "Redis"
         text += Mdoc.text("Complexity: \(ended(row.complexity.description))") + "\n"
         return text + Mdoc.text("Since \(origin) \(row.since).") + "\n"

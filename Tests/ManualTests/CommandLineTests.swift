@@ -1,8 +1,10 @@
 /// The command line, and the generated completions and manual pages that are checked in.
+import Commands
 import Glibc
 import TestSupport
 import Testing
 
+@testable import Manual
 @testable import Options
 
 /// One at a time and in this order: the first test may rewrite what the next ones read.
@@ -11,7 +13,7 @@ import Testing
 
     private static let generated =
         ["completions/a2.bash", "completions/_a2", "completions/a2.fish"]
-        + ManualPages.rendered.map { "man/" + $0 }
+        + ManualPages.generated.map { "man/" + $0 }
 
     private static func render(_ path: String) -> String? {
         switch path {
@@ -43,12 +45,29 @@ import Testing
         "Every tool that is here finds the files well-formed", .blocking,
         arguments: [
             "bash -n completions/a2.bash", "zsh -n completions/_a2", "fish -n completions/a2.fish",
-            "mandoc -T lint -W warning " + ManualPages.rendered.map { "man/" + $0 }.joined(separator: " "),
+            "mandoc -T lint -W warning man/*",
         ])
     func lint(_ command: String) {
         let tool = command.prefix { $0 != " " }
         let status = system("cd '\(Self.root)' && { command -v \(tool) >/dev/null || exit 0; \(command); }")
         #expect(status == 0)
+    }
+
+    @Test("Every page in man/ is listed as generated or as written by hand", .blocking)
+    func listed() throws {
+        let names = try #require(printed("ls '\(Self.root)/man'")).split(separator: "\n").map(String.init)
+        #expect(Set(names) == Set(ManualPages.generated + ManualPages.handwritten))
+    }
+
+    @Test("a2-commands(7) lists every command")
+    func commands() {
+        let page = CommandPages.manual
+        let items = Set(
+            page.split(separator: "\n").filter { $0.hasPrefix(".It Ic ") }.map { $0.split(separator: "\"")[1] })
+        for row in CommandTable.shared.commands {
+            #expect(items.contains("\(row.name)"))
+            for one in row.subcommands { #expect(items.contains("\(row.name) \(one.name)")) }
+        }
     }
 
     /// Of a tool that is hidden too, so that it can be shown whenever it is ready.

@@ -1,4 +1,5 @@
 /// Help, rendered from the tables.
+import Options
 
 public enum Help {
     /// What `a2` alone and `a2 help` print.

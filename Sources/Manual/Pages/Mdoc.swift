@@ -1,10 +1,10 @@
 /// mdoc(7), the language of manual pages: how text and arguments are protected, and how a page begins.
 
-public enum Mdoc {
+enum Mdoc {
     /// Changed with the text, so that the pages do not depend on the day they are made.
     private static let date = "October 1, 2026"
 
-    public static func head(_ name: String, _ section: String, _ summary: String) -> String {
+    static func head(_ name: String, _ section: String, _ summary: String) -> String {
         """
         .\\" Made by `a2 man`; do not edit.
         .Dd \(date)
@@ -18,7 +18,7 @@ public enum Mdoc {
     }
 
     /// A line of text: what mdoc would take for a request or an escape is protected.
-    public static func text(_ text: String) -> String {
+    static func text(_ text: String) -> String {
         let escaped = text.map { $0 == "\\" ? "\\e" : $0 == "-" ? "\\-" : String($0) }.joined()
         // A sentence ends its line, so that it is spaced as one.
         return escaped.split(separator: " ").reduce(into: "") { lines, word in
@@ -29,21 +29,9 @@ public enum Mdoc {
     }
 
     /// An argument of a macro.
-    public static func argument(_ text: String) -> String {
+    static func argument(_ text: String) -> String {
         let escaped = text.map { $0 == "\"" ? "\\(dq" : $0 == "\\" ? "\\e" : String($0) }.joined()
         return "\"" + escaped + "\""
-    }
-
-    public typealias Item = (term: String, text: String)
-
-    public static func paragraphs(_ texts: [String]) -> String {
-        texts.map { text($0) + "\n" }.joined(separator: ".Pp\n")
-    }
-
-    public static func list(_ items: [Item]) -> String {
-        // Not every terminal has the sign for three dots.
-        let lines = items.map { ".It Sy \(argument($0.term))\n\(text($0.text))\n".replacing("…", with: "...") }
-        return ".Bl -tag -width Ds\n" + lines.joined() + ".El\n"
     }
 
     /// A sentence as the short description of a page.
@@ -52,7 +40,7 @@ public enum Mdoc {
         return text(first + sentence.dropFirst().prefix { $0 != "." })
     }
 
-    public static func examples(_ examples: [(command: String, meaning: String)]) -> String {
+    static func examples(_ examples: [(command: String, meaning: String)]) -> String {
         examples.map { example in
             let first = example.meaning.first.map { $0.uppercased() } ?? ""
             return "\(text(first + example.meaning.dropFirst() + ":"))\n.Pp\n.Dl \(argument(example.command))\n"

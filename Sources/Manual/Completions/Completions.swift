@@ -1,4 +1,5 @@
 /// Completions for bash, zsh and fish, rendered from the tables. The repository keeps the output.
+import Options
 
 public enum Completions {
     /// Nil for a shell without one.

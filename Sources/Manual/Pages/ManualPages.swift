@@ -1,18 +1,21 @@
-/// The manual, rendered from the tables. The repository keeps the output.
+/// The manual pages that are generated from the tables of options and commands. The output is checked in.
+import Options
 
 public enum ManualPages {
-    /// Pages whose content comes from tables that stand above this layer are made there.
-    public static let names = rendered + ["a2-commands.7", "a2-durability.7", "a2-replication.7", "a2-undo.7"]
+    /// Written by hand in man/. The binary does not contain them, so that an edit compiles nothing.
+    public static let handwritten = ["a2-durability.7", "a2-replication.7", "a2-undo.7"]
 
-    /// The pages made here. Of the tools those that are not hidden.
-    public static let rendered =
-        ["a2.1"] + tools.filter { !$0.isHidden }.map { "a2-\($0.name).1" } + ["a2-serve.8", "a2.toml.5"]
+    public static let generated =
+        ["a2.1"] + tools.filter { !$0.isHidden }.map { "a2-\($0.name).1" }
+        + ["a2-serve.8", "a2.toml.5", "a2-commands.7"]
 
     private static let tools = [Subcommand.console, .bench, .snapshot, .inspect, .cluster, .certificates, .generate]
 
-    /// Nil for a page that does not exist.
+    /// A generated page by its file name, with or without the section.
     public static func page(_ name: String) -> String? {
-        switch name {
+        let name = generated.first { $0.dropLast(2) == name } ?? name
+        return switch name {
+        case "a2-commands.7": CommandPages.manual
         case "a2.1": overview
         case "a2-serve.8": serve
         case "a2.toml.5": configuration
@@ -40,7 +43,7 @@ public enum ManualPages {
         text += ".Sh EXIT STATUS\nThe same for every subcommand:\n.Bl -tag -width Ds -compact\n"
         for (status, meaning) in ExitStatus.meanings { text += ".It \(status)\n\(Mdoc.text(meaning))\n" }
         text += ".El\n.Sh EXAMPLES\n" + Mdoc.examples(Subcommand.visible.flatMap { $0.examples.prefix(2) })
-        let pages = names.compactMap { $0.split(separator: ".").count < 2 ? nil : $0 }.filter { $0 != "a2.1" }
+        let pages = (generated + handwritten).filter { $0 != "a2.1" }
         return text
             + Mdoc.seeAlso(pages.map { "\($0.dropLast(2))(\($0.suffix(1)))" })
     }
