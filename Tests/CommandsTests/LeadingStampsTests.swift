@@ -11,7 +11,7 @@ import Testing
         for index in 0..<Slots.partitionCount where hasPeers { redis.node.partitions[index].pointee.startCounting() }
         #expect(redis("SET", "early", "v", "PX", "10000") == "+OK")
         let lead = UInt64(redis.nowMilliseconds + 17_000 - Stamp.epochMilliseconds) << Stamp.counterBits
-        for index in 0..<Slots.partitionCount { redis.node.partitions[index].pointee.raiseFence(tick: lead) }
+        for index in 0..<Slots.partitionCount { redis.node.partitions[index].pointee.causal.raiseFence(tick: lead) }
         #expect(redis("GET", "early") == "$1 v")
         #expect(redis("SET", "lock", "me", "NX", "PX", "200") == "+OK")
         #expect(redis("SET", "text", "a", "PX", "200") == "+OK")

@@ -87,7 +87,7 @@
                 if before != after {
                     return "step \(step): \(before.difference(from: after)) became \(after.difference(from: before))"
                 }
-                let dependencies = benches[1].partition.pointee.dependencies
+                let dependencies = benches[1].partition.pointee.causal.dependencies
                 write.run(bench)
                 _ = bench.commit()
                 write.run(benches[1])

@@ -93,11 +93,9 @@ import Testing
     }
 
     private func candidate(_ bench: PartitionBench, _ policy: EvictionPolicy) -> String? {
-        var best: EvictionCandidate?
-        for _ in 0..<40 {
-            _ = bench.partition.pointee.sampleForEviction(policy, keysMax: 100, best: &best, &bench.context.pointee)
-        }
-        return best.map { String(decoding: $0.key, as: UTF8.self) }
+        var sampler = EvictionSampler(policy)
+        for _ in 0..<40 { sampler.sample(&bench.partition.pointee, keysMax: 100, &bench.context.pointee) }
+        return sampler.best.map { String(decoding: $0.key, as: UTF8.self) }
     }
 
     @Test("Each policy picks its key")
@@ -116,13 +114,13 @@ import Testing
     @Test("What is evicted is deleted by a frame of its own")
     func evict() {
         let bench = crowd()
-        var best: EvictionCandidate?
-        _ = bench.partition.pointee.sampleForEviction(.allKeysLRU, keysMax: 100, best: &best, &bench.context.pointee)
-        guard let best else {
+        var sampler = EvictionSampler(.allKeysLRU)
+        sampler.sample(&bench.partition.pointee, keysMax: 100, &bench.context.pointee)
+        guard let best = sampler.best else {
             Issue.record("nothing to evict")
             return
         }
-        bench.partition.pointee.evict(best, &bench.context.pointee)
+        best.evict(from: bench.partition, bench.context)
         #expect(bench.context.pointee.evictedKeys == 1)
         #expect(bench.commit() != nil)
         #expect(bench.partition.pointee.count(database: 0) == 9)

@@ -74,9 +74,9 @@ final class FleetNode {
         let cut = partition.pointee.announcedCut
         let stamp = partition.pointee.draftStamp
         let prev = partition.pointee.latestOwnStamp
-        let isAll = partition.pointee.tellsAllDependencies
+        let isAll = partition.pointee.causal.tellsAllDependencies
         let dependencies =
-            partition.pointee.hasDependenciesToTell ? partition.pointee.takeDependencies().array : []
+            partition.pointee.causal.hasDependenciesToTell ? partition.pointee.causal.takeDependencies().array : []
         partition.pointee.finishRecords(&bench.context.pointee)
         bench.context.pointee.endDraft()
         let records = bench.context.pointee.records.array
@@ -103,7 +103,7 @@ final class FleetNode {
 
     func beat(_ now: Int64) {
         let fence = Stamp(tick: UInt64(now - Stamp.epochMilliseconds) << Stamp.counterBits, replica: replica)
-        partition.pointee.raiseFence(tick: fence.tick)
+        partition.pointee.causal.raiseFence(tick: fence.tick)
         fences.advance(to: fence)
         note(FleetBeat(framesBefore: sent.count, fences: fences, cut: cut), by: replica)
         beats.append(FleetBeat(framesBefore: sent.count, fences: fences, cut: cut))
@@ -153,7 +153,7 @@ final class FleetNode {
     }
 
     private func takeOver(_ fences: VersionVector, _ adoptsOwnPast: Bool) {
-        if adoptsOwnPast { partition.pointee.adoptOwnPast() }
+        if adoptsOwnPast { partition.pointee.causal.adoptOwnPast() }
         for fence in fences.stamps where fence.replica != replica { self.fences.advance(to: fence) }
         adopt()
     }
@@ -445,8 +445,8 @@ struct Fleet {
             failures.append("\(node) knows \(nodes[node].partition.pointee.latestOwnStamp) of itself, not \(latest)")
         }
         // A promise that was heard binds whoever made it.
-        for other in others { nodes[node].partition.pointee.raiseFence(tick: nodes[other].fences[replica].tick) }
-        nodes[node].partition.pointee.raiseFence(tick: nodes[shadow].fences[replica].tick)
+        for other in others { nodes[node].partition.pointee.causal.raiseFence(tick: nodes[other].fences[replica].tick) }
+        nodes[node].partition.pointee.causal.raiseFence(tick: nodes[shadow].fences[replica].tick)
     }
 
     // MARK: looking
@@ -464,7 +464,7 @@ struct Fleet {
         for node in nodes.indices { nodes[node].settle() }
         check("after settling")
         for node in 0..<plan.members {
-            let history = nodes[node].partition.pointee.history
+            let history = History(of: nodes[node].partition.pointee)
             if history.deferredKeys + history.pendingClears + history.unsettledStrings > 0 {
                 failures.append("\(node) remembers \(history)")
             }

@@ -47,7 +47,7 @@ private final class FlushingReplica {
         frames.append(
             (
                 FrameContext(
-                    stamp: partition.pointee.draftStamp, dependencies: partition.pointee.dependencies,
+                    stamp: partition.pointee.draftStamp, dependencies: partition.pointee.causal.dependencies,
                     prev: partition.pointee.latestOwnStamp, cut: partition.pointee.announcedCut),
                 context.pointee.records.array
             ))

@@ -68,14 +68,14 @@ import Testing
         func settlingWhileWalked(hasRule: Bool) {
             let nodes = pair(hasRule ? [] : .settlesWhileWalked)
             nodes[0].set("k", "10", 1)
-            nodes[0].partition.pointee.beginWalk()
+            nodes[0].partition.pointee.causal.beginWalk()
             let snapshot = state(of: nodes[0], for: .everything) {
                 nodes[0].write(start + 2) { $0.with(Array("k".utf8)) { _ = try? $0.increment(by: 1) } }
                 let cut = nodes[0].partition.pointee.latestOwnStamp.asCut
                 nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
                 nodes[0].settle()
             }
-            nodes[0].partition.pointee.endWalk()
+            nodes[0].partition.pointee.causal.endWalk()
             _ = nodes[1].join(snapshot, fences: VersionVector())
             for frame in nodes[0].sent { _ = nodes[1].receive(frame, start + 5) }
             #expect(nodes[1].shown("k") == (hasRule ? "'11' until -" : "'12' until -"))

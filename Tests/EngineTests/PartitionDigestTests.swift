@@ -80,13 +80,13 @@ private let start = PartitionBench.start
         var states = [ByteBuffer().array, []]
         for index in 0..<2 {
             var buffer = ByteBuffer()
-            nodes[index].partition.pointee.writeKeyStates(differing, into: &buffer)
+            KeyStates.write(differing, of: nodes[index].partition.pointee, into: &buffer)
             states[index] = buffer.array
         }
         for index in 0..<2 {
             let bench = nodes[index].bench
             let outcome = states[1 - index].withView {
-                bench.partition.pointee.adopt(keyStates: $0, key: key, &bench.context.pointee)
+                KeyStates($0).adopt(in: bench.partition, key: key, bench.context)
             }
             if case .joined(let count) = outcome { adopted += count } else { adopted -= 100 }
         }
@@ -96,8 +96,24 @@ private let start = PartitionBench.start
         for length in 0..<states[0].count {
             let bench = nodes[0].bench
             _ = Array(states[0][..<length]).withView {
-                bench.partition.pointee.adopt(keyStates: $0, key: key, &bench.context.pointee)
+                KeyStates($0).adopt(in: bench.partition, key: key, bench.context)
             }
         }
+    }
+}
+
+extension Partition {
+    mutating func digest(before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest {
+        complete(PartitionSurvey(.buckets, before: milliseconds, key: key)).digest
+    }
+
+    mutating func keyDigests(bucket: Int, before milliseconds: Int64, key: (UInt64, UInt64)) -> [KeyDigest] {
+        complete(PartitionSurvey(.keys(bucket: bucket), before: milliseconds, key: key)).keys
+    }
+
+    private mutating func complete(_ survey: PartitionSurvey) -> PartitionSurvey {
+        var survey = survey
+        withUnsafeMutablePointer(to: &self) { _ = survey.advance($0, stepsMax: .max) }
+        return survey
     }
 }

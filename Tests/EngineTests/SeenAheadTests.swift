@@ -22,10 +22,9 @@ private enum Removal: CaseIterable {
             node.write(start + 20) { $0.partition.pointee.flush(database: 0, &$0.context.pointee) }
         case .evict:
             node.write(start + 20) { bench in
-                var best: EvictionCandidate?
-                _ = bench.partition.pointee.sampleForEviction(
-                    .allKeysRandom, keysMax: 9, best: &best, &bench.context.pointee)
-                if let best { bench.partition.pointee.evict(best, &bench.context.pointee) }
+                var sampler = EvictionSampler(.allKeysRandom)
+                sampler.sample(&bench.partition.pointee, keysMax: 9, &bench.context.pointee)
+                sampler.best?.evict(from: bench.partition, bench.context)
             }
         case .deleteInTransaction:
             node.write(start + 20) { bench in

@@ -43,7 +43,7 @@ private final class Member {
 
     func write(_ name: [UInt8], _ body: (KeyHandle) -> String) -> String {
         bench.context.pointee.drafts = way != .inPlace
-        let dependencies = partition.pointee.dependencies
+        let dependencies = partition.pointee.causal.dependencies
         let reply = bench.with(name, body)
         if let written = bench.commit() {
             var frame = written.frame
@@ -166,18 +166,18 @@ extension Partition {
                         }
                     }
                 }
-                let tick = clusters[0].members.map { $0.partition.pointee.clock.tick }.max() ?? 0
+                let tick = clusters[0].members.map { $0.partition.pointee.causal.clock.tick }.max() ?? 0
                 // No cut is ahead of any clock.
                 now = max(now, Stamp(tick: tick, replica: Replica(node: 1, generation: 0)).unixMilliseconds + 1)
                 for cluster in clusters {
-                    for member in cluster.members { member.partition.pointee.raiseFence(tick: tick + 1) }
+                    for member in cluster.members { member.partition.pointee.causal.raiseFence(tick: tick + 1) }
                     cluster.adopt(tick, settles: settles)
                 }
                 what = "settling"
             case 1:
                 // As after a restart.
                 let tick = UInt64(now + 150 - Stamp.epochMilliseconds) << Stamp.counterBits
-                for cluster in clusters { cluster.members[member].partition.pointee.raiseFence(tick: tick) }
+                for cluster in clusters { cluster.members[member].partition.pointee.causal.raiseFence(tick: tick) }
                 what = "stamps that lead at \(member)"
             case 2..<11:
                 let from = choice.random.below(memberCount)
@@ -240,7 +240,7 @@ extension Partition {
                 if sums[0] != sums[1] { return "fingerprints of \(name) at \(index)" }
             }
             if exactly {
-                var histories = [left, right].map { $0.partition.pointee.history }
+                var histories = [left, right].map { History(of: $0.partition.pointee) }
                 for place in histories.indices { histories[place].waitingKeys = 0 }
                 if histories[0] != histories[1] { return "histories \(histories) at \(index)" }
             }

@@ -135,8 +135,8 @@ private let start = PartitionBench.start
             _ = nodes[0].take(from: nodes[1])
             let partition = nodes[0].partition
             if !hasFix { partition.pointee.leaveOut(.inheritsFormerWrites) }
-            partition.pointee.goOn(as: Replica(node: nodes[0].replica.node, generation: 1))
-            partition.pointee.adoptOwnPast()
+            partition.pointee.causal.goOn(as: Replica(node: nodes[0].replica.node, generation: 1))
+            partition.pointee.causal.adoptOwnPast()
             let previous = partition.pointee.latestOwnStamp
             #expect(previous.isZero == hasFix)
         }
@@ -160,7 +160,7 @@ private let start = PartitionBench.start
         nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
         nodes[0].settle()
         nodes[1].partition.pointee.adopt(cut: cut, settleCut: .zero, fences: VersionVector())
-        nodes[0].partition.pointee.goOn(as: Replica(node: nodes[0].replica.node, generation: 1))
+        nodes[0].partition.pointee.causal.goOn(as: Replica(node: nodes[0].replica.node, generation: 1))
         nodes[0].increment("n", 1, 72)
         nodes[1].increment("n", 5, 71)
         _ = nodes[1].take(from: nodes[0])
@@ -185,7 +185,7 @@ private let start = PartitionBench.start
         let later = VersionVector([stamp(100, nodes[0].replica), stamp(100, nodes[2].replica)])
         nodes[0].partition.pointee.adopt(cut: cut, settleCut: cut, fences: later)
         nodes[0].settle()
-        nodes[1].partition.pointee.goOn(as: Replica(node: nodes[1].replica.node, generation: 1))
+        nodes[1].partition.pointee.causal.goOn(as: Replica(node: nodes[1].replica.node, generation: 1))
         nodes[1].increment("new", 5, 171)
         _ = nodes[1].take(from: nodes[0])
         _ = nodes[0].take(from: nodes[1])
@@ -232,7 +232,7 @@ private let start = PartitionBench.start
         nodes[1].append("k", "a", 1)
         nodes[1].increment("n", 10, 2)
         for frame in nodes[1].sent { #expect(nodes[0].receive(frame, start + 3) == .applied) }
-        nodes[0].partition.pointee.beginWalk()
+        nodes[0].partition.pointee.causal.beginWalk()
         var export = StateExport(.everything)
         var state = ByteBuffer()
         export.writeHead(nodes[0].partition, into: &state)
@@ -250,7 +250,7 @@ private let start = PartitionBench.start
         nodes[1].append("n", "0", 61)
         for frame in nodes[1].sent[2...] { #expect(nodes[0].receive(frame, start + 62) == .applied) }
         while !export.writeSlice(nodes[0].partition, bucketsMax: 1, into: &state) {}
-        nodes[0].partition.pointee.endWalk()
+        nodes[0].partition.pointee.causal.endWalk()
         let again = FleetNode(
             replica: Replica(node: 9, generation: 0), members: [], seed: 9, faults: isFaulty ? .repeatsSettled : [])
         _ = again.join(state.array, fences: VersionVector())
@@ -416,7 +416,7 @@ private let start = PartitionBench.start
         nodes[0].forget(seed: 5)
         #expect(nodes[0].take(from: nodes[1]) == .joined(keysChanged: 1))
         #expect(nodes[0].partition.pointee.latestOwnStamp == .zero)
-        nodes[0].partition.pointee.adoptOwnPast()
+        nodes[0].partition.pointee.causal.adoptOwnPast()
         #expect(nodes[0].partition.pointee.latestOwnStamp == last)
         nodes[0].set("k", "3", 0)
         #expect(nodes[0].sent[2].prev == last)

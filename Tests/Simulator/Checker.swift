@@ -101,7 +101,7 @@ extension Simulation {
         checkStamps()
         for node in 0..<memberCount {
             var history = History()
-            for partition in Workload.partitions { history += nodes[node].partition(partition).pointee.history }
+            for partition in Workload.partitions { history += History(of: nodes[node].partition(partition).pointee) }
             history.keptStrings = 0
             if history != History() { fail("node \(node) still remembers \(history)") }
         }

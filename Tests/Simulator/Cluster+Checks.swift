@@ -65,7 +65,7 @@ extension Cluster {
     /// A node shows exactly what its versions say that it has.
     func checkLedger(_ index: Int, _ node: ClusterNode, _ when: String) {
         for key in Ledger.keys.indices {
-            if node.core.partition(Ledger.partitions[key]).pointee.showsMore { continue }
+            if node.core.partition(Ledger.partitions[key]).pointee.causal.showsMore { continue }
             let versions = node.versions(Ledger.partitions[key])
             let expected = ledger.expected(key, versions)
             let shown = node.core.view(Ledger.keys[key], at: node.core.moment([Ledger.partitions[key]]))
@@ -239,7 +239,9 @@ extension Cluster {
             for right in running[(position + 1)...] {
                 guard let one = slots[left].node, let other = slots[right].node else { continue }
                 for partition in Self.watchedPartitions where one.versions(partition) == other.versions(partition) {
-                    if [one, other].contains(where: { $0.core.partition(partition).pointee.showsMore }) { continue }
+                    if [one, other].contains(where: { $0.core.partition(partition).pointee.causal.showsMore }) {
+                        continue
+                    }
                     compare(one, other, partition, start + 10, when)
                 }
             }
@@ -359,7 +361,7 @@ extension Cluster {
         var history = History()
         for partition in Self.watchedPartitions {
             maintain(index, node, partition)
-            history += node.core.partition(partition).pointee.history
+            history += History(of: node.core.partition(partition).pointee)
         }
         history.keptStrings = 0
         // A remove of what a crash has lost everywhere is remembered: nobody can say that it will never come.

@@ -215,7 +215,7 @@ extension Cluster {
             if let begun = walk.export {
                 export = begun
             } else {
-                partition.pointee.beginWalk()
+                partition.pointee.causal.beginWalk()
                 export = StateExport(.everything)
                 export.writeHead(partition, into: &bytes)
                 walk.headBytes = bytes.count
@@ -230,7 +230,7 @@ extension Cluster {
             walk.bytes += bytes.array
             walk.export = export
             if isDone {
-                partition.pointee.endWalk()
+                partition.pointee.causal.endWalk()
                 walk.states[walk.partition] =
                     plan.faultsOfDisk.contains(.headsWalksLate) ? lateHead(partition, over: walk) : walk.bytes
                 walk.export = nil

@@ -57,7 +57,7 @@ import Testing
                 announced += 1
                 let life = try Self.comeBack(entries, desk)
                 let (fencesKept, cutKept) = (
-                    life.partition(partition).pointee.fences, life.partition(partition).pointee.cut
+                    life.partition(partition).pointee.causal.fences, life.partition(partition).pointee.causal.cut
                 )
                 let written = core.partition(partition).pointee.versions.stamps.max()?.unixMilliseconds ?? 0
                 // Nothing was written up to there that the disk does not have: then it need not have the fence itself.

@@ -76,11 +76,11 @@
             scenario.part(1, 2)
             let partition = scenario.node(1).core.partition(Slots.partition("{a}"))
             var keys: [String] = []
-            while !partition.pointee.showsMore, keys.count < 3000 {
+            while !partition.pointee.causal.showsMore, keys.count < 3000 {
                 keys.append("{a}\(keys.count)")
                 scenario.run(2, "SET \(keys[keys.count - 1]) v", later: 5)
             }
-            let showsMore = partition.pointee.showsMore
+            let showsMore = partition.pointee.causal.showsMore
             try #require(showsMore)
             let removed = keys.filter { scenario.run(1, "DEL \($0)", later: 0) == .integer(1) }
             scenario.join(1, 2)

@@ -219,7 +219,7 @@ extension Regions {
         }
         #expect(regions.shown() == ["set {c}"])
         for node in 0..<2 {
-            #expect(regions.simulation.nodes[node].partition(Workload.partitions[0]).pointee.history == .init())
+            #expect(History(of: regions.simulation.nodes[node].partition(Workload.partitions[0]).pointee) == .init())
         }
     }
 

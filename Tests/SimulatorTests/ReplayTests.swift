@@ -69,7 +69,7 @@ import Testing
             #expect(
                 again.partition(partition).pointee.latestOwnStamp
                     == lone.node.partition(partition).pointee.latestOwnStamp, "\(what)")
-            #expect(again.partition(partition).pointee.history == History(), "\(what)")
+            #expect(History(of: again.partition(partition).pointee) == History(), "\(what)")
         }
     }
 
@@ -209,7 +209,7 @@ import Testing
         let partition = node.partition(number)
         increment(node)
         _ = node.takeEntries()
-        if isFrozen { partition.pointee.beginWalk() }
+        if isFrozen { partition.pointee.causal.beginWalk() }
         var export = StateExport(.everything)
         var state = ByteBuffer()
         export.writeHead(partition, into: &state)
@@ -221,7 +221,7 @@ import Testing
         node.executor.adopt(number, cut: cut, settleCut: cut, fences: fences)
         for _ in 0..<20 { _ = node.executor.maintain(number, bucketsMax: 16) }
         _ = export.writeSlice(partition, bucketsMax: .max, into: &state)
-        if isFrozen { partition.pointee.endWalk() }
+        if isFrozen { partition.pointee.causal.endWalk() }
 
         let again = self.node()
         var replayer = LogReplayer<PlainLending>(

@@ -136,7 +136,7 @@ import Testing
         let desk = try Desk()
         let (from, _) = try desk.becomeWritable()
         #expect(desk.node.core.node.writeGate == nil)
-        desk.node.core.partition(3).pointee.raiseFence(tick: Self.far(1).tick)
+        desk.node.core.partition(3).pointee.causal.raiseFence(tick: Self.far(1).tick)
         for _ in 0..<3 {
             desk.say(.heartbeat(Heartbeat(unixMilliseconds: desk.now)), from)
             desk.pass(600)

@@ -33,7 +33,8 @@
             }
             regions.synchronize()
             #expect(regions.shown().count == 1)
-            #expect(regions.simulation.nodes[2].partition(Slots.partition("{a}")).pointee.history.pendingClears == 0)
+            #expect(
+                History(of: regions.simulation.nodes[2].partition(Slots.partition("{a}")).pointee).pendingClears == 0)
             return cost / jobs
         }
 

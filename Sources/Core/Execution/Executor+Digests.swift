@@ -17,7 +17,7 @@ extension Executor {
     ) {
         locking.acquire(partition)
         defer { locking.release(partition) }
-        partitions[partition].pointee.writeKeyStates(keys, into: &output)
+        KeyStates.write(keys, of: partitions[partition].pointee, into: &output)
     }
 
     /// Takes over those states that win.
@@ -27,8 +27,7 @@ extension Executor {
         Self.reserving(node.backlog.log, upTo: limit) { limit in
             locking.acquire(partition)
             defer { locking.release(partition) }
-            let outcome = partitions[partition].pointee.adopt(
-                keyStates: states, limit: limit, key: key, &context.pointee)
+            let outcome = KeyStates(states).adopt(in: partitions[partition], limit: limit, key: key, context)
             if case .joined(let count) = outcome, count > 0 { enterKeyStates(partition, states) }
             tellListeners()
             return outcome

@@ -58,8 +58,9 @@ extension Executor {
             let index = search.nextPartition()
             if reserved.contains(index) { continue }
             locking.acquire(index)
-            buckets += partitions[index].pointee.searchExpired(
-                search.selection, bucketsMax: ExpiredSearch.bucketsPerPartition, &context.pointee)
+            buckets += partitions[index].pointee.removal.search(
+                &partitions[index].pointee, for: search.selection, bucketsMax: ExpiredSearch.bucketsPerPartition,
+                &context.pointee)
             removed += removeSelected(index)
             locking.release(index)
         }
@@ -68,27 +69,22 @@ extension Executor {
 
     /// Returns the bytes that it has freed, nil if there is nothing to evict.
     private mutating func evictOne(_ policy: EvictionPolicy) -> Int? {
-        var best: EvictionCandidate?
-        var bestPartition = 0
-        var sampled = 0
+        var sampler = EvictionSampler(policy)
         let start = context.pointee.random.below(Slots.partitionCount)
         for step in 0..<Slots.partitionCount {
             let index = (start + step * 97) & (Slots.partitionCount - 1)
             if reserved.contains(index) { continue }
             locking.acquire(index)
-            let found = partitions[index].pointee.sampleForEviction(
-                policy, keysMax: node.evictionSamples, best: &best, &context.pointee)
+            sampler.sample(&partitions[index].pointee, keysMax: node.evictionSamples, &context.pointee)
             locking.release(index)
-            if found.improved { bestPartition = index }
-            sampled += found.sampled
-            if sampled >= node.evictionSamples { break }
+            if sampler.sampledCount >= node.evictionSamples { break }
         }
-        guard let best else { return nil }
-        locking.acquire(bestPartition)
-        defer { locking.release(bestPartition) }
-        let before = partitions[bestPartition].pointee.usedBytes
-        partitions[bestPartition].pointee.evict(best, &context.pointee)
-        commitOne(bestPartition)
-        return before - partitions[bestPartition].pointee.usedBytes
+        guard let best = sampler.best else { return nil }
+        locking.acquire(best.partition)
+        defer { locking.release(best.partition) }
+        let before = partitions[best.partition].pointee.usedBytes
+        best.evict(from: partitions[best.partition], context)
+        commitOne(best.partition)
+        return before - partitions[best.partition].pointee.usedBytes
     }
 }

@@ -10,7 +10,7 @@ extension Executor {
     /// Promises that nothing is written here any more with a tick at or below this.
     public mutating func raiseFence(_ partition: Int, tick: UInt64) {
         locking.acquire(partition)
-        partitions[partition].pointee.raiseFence(tick: tick)
+        partitions[partition].pointee.causal.raiseFence(tick: tick)
         locking.release(partition)
     }
 
@@ -22,7 +22,7 @@ extension Executor {
         shared: Stamp = .zero
     ) {
         locking.acquire(partition)
-        partitions[partition].pointee.members = members
+        partitions[partition].pointee.causal.members = members
         partitions[partition].pointee.adopt(cut: cut, settleCut: settleCut, fences: fences)
         partitions[partition].pointee.settleWhatIsStable(&context.pointee)
         for key in PatchPacker.takeDueKeys(in: partitions[partition], shared: node.shutGate == nil ? shared : .zero) {

@@ -39,7 +39,7 @@ extension Executor {
             locking.acquire(partition)
             defer { locking.release(partition) }
             if partitions[partition].pointee.versions.stamps.isEmpty { return lowest }
-            return min(lowest, partitions[partition].pointee.recoveredCuts.cut)
+            return min(lowest, partitions[partition].pointee.causal.recoveredCuts.cut)
         }
     }
 
@@ -60,7 +60,7 @@ extension Executor {
 
     mutating func goOn(_ partition: Int, as replica: Replica) {
         locking.acquire(partition)
-        partitions[partition].pointee.goOn(as: replica)
+        partitions[partition].pointee.causal.goOn(as: replica)
         locking.release(partition)
     }
 
@@ -103,7 +103,7 @@ extension Executor {
     ) -> StateJoinOutcome {
         // A join reads the state, and looks at every cell that is here.
         locking.acquire(partition)
-        let isRehearsal = partitions[partition].pointee.takesLargePaths
+        let isRehearsal = partitions[partition].pointee.causal.takesLargePaths
         var takesLong = isRehearsal || state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
         locking.release(partition)
         // A node that loads has no clients to spare, and a walk only takes longer.
@@ -153,7 +153,7 @@ extension Executor {
             walk?.finish(limit: limit, context)
             ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
         if case .joined = outcome {
-            if adoptsOwnPast { partitions[partition].pointee.adoptOwnPast() }
+            if adoptsOwnPast { partitions[partition].pointee.causal.adoptOwnPast() }
             enterState(partition, adoptsOwnPast ? .adoptsOwnPast : [], state, spare: spare)
         }
         writeAmendments(partition)

@@ -64,7 +64,8 @@ extension Executor {
     @discardableResult
     mutating func removeSelected(_ index: Int) -> Int {
         var removed = 0
-        while case let count = partitions[index].pointee.removeSelected(&context.pointee), count > 0 {
+        let removal = partitions[index].pointee.removal
+        while case let count = removal.removeSelected(from: &partitions[index].pointee, &context.pointee), count > 0 {
             commitOne(index)
             removed += count
         }

@@ -35,9 +35,9 @@ struct FrameWriter: ~Copyable {
         _ isGrouped: Bool
     ) {
         let isLarge = context.pointee.hasOmittedRecord || context.pointee.records.count > recordBytesMax
-        let hasNews = partition.pointee.hasDependenciesToTell
-        let tellsAll = hasNews && partition.pointee.tellsAllDependencies
-        let dependencies = hasNews ? partition.pointee.takeDependencies() : FewStamps()
+        let hasNews = partition.pointee.causal.hasDependenciesToTell
+        let tellsAll = hasNews && partition.pointee.causal.tellsAllDependencies
+        let dependencies = hasNews ? partition.pointee.causal.takeDependencies() : FewStamps()
         FrameCodec.encodeHeader(
             partition: partition.pointee.index, stamp: partition.pointee.draftStamp,
             prev: partition.pointee.latestOwnStamp, cut: partition.pointee.announcedCut,

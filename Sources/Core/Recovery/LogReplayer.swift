@@ -105,7 +105,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         case .state(let partition, let flags, let state): try replayState(partition, flags, state)
         case .keyStates(let partition, let states):
             guard isOwn(partition) else { return }
-            try check(partitions[partition].pointee.adopt(keyStates: states, key: clusterKey, &context.pointee))
+            try check(KeyStates(states).adopt(in: partitions[partition], key: clusterKey, context))
         case .event(let event): replay(event)
         }
     }
@@ -150,7 +150,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             return try check(partitions[partition].pointee.reload(state, &context.pointee))
         }
         try check(partitions[partition].pointee.joinState(state, &context.pointee))
-        if flags.contains(.adoptsOwnPast) { partitions[partition].pointee.adoptOwnPast() }
+        if flags.contains(.adoptsOwnPast) { partitions[partition].pointee.causal.adoptOwnPast() }
     }
 
     private mutating func replay(_ event: LogEvent) {
@@ -158,7 +158,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         case .goesOn(let next):
             guard next != replica else { return }
             replica = next
-            forEachOwn { partitions[$0].pointee.goOn(as: next) }
+            forEachOwn { partitions[$0].pointee.causal.goOn(as: next) }
         case .startsCounting(let partition):
             if isOwn(partition) { partitions[partition].pointee.startCounting() }
         case .cuts(let cut, let settleCut, let fences):
@@ -182,7 +182,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     public var cuts: (cut: Stamp, settleCut: Stamp) {
         var highest = (cut: Stamp.zero, settleCut: Stamp.zero)
         for partition in stride(from: share, to: shareEnd, by: shareCount) {
-            let cuts = partitions[partition].pointee.recoveredCuts
+            let cuts = partitions[partition].pointee.causal.recoveredCuts
             highest = (max(highest.cut, cuts.cut), max(highest.settleCut, cuts.settleCut))
         }
         return highest

@@ -133,7 +133,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     /// Whether a frame that was logged after the moment belongs before it.
     private func isLate(_ header: FrameHeader, in record: LogRecord) throws(ReplayFailure) -> Bool {
         guard courses[header.partition].phase == .after, header.stamp < courses[header.partition].end,
-            header.prev == partitions[header.partition].pointee.latestStamp(of: header.origin)
+            header.prev == partitions[header.partition].pointee.causal.latestStamp(of: header.origin)
         else { return false }
         // The frames of a transaction have stamps of their own, and belong to the past all or none.
         var group = LoggedFrames(record)

@@ -80,13 +80,13 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
         var export = StateExport(.everything)
         var buffer = ByteBuffer(capacity: 256 * 1024)
         locking.acquire(partition)
-        partitions[partition].pointee.beginWalk()
+        partitions[partition].pointee.causal.beginWalk()
         export.writeHead(partitions[partition], into: &buffer)
         locking.release(partition)
         var isDone = false
         defer {
             locking.acquire(partition)
-            partitions[partition].pointee.endWalk()
+            partitions[partition].pointee.causal.endWalk()
             locking.release(partition)
         }
         try write(buffer.view, false)

@@ -54,25 +54,29 @@ extension CollectionHandle {
     }
 }
 
-extension Partition {
-    /// Applies a peer's records by `apply`, and names an event for each kind of change to each key.
-    @inline(never)
-    mutating func notifying(
-        of records: [Record], _ context: inout ExecutionContext, apply: (inout Self, inout ExecutionContext) -> Bool
-    ) -> Bool {
-        var changes: [(key: DatabaseKey, existed: Bool, events: [(kind: KeyEvents, name: StaticString)])] = []
+/// The events of a peer's frame: one for each kind of change to each key.
+struct PeerEvents {
+    private let partition: UnsafeMutablePointer<Partition>
+    private var changes: [(key: DatabaseKey, existed: Bool, events: [(kind: KeyEvents, name: StaticString)])] = []
+
+    /// Call before the records are applied.
+    init(of records: [Record], in partition: UnsafeMutablePointer<Partition>, at nowMilliseconds: Int64) {
+        self.partition = partition
         var places: [DatabaseKey: Int] = [:]
         for case .key(let cell, let delta) in records {
             let key = DatabaseKey(database: cell.database, key: cell.key)
             let place = places[key] ?? changes.count
-            if place == changes.count { changes.append((key, isThere(key, context.nowMilliseconds), [])) }
+            if place == changes.count { changes.append((key, isThere(key, nowMilliseconds), [])) }
             places[key] = place
             for event in delta.events(at: cell)
             where !changes[place].events.contains(where: { ByteView($0.name) == ByteView(event.name) }) {
                 changes[place].events.append(event)
             }
         }
-        guard apply(&self, &context) else { return false }
+    }
+
+    /// Call after they have been applied.
+    func notify(_ context: inout ExecutionContext) {
         for (key, existed, events) in changes {
             let exists = isThere(key, context.nowMilliseconds)
             key.key.withView { name in
@@ -81,11 +85,12 @@ extension Partition {
                 if existed, !exists { context.notify(.generic, "del", key.database, name) }
             }
         }
-        return true
     }
 
     private func isThere(_ key: DatabaseKey, _ nowMilliseconds: Int64) -> Bool {
-        key.key.withView { shownType(key.database, $0, hash(of: $0), nowMilliseconds) } != nil
+        key.key.withView {
+            partition.pointee.shownType(key.database, $0, partition.pointee.hash(of: $0), nowMilliseconds)
+        } != nil
     }
 }
 

@@ -11,7 +11,7 @@ extension Partition {
         of key: DatabaseKey, _ delta: Delta, _ frame: FrameContext, _ context: inout ExecutionContext
     ) {
         resurrectedKeys.hasRemoval = true
-        receiver.rememberUnseen(delta, of: key, in: frame)
+        causal.receiver.rememberUnseen(delta, of: key, in: frame)
         guard let found = key.key.withView({ findCollection(key.type, key.database, $0, hash(of: $0)) }) else { return }
         mergeClear(found.entry.collection, frame.knowing(delta.seenAhead), &context)
     }
@@ -78,7 +78,7 @@ extension Partition {
     }
 
     private func hasSeenAll(of collection: UnsafeMutablePointer<Collection>, _ frame: FrameContext) -> Bool {
-        if collection.pointee.latest >= frame.stamp || holdsAhead && showsMore || !receiver.faults.isEmpty {
+        if collection.pointee.latest >= frame.stamp || holdsAhead && causal.showsMore || !receiver.faults.isEmpty {
             return false
         }
         return collection.pointee.latest <= frame.cut || versions.stamps.allSatisfy { frame.covers($0) }

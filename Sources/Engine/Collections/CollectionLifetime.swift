@@ -108,7 +108,7 @@ struct CollectionLifetime {
         partition.pointee.visitCells(of: collection) { place, slot in
             guard slot.entry.kind == .counter, !slot.entry.isGone, slot.entry.hasValue(before: horizon) else { return }
             place.element.array.withView { name in
-                partition.pointee.generalize(slot, cell(name, partition.pointee.hash(of: name)))
+                CompactCounter.generalize(slot, cell(name, partition.pointee.hash(of: name)))
             }
             partition.pointee.setHorizon(horizon, of: slot.entry)
         }

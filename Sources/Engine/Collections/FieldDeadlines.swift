@@ -80,7 +80,7 @@ extension Partition {
         while let order = collection.pointee.order, order.pointee.tree.count > 0 {
             let entry = order.pointee.tree[0].entry
             guard entry.deadlineMilliseconds <= unixMilliseconds, count < Self.fieldsReclaimedMax,
-                mayReclaim(entry, unixMilliseconds)
+                causal.mayReclaim(entry, unixMilliseconds)
             else { return (count, entry.deadlineMilliseconds) }
             let (owner, database) = (collection.pointee.owner, collection.pointee.database)
             if keepsExpired(of: owner, database) {

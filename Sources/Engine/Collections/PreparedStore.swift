@@ -97,7 +97,7 @@ public final class PreparedStore {
         let former = partition.pointee.findCollection(type, database, key.name, key.hash)?.entry.collection
         return !(partition.pointee.hasWaiters && type.isOrdered)
             && former.map { partition.pointee.hasHistories($0) } != true
-            && partition.pointee.dependenciesBehind() == nil
+            && partition.pointee.causal.dependenciesBehind() == nil
     }
 
     fileprivate func put(under key: KeyHandle) -> Int {

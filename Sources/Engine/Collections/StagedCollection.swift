@@ -21,8 +21,8 @@ final class StagedCollection {
         let hash = partition.pointee.hash(of: plain.place, in: cells)
         guard cells.table.pointee.find(plain.place.element, hash) == nil else { return nil }
         let before = partition.pointee.footprintBytes
-        let entry = partition.pointee.allocate(
-            plain, named: plain.place.element, access: context.pointee.access.initialWord)
+        let entry = plain.allocate(
+            named: plain.place.element, access: context.pointee.access.initialWord, in: &partition.pointee)
         partition.pointee.leaveOrder(of: cells, entry, hash)
         partition.pointee.hang(entry, cells.table, hash)
         partition.pointee.bringOrderUpToDate(of: cells)

@@ -156,7 +156,7 @@ extension UnsafeMutablePointer<Partition> {
             record.append(to: &context.pointee.records)
         }
         pointee.announceClear(of: collection, &context.pointee)
-        let dependencies = pointee.dependenciesBehind()
+        let dependencies = pointee.causal.dependenciesBehind()
         if pointee.hasHistories(collection) || dependencies != nil {
             takeHistories(from: flush.aside, into: flush.table, dependencies, context)
         }
@@ -175,7 +175,7 @@ extension UnsafeMutablePointer<Partition> {
     }
 
     private func takeHistories(_ flush: DraftedFlush, _ context: UnsafeMutablePointer<ExecutionContext>) {
-        let dependencies = pointee.dependenciesBehind()
+        let dependencies = pointee.causal.dependenciesBehind()
         guard pointee.owningEntries > 0 || dependencies != nil else { return }
         takeHistories(from: flush.aside, into: flush.table, dependencies, context)
         var position: UInt64? = pointee.collections.isEmpty ? nil : 0

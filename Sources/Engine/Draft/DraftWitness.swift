@@ -69,7 +69,8 @@
                 }
             }
             return DraftWitness(
-                keys: found.sorted { $0.name < $1.name }, history: history, entryBytes: arena.liveBytes - overflowBytes,
+                keys: found.sorted { $0.name < $1.name }, history: History(of: self),
+                entryBytes: arena.liveBytes - overflowBytes,
                 ownedBytes: ownedBytes - bucketBytes, owningEntries: owningEntries, counts: counts)
         }
     }

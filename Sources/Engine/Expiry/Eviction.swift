@@ -13,28 +13,46 @@ public enum EvictionPolicy: Int, Sendable, CaseIterable {
 }
 
 public struct EvictionCandidate {
+    public let partition: Int
     let database: Int
     let key: [UInt8]
     /// Higher goes first.
     let score: UInt64
+
+    /// Deletes the key as a client's DEL would, if it still exists.
+    public func evict(
+        from partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>
+    ) {
+        key.withView { name in
+            guard partition.handle(CellPlace(database: database, key: name), context).delete() else { return }
+            context.pointee.evictedKeys &+= 1
+            context.pointee.notify(.evicted, "evicted", database, name)
+        }
+    }
 }
 
-extension Partition {
+/// Finds the best key to evict among random samples of several partitions.
+public struct EvictionSampler {
+    private let policy: EvictionPolicy
+    public private(set) var best: EvictionCandidate?
+    public private(set) var sampledCount = 0
+
+    public init(_ policy: EvictionPolicy) { self.policy = policy }
+
     /// Looks at up to `keysMax` keys around a random place and keeps the best candidate in `best`.
-    public mutating func sampleForEviction(
-        _ policy: EvictionPolicy, keysMax: Int, best: inout EvictionCandidate?, _ context: inout ExecutionContext
-    ) -> (sampled: Int, improved: Bool) {
+    public mutating func sample(_ partition: inout Partition, keysMax: Int, _ context: inout ExecutionContext) {
         var sampled = 0
-        var improved = false
-        for database in 0..<min(databaseCount, Limits.databasesMax) {
-            let eligible = policy.considersVolatileOnly ? volatileCount(database: database) : count(database: database)
+        for database in 0..<min(partition.databaseCount, Limits.databasesMax) {
+            let eligible =
+                policy.considersVolatileOnly
+                ? partition.volatileCount(database: database) : partition.count(database: database)
             if eligible == 0 { continue }
             var position: UInt64? = context.random.next()
             var buckets = 0
             while let at = position, sampled < keysMax, buckets < 64 {
                 buckets += 1
                 position =
-                    tables[database].visitBucket(with: at) { slot in
+                    partition.tables[database].visitBucket(with: at) { slot in
                         let entry = slot.entry
                         // What is gone already frees nothing.
                         if sampled >= keysMax || entry.isGone { return }
@@ -42,19 +60,19 @@ extension Partition {
                         if entry.kind == .collection, entry.collection.pointee.type == .quota { return }
                         if policy.considersVolatileOnly, !entry.hasDeadline { return }
                         sampled += 1
-                        let score = evictionScore(entry, policy, context.access, &context.random)
+                        let score = score(entry, partition.replica, context.access, &context.random)
                         if score > best?.score ?? 0 {
-                            best = EvictionCandidate(database: database, key: entry.key.array, score: score)
-                            improved = true
+                            best = EvictionCandidate(
+                                partition: partition.index, database: database, key: entry.key.array, score: score)
                         }
                     } ?? 0
             }
         }
-        return (sampled, improved)
+        sampledCount += sampled
     }
 
-    private func evictionScore(
-        _ entry: Entry, _ policy: EvictionPolicy, _ clock: AccessClock, _ random: inout SeededRandom
+    private func score(
+        _ entry: Entry, _ replica: Replica, _ clock: AccessClock, _ random: inout SeededRandom
     ) -> UInt64 {
         // Keys last written here go first: a node evicts its own writes before those of its peers.
         let own: UInt64 = entry.stamp.replica == replica ? 1 : 0
@@ -65,22 +83,5 @@ extension Partition {
         case .allKeysLFU, .volatileLFU: return 2 + UInt64(255 - clock.decayedFrequency(entry.access)) * 2 + own
         case .volatileTTL: return UInt64(Int64.max - max(entry.deadlineMilliseconds, 0)) + 1
         }
-    }
-
-    /// Deletes the candidate as a client's DEL would, if it is still there.
-    public mutating func evict(_ candidate: EvictionCandidate, _ context: inout ExecutionContext) {
-        let deleted = candidate.key.withView { name in
-            withUnsafeMutablePointer(to: &self) { partition in
-                withUnsafeMutablePointer(to: &context) { context in
-                    KeyHandle(
-                        partition: partition, context: context, database: candidate.database,
-                        hash: partition.pointee.hash(of: name), name: name
-                    ).delete()
-                }
-            }
-        }
-        guard deleted else { return }
-        context.evictedKeys &+= 1
-        candidate.key.withView { context.notify(.evicted, "evicted", candidate.database, $0) }
     }
 }

@@ -15,15 +15,15 @@ public enum ExpiredSelection: Sendable {
     case all
 }
 
-struct ExpiredRemoval {
+public final class ExpiredRemoval {
     /// Strings, fields and whole collections. The values of a key with several types follow each other.
-    var selected: [DatabaseKey] = []
+    private(set) var selected: [DatabaseKey] = []
     /// Cells of which a concurrent DEL has left only an EXPIRE, by their latest stamp. No walk finds them: they have no
     /// deadline of their own.
-    var orphans = StampQueue<DatabaseKey>()
+    private var orphans = StampQueue<DatabaseKey>()
     /// Where the search for memory goes on.
-    var database = 0
-    var position: UInt64 = 0
+    private var database = 0
+    private var position: UInt64 = 0
 
     /// A member is taken to have seen whatever was written until this long after its last sign of life.
     static let hearingMilliseconds: Int64 = 10_000
@@ -33,14 +33,171 @@ struct ExpiredRemoval {
     static let frameBytesMax = 2048
     /// Of one hash in one step of a walk.
     static let fieldsMax = 4096
+
+    /// Selects in one bucket. Returns where the next begins, nil behind the last.
+    func selectExpired(
+        _ partition: inout Partition, _ selection: ExpiredSelection, _ database: Int, from position: UInt64,
+        _ context: inout ExecutionContext
+    ) -> UInt64? {
+        let now = context.nowMilliseconds
+        let hasExpiringHashes = partition.collections.expiringHashes > 0
+        var keys: [(entry: Entry, end: Int64)] = []
+        var hashes: [UnsafeMutablePointer<Collection>] = []
+        let next = partition.tables[database].visit(position) { slot in
+            let entry = slot.entry
+            if slot.hasDeadline, let end = entry.lastEnd(at: now),
+                partition.causal.mayRemove(entry, end: end, selection, now),
+                entry.isExpired(at: now)
+            {
+                keys.append((entry, end))
+            } else if hasExpiringHashes, entry.kind == .collection, entry.collection.pointee.type == .hash {
+                hashes.append(entry.collection)
+            }
+        }
+        for (entry, end) in keys { selectKey(&partition, entry, end: end, database, selection, &context) }
+        for hash in hashes { selectFields(&partition, of: hash, selection, &context) }
+        return next
+    }
+
+    /// An expired value that hides other types goes only with them.
+    private func selectKey(
+        _ partition: inout Partition, _ entry: Entry, end: Int64, _ database: Int, _ selection: ExpiredSelection,
+        _ context: inout ExecutionContext
+    ) {
+        let now = context.nowMilliseconds
+        var values = [entry]
+        if partition.keepsExpired(of: entry, database) {
+            let hash = partition.hash(of: entry.key)
+            values = partition.entries(database, entry.key, hash).filter(\.hasAnythingToRemove)
+            guard partition.shownValue(database, entry.key, hash, at: now) == nil,
+                selection == .all || values.allSatisfy({ partition.causal.isYoung($0, untilMilliseconds: end) })
+            else { return }
+        }
+        if !entry.isGone { partition.announceExpiry(database, entry.key, &context) }
+        context.expiredKeys &+= 1
+        for value in values {
+            var place = CellPlace(database: database, key: value.key)
+            if value.kind == .collection { (place.type, place.part) = (value.valueType, .whole) }
+            selected.append(DatabaseKey(place))
+        }
+    }
+
+    private func selectFields(
+        _ partition: inout Partition, of collection: UnsafeMutablePointer<Collection>, _ selection: ExpiredSelection,
+        _ context: inout ExecutionContext
+    ) {
+        let now = context.nowMilliseconds
+        guard let order = collection.pointee.order else { return }
+        partition.hideExpiredFields(collection, at: now)
+        let due = order.pointee.tree.countBefore(
+            upTo: now - (selection == .overdue ? Self.graceMilliseconds : 0))
+        if due == 0 { return }
+        let (owner, database) = (collection.pointee.owner, collection.pointee.database)
+        // Without its latest field the hash could lose against another type.
+        if partition.keepsExpired(of: owner, database) {
+            guard collection.count == 0,
+                let end = order.pointee.tree[order.pointee.tree.count - 1].entry.effectiveDeadline,
+                partition.causal.mayRemove(owner, end: end, selection, now)
+            else { return }
+            return selectKey(&partition, owner, end: end, database, selection, &context)
+        }
+        var fields: [DatabaseKey] = []
+        // The latest ones: those that wait for an absent member gather at the front.
+        order.pointee.tree.visit(max(due - Self.fieldsMax, 0)..<due) { item in
+            let field = item.entry
+            if let end = field.lastEnd(at: now), partition.causal.mayRemove(field, end: end, selection, now),
+                field.isExpired(at: now)
+            {
+                let place = CellPlace(
+                    database: database, key: owner.key, type: .hash, part: .element, element: field.key)
+                fields.append(DatabaseKey(place))
+            }
+            return true
+        }
+        if !fields.isEmpty { partition.announceExpiry(database, owner.key, ofFields: true, &context) }
+        selected += fields
+    }
+
+    /// To be called when a cell is stored that has lifetime marks and no value, or the marks of an empty collection.
+    func noteOrphan(_ place: CellPlace, modified: Stamp, _ causal: borrowing CausalState) {
+        guard !causal.isStandalone, modified.unixMilliseconds > causal.cut.unixMilliseconds + Self.hearingMilliseconds
+        else {
+            return
+        }
+        orphans.insert(DatabaseKey(place), awaiting: modified)
+    }
+
+    /// A step of the sweep.
+    func selectOrphans(_ partition: borrowing Partition, at now: Int64) {
+        if orphans.count == 0 { return }
+        while let (stamp, cell) = orphans.pop(where: {
+            $0.unixMilliseconds <= now - partition.causal.waitMilliseconds(after: $0)
+        }) {
+            guard partition.causal.mayHaveYoungKeys(at: now), let entry = cell.withPlace({ partition.entry(at: $0) }),
+                entry.stamp == stamp,
+                !entry.holdsValue,
+                cell.part == .element || cell.withPlace({ partition.findCollection(of: $0) })?.count == 0,
+                partition.causal.isYoung(entry, untilMilliseconds: stamp.unixMilliseconds)
+            else { continue }
+            selected.append(cell)
+        }
+    }
+
+    /// For a node at maxmemory: goes on where the last search has stopped. Returns how many buckets it has looked at.
+    public func search(
+        _ partition: inout Partition, for selection: ExpiredSelection, bucketsMax: Int,
+        _ context: inout ExecutionContext
+    ) -> Int {
+        let now = context.nowMilliseconds
+        guard partition.sweep.isUnderWay || partition.earliestDeadlineMilliseconds <= now,
+            selection == .all || partition.causal.mayHaveYoungKeys(at: now)
+        else { return 0 }
+        var buckets = 0
+        while buckets < bucketsMax, database < partition.databaseCount {
+            var next: UInt64?
+            if partition.tables[database].volatileCount > 0
+                || partition.collections.expiringHashes > 0 && partition.tables[database].count > 0
+            {
+                buckets += 1
+                next = selectExpired(&partition, selection, database, from: position, &context)
+            }
+            position = next ?? 0
+            if next == nil { database += 1 }
+        }
+        if database == partition.databaseCount { database = 0 }
+        return buckets
+    }
+
+    /// Drafts the removal of some of the selected cells; the caller commits the frame. Returns how many, 0 when none is left.
+    public func removeSelected(from partition: inout Partition, _ context: inout ExecutionContext) -> Int {
+        var (count, bytes) = (0, 0)
+        while let cell = selected.popLast() {
+            context.drafts = true
+            remove(cell, &partition, &context)
+            count += 1
+            bytes += 32 + cell.key.count + cell.element.count
+            // Between two frames a peer would show the type that was hidden.
+            let keyGoesOn = (cell.type == .string || cell.part == .whole) && selected.last?.key == cell.key
+            if bytes >= Self.frameBytesMax, !keyGoesOn { break }
+        }
+        if count > 0, selected.isEmpty { selected = [] }
+        return count
+    }
+
+    private func remove(_ cell: DatabaseKey, _ partition: inout Partition, _ context: inout ExecutionContext) {
+        guard cell.part == .whole else { return partition.withHandle(cell, &context) { $0.deleteHiddenCell() } }
+        guard let collection = cell.withPlace({ partition.findCollection(of: $0) }), collection.hasAnythingToRemove
+        else {
+            return
+        }
+        partition.flush(collection, &context)
+    }
 }
 
-// MARK: which keys
-
-extension Partition {
+extension CausalState {
     /// Whether the cut has stood still for long enough that a key may be young.
     func mayHaveYoungKeys(at nowMilliseconds: Int64) -> Bool {
-        if isStandalone || members.isEmpty || receiver.faults.contains(.keepsYoungExpired) { return false }
+        if isStandalone || members.isEmpty || faults.contains(.keepsYoungExpired) { return false }
         return nowMilliseconds > cut.unixMilliseconds + ExpiredRemoval.hearingMilliseconds
     }
 
@@ -50,11 +207,11 @@ extension Partition {
     /// The cut alone would not do. It stays where the first member left, and says nothing of a second one that has left since,
     /// or of the members with which this node is still catching up.
     func isYoung(_ entry: Entry, untilMilliseconds: Int64) -> Bool {
-        if receiver.faults.contains(.removesOldExpired) { return true }
+        if faults.contains(.removesOldExpired) { return true }
         var known = cut
         members.forEachMember { member in
             guard member != replica, fences[member].unixMilliseconds < untilMilliseconds,
-                !receiver.faults.contains(.judgesYouthByCut)
+                !faults.contains(.judgesYouthByCut)
             else { return }
             let fence = max(fences[member], members.latestFence(of: member))
             // A member that has just joined may have seen everything before its first fence arrives.
@@ -70,168 +227,14 @@ extension Partition {
             && isYoung(entry, untilMilliseconds: nowMilliseconds - ExpiredRemoval.hearingMilliseconds)
     }
 
-    private func waitMilliseconds(after stamp: Stamp) -> Int64 {
+    fileprivate func waitMilliseconds(after stamp: Stamp) -> Int64 {
         ExpiredRemoval.graceMilliseconds * (stamp.replica.node == replica.node ? 1 : 2)
     }
 
     /// `end`: when readers stopped seeing the entry.
-    private func takes(_ entry: Entry, end: Int64, _ selection: ExpiredSelection, _ now: Int64) -> Bool {
+    fileprivate func mayRemove(_ entry: Entry, end: Int64, _ selection: ExpiredSelection, _ now: Int64) -> Bool {
         let wait = selection == .overdue ? waitMilliseconds(after: entry.stamp) : 0
         guard end <= now - wait else { return false }
         return selection == .all || isYoung(entry, untilMilliseconds: end)
-    }
-
-    /// Selects in one bucket. Returns where the next begins, nil behind the last.
-    mutating func selectExpired(
-        _ selection: ExpiredSelection, _ database: Int, from position: UInt64, _ context: inout ExecutionContext
-    ) -> UInt64? {
-        let now = context.nowMilliseconds
-        let hasExpiringHashes = collections.expiringHashes > 0
-        var keys: [(entry: Entry, end: Int64)] = []
-        var hashes: [UnsafeMutablePointer<Collection>] = []
-        let next = tables[database].visit(position) { slot in
-            let entry = slot.entry
-            if slot.hasDeadline, let end = entry.lastEnd(at: now), takes(entry, end: end, selection, now),
-                entry.isExpired(at: now)
-            {
-                keys.append((entry, end))
-            } else if hasExpiringHashes, entry.kind == .collection, entry.collection.pointee.type == .hash {
-                hashes.append(entry.collection)
-            }
-        }
-        for (entry, end) in keys { selectKey(entry, end: end, database, selection, &context) }
-        for hash in hashes { selectFields(of: hash, selection, &context) }
-        return next
-    }
-
-    /// An expired value that hides other types goes only with them.
-    private mutating func selectKey(
-        _ entry: Entry, end: Int64, _ database: Int, _ selection: ExpiredSelection, _ context: inout ExecutionContext
-    ) {
-        let now = context.nowMilliseconds
-        var values = [entry]
-        if keepsExpired(of: entry, database) {
-            let hash = hash(of: entry.key)
-            values = entries(database, entry.key, hash).filter(\.hasAnythingToRemove)
-            guard shownValue(database, entry.key, hash, at: now) == nil,
-                selection == .all || values.allSatisfy({ isYoung($0, untilMilliseconds: end) })
-            else { return }
-        }
-        if !entry.isGone { announceExpiry(database, entry.key, &context) }
-        context.expiredKeys &+= 1
-        for value in values {
-            var place = CellPlace(database: database, key: value.key)
-            if value.kind == .collection { (place.type, place.part) = (value.valueType, .whole) }
-            removal.selected.append(DatabaseKey(place))
-        }
-    }
-
-    private mutating func selectFields(
-        of collection: UnsafeMutablePointer<Collection>, _ selection: ExpiredSelection,
-        _ context: inout ExecutionContext
-    ) {
-        let now = context.nowMilliseconds
-        guard let order = collection.pointee.order else { return }
-        hideExpiredFields(collection, at: now)
-        let due = order.pointee.tree.countBefore(
-            upTo: now - (selection == .overdue ? ExpiredRemoval.graceMilliseconds : 0))
-        if due == 0 { return }
-        let (owner, database) = (collection.pointee.owner, collection.pointee.database)
-        // Without its latest field the hash could lose against another type.
-        if keepsExpired(of: owner, database) {
-            guard collection.count == 0,
-                let end = order.pointee.tree[order.pointee.tree.count - 1].entry.effectiveDeadline,
-                takes(owner, end: end, selection, now)
-            else { return }
-            return selectKey(owner, end: end, database, selection, &context)
-        }
-        var fields: [DatabaseKey] = []
-        // The latest ones: those that wait for an absent member gather at the front.
-        order.pointee.tree.visit(max(due - ExpiredRemoval.fieldsMax, 0)..<due) { item in
-            let field = item.entry
-            if let end = field.lastEnd(at: now), takes(field, end: end, selection, now), field.isExpired(at: now) {
-                let place = CellPlace(
-                    database: database, key: owner.key, type: .hash, part: .element, element: field.key)
-                fields.append(DatabaseKey(place))
-            }
-            return true
-        }
-        if !fields.isEmpty { announceExpiry(database, owner.key, ofFields: true, &context) }
-        removal.selected += fields
-    }
-
-    /// To be called when a cell is stored that has lifetime marks and no value, or the marks of an empty collection.
-    mutating func noteOrphan(_ place: CellPlace, modified: Stamp) {
-        guard !isStandalone, modified.unixMilliseconds > cut.unixMilliseconds + ExpiredRemoval.hearingMilliseconds
-        else {
-            return
-        }
-        removal.orphans.insert(DatabaseKey(place), awaiting: modified)
-    }
-
-    /// A step of the sweep.
-    mutating func selectOrphans(at now: Int64) {
-        if removal.orphans.count == 0 { return }
-        var orphans = StampQueue<DatabaseKey>()
-        swap(&orphans, &removal.orphans)
-        while let (stamp, cell) = orphans.pop(where: { $0.unixMilliseconds <= now - waitMilliseconds(after: $0) }) {
-            guard mayHaveYoungKeys(at: now), let entry = cell.withPlace({ entry(at: $0) }), entry.stamp == stamp,
-                !entry.holdsValue, cell.part == .element || cell.withPlace({ findCollection(of: $0) })?.count == 0,
-                isYoung(entry, untilMilliseconds: stamp.unixMilliseconds)
-            else { continue }
-            removal.selected.append(cell)
-        }
-        swap(&orphans, &removal.orphans)
-    }
-
-    /// For a node at maxmemory: goes on where the last search has stopped. Returns how many buckets it has looked at.
-    public mutating func searchExpired(
-        _ selection: ExpiredSelection, bucketsMax: Int, _ context: inout ExecutionContext
-    ) -> Int {
-        let now = context.nowMilliseconds
-        guard sweep.isUnderWay || earliestDeadlineMilliseconds <= now, selection == .all || mayHaveYoungKeys(at: now)
-        else { return 0 }
-        var buckets = 0
-        while buckets < bucketsMax, removal.database < databaseCount {
-            var next: UInt64?
-            if tables[removal.database].volatileCount > 0
-                || collections.expiringHashes > 0 && tables[removal.database].count > 0
-            {
-                buckets += 1
-                next = selectExpired(selection, removal.database, from: removal.position, &context)
-            }
-            removal.position = next ?? 0
-            if next == nil { removal.database += 1 }
-        }
-        if removal.database == databaseCount { removal.database = 0 }
-        return buckets
-    }
-}
-
-// MARK: the frames
-
-extension Partition {
-    /// Drafts the removal of some of the selected cells; the caller commits the frame. Returns how many, 0 when none is left.
-    public mutating func removeSelected(_ context: inout ExecutionContext) -> Int {
-        var (count, bytes) = (0, 0)
-        while let cell = removal.selected.popLast() {
-            context.drafts = true
-            remove(cell, &context)
-            count += 1
-            bytes += 32 + cell.key.count + cell.element.count
-            // Between two frames a peer would show the type that was hidden.
-            let keyGoesOn = (cell.type == .string || cell.part == .whole) && removal.selected.last?.key == cell.key
-            if bytes >= ExpiredRemoval.frameBytesMax, !keyGoesOn { break }
-        }
-        if count > 0, removal.selected.isEmpty { removal.selected = [] }
-        return count
-    }
-
-    private mutating func remove(_ cell: DatabaseKey, _ context: inout ExecutionContext) {
-        guard cell.part == .whole else { return withHandle(cell, &context) { $0.deleteHiddenCell() } }
-        guard let collection = cell.withPlace({ findCollection(of: $0) }), collection.hasAnythingToRemove else {
-            return
-        }
-        flush(collection, &context)
     }
 }

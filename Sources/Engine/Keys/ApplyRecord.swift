@@ -227,7 +227,7 @@ extension KeyHandle {
         guard record.apply(to: &counter.marks, stamp: stamp, cut: cut), counter.settle(settleCut),
             let shown = counter.shown
         else { return false }
-        partition.pointee.store(counter, shown: shown, at: position, for: self)
+        counter.store(shown: shown, at: position, for: self)
         return true
     }
 
@@ -247,7 +247,8 @@ extension KeyHandle {
             counter.modified = entry.stamp
             return counter
         }
-        return entry.kind == .shared ? nil : partition.pointee.counter(plain: entry)
+        let isSettled = partition.pointee.isStandalone || entry.stamp <= partition.pointee.settleCut
+        return entry.kind == .shared ? nil : CompactCounter(plain: entry, isSettled: isSettled)
     }
 }
 

@@ -10,11 +10,11 @@ extension KeyHandle {
     /// done on the value as it is.
     @discardableResult
     func compose(_ operations: [KeyOperation], keepsEpoch: Bool = false) -> Bool {
-        var author = partition.pointee.author(&context.pointee)
+        var author = partition.pointee.causal.author(at: context.pointee.nowMilliseconds)
         author.keepsEpoch = keepsEpoch
         if let collection, place.part == .element { author.horizon = collection.pointee.flaggedHorizon }
         if !keepsEpoch, case .clear? = operations.first, let entry = slot?.entry {
-            author.keepsEpoch = partition.pointee.skipsEpoch(deleting: entry, at: author.nowMilliseconds)
+            author.keepsEpoch = partition.pointee.causal.skipsEpoch(deleting: entry, at: author.nowMilliseconds)
         }
         var before = partition.pointee.state(of: self)
         var delta = Delta()
@@ -23,7 +23,9 @@ extension KeyHandle {
         }
         // What a restored quota notes in its ledger is no former value.
         if context.pointee.draftYields, database < Limits.databasesMax { delta.base?.yields = true }
-        if author.dependencies != nil { partition.pointee.rememberUnseen(delta, of: DatabaseKey(place), by: author) }
+        if author.dependencies != nil {
+            partition.pointee.causal.rememberUnseen(delta, of: DatabaseKey(place), by: author)
+        }
         if slot?.entry.kind == .general {
             // A second reference to the patches would make a copy of them.
             before = KeyState()
@@ -166,7 +168,7 @@ extension Partition {
             state.settle(settleCut)
         }
         let spent = state.spentResets
-        if let own = ownReset(among: spent) { state.dropReset(own) }
+        if let own = causal.ownReset(among: spent) { state.dropReset(own) }
         if state.isBlank {
             // A remove that came ahead of all it removes finds nothing, and is one all the same.
             resurrectedKeys.noteVanishing(state.modified)
@@ -178,12 +180,12 @@ extension Partition {
             return
         }
         let waits = !isStandalone && state.modified > settleCut
-        if waits, !isMarks, let counter = CompactCounter(state), store(counter, at: position, for: handle) { return }
+        if waits, !isMarks, let counter = CompactCounter(state), counter.store(at: position, for: handle) { return }
         if isMarks || waits && state.cell.exists, MarkedValue.with(state, { $0.store(at: position, for: handle) }) {
             return
         }
         if !spent.isEmpty {
-            enqueue(spent: state.spentResets, of: handle, modified: state.modified, former: position?.entry)
+            spentResets.enqueue(state.spentResets, of: handle, modified: state.modified, former: position?.entry)
         }
         if !state.cell.exists, !state.lifetime.isBlank, !isMarks { noteOrphan(handle.place, modified: state.modified) }
         let entry = handle.shape(

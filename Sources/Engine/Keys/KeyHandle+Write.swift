@@ -63,7 +63,8 @@ extension KeyHandle {
     @inline(__always)
     func isOvertaken(_ entry: Entry) -> Bool {
         entry.hasDeadline
-            && entry.deadlineMilliseconds <= partition.pointee.nextStamp(context.pointee).unixMilliseconds
+            && entry.deadlineMilliseconds
+                <= partition.pointee.causal.nextStamp(at: context.pointee.nowMilliseconds).unixMilliseconds
     }
 
     /// Applies what this node itself writes. False where the general rules are needed, which will use the same stamp.
@@ -246,7 +247,7 @@ extension KeyHandle {
             return true
         }
         let replica = partition.pointee.replica
-        let folded = partition.pointee.foldedUpTo
+        let folded = partition.pointee.causal.foldedUpTo
         for index in 0..<entry.counterPartCount {
             let run = entry.counterPart(index)
             guard !run.isReset, run.last > folded, run.last.replica == replica else { continue }

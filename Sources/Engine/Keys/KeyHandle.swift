@@ -111,7 +111,7 @@ extension KeyHandle {
         let now = context.pointee.nowMilliseconds
         if collection?.hides(entry) == true || entry.isExpired(at: now) { return false }
         if entry.kind == .counter, entry.hasDeadline, entry.deadlineMilliseconds <= now {
-            partition.pointee.generalize(position, self)
+            CompactCounter.generalize(position, self)
         }
         return true
     }

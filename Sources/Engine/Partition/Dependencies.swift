@@ -83,20 +83,11 @@ struct Dependencies {
         }
     }
 
+    /// The dependency vector of the last frame of each origin, this replica included.
+    func chains(own: Replica) -> [(replica: Replica, versions: VersionVector)] {
+        origins.map { ($0.replica, $0.versions) } + [(own, VersionVector(told.stamps.filter { $0.replica != own }))]
+    }
+
     /// The next frame of the origin cannot build on what is known here.
     mutating func forget(_ replica: Replica) { origins.removeAll { $0.replica == replica } }
-}
-
-extension Partition {
-    /// Whether the frame being drafted has dependencies to tell: never twice in a row without a peer's frame
-    /// between, so never on a node without peers but for its first.
-    @inline(__always)
-    public var hasDependenciesToTell: Bool { dependencyChain.hasNews }
-
-    /// Whether those to tell are all of them, not only what changed.
-    public var tellsAllDependencies: Bool { dependencyChain.tellsAll }
-
-    /// What the frame being drafted tells of its dependencies.
-    @inline(__always)
-    public mutating func takeDependencies() -> FewStamps { dependencyChain.take(receiver.versions, author: replica) }
 }

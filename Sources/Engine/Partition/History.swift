@@ -15,6 +15,35 @@ public struct History: Equatable, Sendable {
 
     public init() {}
 
+    /// Looks at every key: not for the hot path.
+    public init(of partition: borrowing Partition) {
+        deferredKeys = partition.causal.receiver.deferred.keyCount
+        pendingClears = partition.causal.receiver.pendingClears.count
+        waitingKeys = partition.unsettled.count + partition.waitingCounters.count + partition.spentResets.count
+        for database in 0..<partition.databaseCount {
+            var position: UInt64? = 0
+            while let at = position {
+                position = partition.visitCells(database, from: at) { place, slot in
+                    guard let state = slot.entry.unsettledState else { return }
+                    if place.part == .deadline, partition.isStandalone || state.modified <= partition.settleCut {
+                        if state.lifetime.horizon(at: .min) != 0 { keptStrings += 1 }
+                        return
+                    }
+                    if partition.collections.contestedCells.contains(DatabaseKey(place)) { return keptStrings += 1 }
+                    let living = state.living(at: partition.settleCut.unixMilliseconds)
+                    // If the rest has expired since, the key waits for the sweep as a plain one would.
+                    if state.modified <= partition.settleCut, living.cell.exists || slot.entry.hasDeadline,
+                        living != state || state.cell.isSaturated
+                    {
+                        keptStrings += 1
+                    } else {
+                        unsettledStrings += 1
+                    }
+                }
+            }
+        }
+    }
+
     public static func += (left: inout History, right: History) {
         left.unsettledStrings += right.unsettledStrings
         left.keptStrings += right.keptStrings
@@ -22,45 +51,4 @@ public struct History: Equatable, Sendable {
         left.pendingClears += right.pendingClears
         left.waitingKeys += right.waitingKeys
     }
-}
-
-extension Partition {
-    /// Looks at every key: not for the hot path.
-    public var history: History {
-        var history = History()
-        history.deferredKeys = receiver.deferred.keyCount
-        history.pendingClears = receiver.pendingClears.count
-        history.waitingKeys = unsettled.count + waitingCounters.count + spentResets.count
-        for database in 0..<databaseCount {
-            var position: UInt64? = 0
-            while let at = position {
-                position = visitCells(database, from: at) { place, slot in
-                    guard let state = slot.entry.unsettledState else { return }
-                    if place.part == .deadline, isStandalone || state.modified <= settleCut {
-                        if state.lifetime.horizon(at: .min) != 0 { history.keptStrings += 1 }
-                        return
-                    }
-                    if collections.contestedCells.contains(DatabaseKey(place)) { return history.keptStrings += 1 }
-                    let living = state.living(at: settleCut.unixMilliseconds)
-                    // If the rest has expired since, the key waits for the sweep as a plain one would.
-                    if state.modified <= settleCut, living.cell.exists || slot.entry.hasDeadline,
-                        living != state || state.cell.isSaturated
-                    {
-                        history.keptStrings += 1
-                    } else {
-                        history.unsettledStrings += 1
-                    }
-                }
-            }
-        }
-        return history
-    }
-
-    /// Whether a test sends small keys along the paths of large ones.
-    public var takesLargePaths: Bool { receiver.faults.contains(.takesLargePaths) }
-
-    #if DEBUG
-        /// Leaves rules out, so that tests can show that each is needed.
-        public mutating func leaveOut(_ faults: Faults) { receiver.faults = faults }
-    #endif
 }

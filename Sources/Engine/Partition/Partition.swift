@@ -8,8 +8,6 @@ import CRDT
 
 public struct Partition: ~Copyable {
     public let index: Int
-    /// The author of what is written here.
-    public private(set) var replica: Replica
     let hashSeed: UInt64
     let pages: PageSource
 
@@ -18,20 +16,7 @@ public struct Partition: ~Copyable {
     public let databaseCount: Int
     var arena: Arena
 
-    var clock = HybridClock()
-    /// The stamp of the frame being drafted, zero while nothing has been written.
-    public internal(set) var draftStamp = Stamp.zero
-    /// What peers' frames have brought, and what they removed ahead of its coming. The versions in it may lag
-    /// behind this replica's own latest stamp.
-    var receiver = MergeContext()
-    /// See PartitionCuts.
-    var cut = Stamp.zero
-    var announcedByAll = Stamp.zero
-    /// For each replica the stamp up to which everything of it has been applied, be it written here or not.
-    var fences = VersionVector()
-    /// Handed down with the cuts.
-    public var members = MemberProgress()
-    var dependencyChain = Dependencies()
+    public var causal: CausalState
     /// Keys whose stamps do not tell of a remove that came before.
     var resurrectedKeys = ResurrectedKeys()
     /// Keys in general form, to be settled when the cut moves.
@@ -44,20 +29,7 @@ public struct Partition: ~Copyable {
     /// This partition's part of the draft.
     var draftedKeys = Chain()
     var draftedFlushes = Chain()
-    /// Nothing settles before the settle cut has passed this: strangers have met, whose cuts did not speak of each
-    /// other's writes.
-    var settlesAfter = Stamp.zero
-    /// The latest stamp of this replica that a peer's state has shown.
-    var ownPast = Stamp.zero
-    /// What that frame of this replica had told of its dependencies.
-    var ownTold = VersionVector()
-    /// The latest stamp of this replica that a former life of the node has written.
-    var formerOwnPast = Stamp.zero
-    /// Snapshots being written.
-    var walkers = 0
     var digestCache = DigestCache()
-    /// The stamp of this replica's latest frame here.
-    public internal(set) var latestOwnStamp = Stamp.zero
 
     /// Bytes of shared blocks and histories, which entries own outside the arena.
     var ownedBytes = 0
@@ -78,9 +50,8 @@ public struct Partition: ~Copyable {
 
     /// No key here expires before this; the sweep need not look.
     public internal(set) var earliestDeadlineMilliseconds = Int64.max
-    /// Where the expiry sweep stands.
-    var sweep = ExpirySweep()
-    var removal = ExpiredRemoval()
+    let sweep = ExpirySweep()
+    public let removal = ExpiredRemoval()
     var sample = DeadlineSample()
     public var quotas = QuotaBook()
 
@@ -89,7 +60,7 @@ public struct Partition: ~Copyable {
         pages: PageSource = .heap
     ) {
         self.index = index
-        self.replica = replica
+        causal = CausalState(replica)
         self.hashSeed = hashSeed
         watches = WatchList(seed: hashSeed)
         self.pages = pages
@@ -163,48 +134,60 @@ public struct Partition: ~Copyable {
     /// Memory taken from the page source for entries, used or not.
     public var spanBytes: Int { arena.spanBytes }
 
-    /// The node could not be sure of its past and goes on as its next generation: the first frame of that follows
-    /// none.
-    public mutating func goOn(as replica: Replica) {
-        precondition(draftStamp.isZero, "another generation in the middle of a frame")
-        receiver.versions.advance(to: latestOwnStamp)
-        self.replica = replica
-        // Nothing, but where a snapshot that a log is replayed over was taken after this.
-        latestOwnStamp = receiver.versions[replica]
-        // What others told of the former generation is not this one's past.
-        if !receiver.faults.contains(.inheritsFormerWrites) { ownPast = latestOwnStamp }
-        ownTold = VersionVector()
-        if receiver.faults.contains(.dropsSnapshotDependencies) { dependencyChain.forget(replica) }
-        dependencyChain.goOn(as: replica)
+    // MARK: The causal state, as commands read it
+
+    @inline(__always) public var replica: Replica { causal.replica }
+    @inline(__always) public var isStandalone: Bool { causal.isStandalone }
+    @inline(__always) public var latestOwnStamp: Stamp { causal.latestOwnStamp }
+    public var versions: VersionVector { causal.versions }
+    @inline(__always) public var announcedCut: Stamp { causal.announcedCut }
+    @inline(__always) public var settleCut: Stamp { causal.settleCut }
+    @inline(__always) var holdsAhead: Bool { causal.holdsAhead }
+    @inline(__always) var receiver: MergeContext { _read { yield causal.receiver } }
+    @inline(__always) var faults: Faults { causal.faults }
+
+    #if DEBUG
+        /// Leaves rules out, so that tests can show that each is needed.
+        public mutating func leaveOut(_ faults: Faults) { causal.receiver.faults = faults }
+    #endif
+
+    /// Call when the node gets its first peer. From then on a write is stable only once every member has applied it.
+    public mutating func startCounting() {
+        guard isStandalone else { return }
+        causal.startCounting()
+        resurrectedKeys.noteRemoval(latestOwnStamp)
+    }
+
+    /// Takes over the node's cuts and fences. Cells that can settle now wait for `settleWhatIsStable`.
+    public mutating func adopt(cut: Stamp, settleCut: Stamp, fences: VersionVector) {
+        causal.adopt(cut: cut, settleCut: settleCut, fences: fences)
+        resurrectedKeys.settle(settleCut)
     }
 
     // MARK: Drafting a frame
 
+    /// The stamp of the frame being drafted, zero while nothing has been written.
+    @inline(__always)
+    public internal(set) var draftStamp: Stamp {
+        get { causal.draftStamp }
+        set { causal.draftStamp = newValue }
+    }
+
     /// The next stamp's time at least, Unix milliseconds: later than the machine's clock after a restart, or where a peer's
     /// clock leads. Nothing that clients see goes by it.
     @inline(__always)
-    public var momentMilliseconds: Int64 { clock.unixMilliseconds }
+    public var momentMilliseconds: Int64 { causal.clock.unixMilliseconds }
 
     /// The stamp of the frame being drafted; the first write of a frame makes it.
     @inline(__always)
     mutating func stampForWrite(_ context: inout ExecutionContext) -> Stamp {
-        if draftStamp.isZero {
-            draftStamp = clock.next(unixMilliseconds: context.nowMilliseconds, replica: replica)
-        }
-        return draftStamp
-    }
-
-    /// The replica that writes the frame being drafted, and what is known here.
-    mutating func author(_ context: inout ExecutionContext) -> Delta.Author {
-        Delta.Author(
-            stamp: stampForWrite(&context), nowMilliseconds: context.nowMilliseconds, announcedCut: announcedCut,
-            foldedUpTo: foldedUpTo, dependencies: dependenciesBehind())
+        causal.stampForWrite(at: context.nowMilliseconds)
     }
 
     /// Closes the draft: its frame is on its way.
     @inline(__always)
     public mutating func closeDraft() {
-        latestOwnStamp = draftStamp
+        causal.latestOwnStamp = draftStamp
         resurrectedKeys.noteWrite(draftStamp)
         settleTouched(draftStamp, isOwnFrame: true)
         draftStamp = .zero
@@ -216,13 +199,6 @@ public struct Partition: ~Copyable {
     public mutating func closeEmptyDraft() {
         if !collections.isEmpty { settleTouched(.zero) }
     }
-
-    /// Whether this node is the only member: then everything it has written is stable.
-    public internal(set) var isStandalone = true
-    /// The versions do not cover all that is here: see SeenAhead.
-    private(set) var holdsAhead = false
-    /// Of each replica the latest that may be here beyond them.
-    var ahead = VersionVector() { didSet { holdsAhead = !ahead.stamps.isEmpty } }
 
     // MARK: Entries
 

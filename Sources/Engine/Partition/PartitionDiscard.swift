@@ -15,13 +15,7 @@ extension Partition {
             }
         }
         settleTouched(.zero)
-        receiver.versions = VersionVector()
-        receiver.deferred = Deferred()
-        receiver.pendingClears = PendingClears()
-        (ahead, fences, ownTold) = (VersionVector(), VersionVector(), VersionVector())
-        (cut, announcedByAll, settlesAfter) = (.zero, .zero, .zero)
-        (latestOwnStamp, ownPast, formerOwnPast) = (.zero, .zero, .zero)
-        dependencyChain = Dependencies()
+        causal.discardAll()
         digestCache.invalidate()
     }
 }

@@ -37,7 +37,7 @@ public struct PatchPacker {
     }
 
     private static func enqueueIfDue(_ key: KeyHandle, _ general: GeneralState, latest: Stamp) {
-        let faults = key.partition.pointee.receiver.faults
+        let faults = key.partition.pointee.faults
         guard let progress = general.packing, progress.dueStamp.isZero, progress.addedBytes > 0,
             !faults.contains(.neverPacks)
         else { return }
@@ -53,7 +53,7 @@ public struct PatchPacker {
     /// Patches up to this stamp stay as they are. It is never below a cut that this replica may have announced: a peer that
     /// has settled a part of a range would apply that part twice.
     private static func floor(in partition: UnsafeMutablePointer<Partition>) -> Stamp {
-        let (announced, faults) = (partition.pointee.foldedUpTo, partition.pointee.receiver.faults)
+        let (announced, faults) = (partition.pointee.causal.foldedUpTo, partition.pointee.faults)
         guard faults.isDisjoint(with: [.packsEagerly, .packsOldPatches]) else { return announced }
         let tick = partition.pointee.announcedCut.tick + UInt64(youngMilliseconds) << Stamp.counterBits
         return max(announced, Stamp(tick: min(tick, Stamp.tickMax), replica: partition.pointee.replica).asCut)
@@ -70,7 +70,7 @@ public struct PatchPacker {
         _ key: DatabaseKey, in partition: UnsafeMutablePointer<Partition>, shared: Stamp,
         _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
-        let faults = partition.pointee.receiver.faults
+        let faults = partition.pointee.faults
         let ceiling = faults.contains(.packsUnshared) ? .distantFuture : shared
         key.withPlace { place in
             let handle = partition.handle(place, context)
@@ -86,7 +86,7 @@ public struct PatchPacker {
             delta.packs = general.state.cell.packs(
                 of: partition.pointee.replica, above: floor(in: partition), upTo: ceiling, faults: faults)
             if !delta.isEmpty {
-                let author = partition.pointee.author(&context.pointee)
+                let author = partition.pointee.causal.author(at: context.pointee.nowMilliseconds)
                 let isPacked = handle.repack { $0.apply(delta, author: author) }
                 precondition(isPacked, "a key has changed while its patches were packed")
                 RecordCodec.append(delta, place, to: &context.pointee.records)

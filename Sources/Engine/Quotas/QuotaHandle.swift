@@ -30,7 +30,7 @@ public struct QuotaHandle {
     public init(anyKey key: KeyHandle, _ desk: QuotaCoordinator, steadyMilliseconds: Int64) {
         let wall = key.context.pointee.nowMilliseconds
         let now = QuotaTime(
-            steady: steadyMilliseconds, wall: wall, stamp: max(wall, key.partition.pointee.clock.unixMilliseconds))
+            steady: steadyMilliseconds, wall: wall, stamp: max(wall, key.partition.pointee.momentMilliseconds))
         (self.key, self.desk, self.now) = (key, desk, now)
         account = key.partition.pointee.quotas.find(key) ?? Self.open(key, desk, now)
         if abs(now.wall - now.steady - account.clockOffsetMilliseconds) > QuotaTime.stepMillisecondsMin {

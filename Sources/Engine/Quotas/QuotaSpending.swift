@@ -102,7 +102,8 @@ extension QuotaHandle {
 
     /// A wall clock that is set back must not open a window a second time.
     func holdClock() {
-        key.partition.pointee.raiseFence(tick: UInt64(max(now.stamp - Stamp.epochMilliseconds, 0)) << Stamp.counterBits)
+        key.partition.pointee.causal.raiseFence(
+            tick: UInt64(max(now.stamp - Stamp.epochMilliseconds, 0)) << Stamp.counterBits)
     }
 
     /// A sale, or new stock. The ledger has each, so a crash writes nothing off.

@@ -23,7 +23,7 @@ extension StreamHandle {
         of entries: [StreamEntry], patienceMilliseconds: Int64, isMember: (_ node: UInt8) -> Bool
     ) -> Int {
         let (partition, now) = (cells.key.partition, cells.key.context.pointee.nowMilliseconds)
-        let heard = partition.pointee.fences.stamps.filter {
+        let heard = partition.pointee.causal.fences.stamps.filter {
             $0.replica.node != partition.pointee.replica.node && now - $0.unixMilliseconds < patienceMilliseconds
         }
         let fenced = heard.map { UInt64($0.unixMilliseconds) }.min() ?? .max
@@ -66,13 +66,13 @@ public struct StreamReceipts {
 
 extension Partition {
     fileprivate func hasFrame(of node: UInt8, dependingOn stamp: Stamp) -> Bool {
-        dependencyChain.origins.contains { $0.replica.node == node && $0.versions.covers(stamp) }
+        causal.dependencyChain.origins.contains { $0.replica.node == node && $0.versions.covers(stamp) }
     }
 
     /// Begins an empty frame if the stream has several writers and no frame of this node depends on its latest entries yet.
     /// Returns whether it did.
     public mutating func draftReceipt(for key: DatabaseKey, _ context: inout ExecutionContext) -> Bool {
-        guard hasDependenciesToTell else { return false }
+        guard causal.hasDependenciesToTell else { return false }
         var isNeeded = false
         withHandle(key, &context) { key in
             guard case .found(let cells) = key.peekCollection(.stream) else { return }

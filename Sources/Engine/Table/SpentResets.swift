@@ -23,57 +23,70 @@ struct SpentResets {
     /// Resets of one partition that are looked at in one step.
     static let sliceMax = 512
 
-    mutating func insert(_ dot: Stamp, of cell: WaitingCounters.Place) {
+    fileprivate mutating func insert(_ dot: Stamp, of cell: WaitingCounters.Place) {
         queue.insert(Reset(cell: cell, dot: dot), awaiting: Stamp(tick: cell.tick, replica: dot.replica))
     }
 
-    fileprivate mutating func next(where isReady: (Reset) -> Bool) -> Reset? {
-        queue.pop(whereItem: isReady)?.item
+    /// To be called before a cell is stored. `former` is its entry until now, whose spent resets are in the queue already.
+    mutating func enqueue(_ spent: [Stamp], of handle: KeyHandle, modified: Stamp, former: Entry?) {
+        if spent.isEmpty || handle.partition.pointee.isStandalone
+            || handle.partition.pointee.faults.contains(.resetsWaitForAll)
+        {
+            return
+        }
+        let known = former?.spentResets ?? []
+        let cell = WaitingCounters.Place(handle, tick: modified.tick)
+        for dot in spent where !known.contains(dot) { insert(dot, of: cell) }
+    }
+
+    /// Removes one slice of the resets that may be dropped from the queue.
+    mutating func takeReady(hasOwnPast: Bool, _ causal: borrowing CausalState) -> [Reset] {
+        var ready: [Reset] = []
+        while ready.count < Self.sliceMax,
+            let next = queue.pop(whereItem: { causal.mayDrop($0.dot, cellTick: $0.cell.tick, hasOwnPast) })
+        {
+            ready.append(next.item)
+        }
+        return ready
     }
 }
 
-extension Partition {
+extension SpentResets.Reset {
+    func drop(hasOwnPast: Bool, _ partition: inout Partition, _ context: inout ExecutionContext) {
+        guard let table = cell.table(in: partition),
+            let position = table.pointee.find(
+                cell.hash,
+                where: { $0.isUnsettled && partition.hash(of: $0.key) == cell.hash && $0.spentResets.contains(dot) })
+        else { return }
+        let entry = position.entry
+        guard partition.causal.mayDrop(dot, cellTick: entry.stamp.tick, hasOwnPast) else {
+            return partition.spentResets.insert(dot, of: cell.written(at: entry.stamp))
+        }
+        let hasExpired = entry.isGone && entry.hasDeadline && partition.collection(of: table) == nil
+        cell.rewrite(position, table, &partition, &context) { handle in
+            var counter = entry.kind == .counter && !handle.isKeptUnsettled ? CompactCounter(entry) : nil
+            counter?.dropReset(dot)
+            if let counter, counter.store(at: position, for: handle) {
+                // The compact forms do not look at the clock.
+                if hasExpired, let stored = handle.slot?.entry { table.pointee.setGone(stored, true) }
+                return
+            }
+            var state = handle.partition.pointee.state(of: entry)
+            state.dropReset(dot)
+            handle.partition.pointee.store(state, for: handle)
+        }
+    }
+}
+
+extension CausalState {
     /// The spent reset that the frame being written may drop at once: this replica will not continue the run.
     func ownReset(among spent: [Stamp]) -> Stamp? {
-        if draftStamp.isZero || receiver.faults.contains(.resetsWaitForAll) { return nil }
+        if draftStamp.isZero || faults.contains(.resetsWaitForAll) { return nil }
         return spent.first { $0.replica == replica && $0 <= latestOwnStamp }
     }
 
-    /// To be called before a cell is stored. `former` is its entry until now, whose spent resets are in the queue already.
-    mutating func enqueue(spent: [Stamp], of handle: KeyHandle, modified: Stamp, former: Entry?) {
-        if spent.isEmpty || isStandalone || receiver.faults.contains(.resetsWaitForAll) { return }
-        let known = former?.spentResets ?? []
-        let cell = WaitingCounters.Place(handle, tick: modified.tick)
-        for dot in spent where !known.contains(dot) { spentResets.insert(dot, of: cell) }
-    }
-
-    /// One slice. Returns whether there may be more to drop at once.
-    ///
-    /// `hasOwnPast`: every frame that this replica ever wrote is here. Otherwise a peer may yet bring back one that continues
-    /// a run.
-    @discardableResult
-    public mutating func dropSpentResets(hasOwnPast: Bool, _ context: inout ExecutionContext) -> Bool {
-        if spentResets.isEmpty { return false }
-        // Storing a cell may add to the queue, and the test for the next reset reads the partition.
-        var ready: [SpentResets.Reset] = []
-        var waiting = SpentResets()
-        swap(&waiting, &spentResets)
-        while ready.count < SpentResets.sliceMax,
-            let reset = waiting.next(where: { mayDrop($0.dot, cellTick: $0.cell.tick, hasOwnPast) })
-        {
-            ready.append(reset)
-        }
-        swap(&waiting, &spentResets)
-        let leavesAccessAlone = context.leavesAccessAlone
-        context.leavesAccessAlone = true
-        for reset in ready { drop(reset, hasOwnPast, &context) }
-        context.leavesAccessAlone = leavesAccessAlone
-        settleTouched(.zero)
-        return ready.count == SpentResets.sliceMax
-    }
-
-    private func mayDrop(_ dot: Stamp, cellTick: UInt64, _ hasOwnPast: Bool) -> Bool {
-        if cellTick <= settleCut.tick || receiver.faults.contains(.dropsResetsEarly) { return true }
+    fileprivate func mayDrop(_ dot: Stamp, cellTick: UInt64, _ hasOwnPast: Bool) -> Bool {
+        if cellTick <= settleCut.tick || faults.contains(.dropsResetsEarly) { return true }
         let author = dot.replica
         if author == replica { return hasOwnPast && dot <= latestOwnStamp }
         // The increments that it removes may still be on their way.
@@ -89,31 +102,6 @@ extension Partition {
             return max(announced[origin], told[origin]).tick >= min(latest.tick, cellTick)
         }
         return isApplied(upTo: latestOwnStamp) && receiver.versions.stamps.allSatisfy(isApplied)
-    }
-
-    private mutating func drop(_ reset: SpentResets.Reset, _ hasOwnPast: Bool, _ context: inout ExecutionContext) {
-        let (cell, dot) = (reset.cell, reset.dot)
-        guard let table = table(of: cell),
-            let position = table.pointee.find(
-                cell.hash, where: { $0.isUnsettled && hash(of: $0.key) == cell.hash && $0.spentResets.contains(dot) })
-        else { return }
-        let entry = position.entry
-        guard mayDrop(dot, cellTick: entry.stamp.tick, hasOwnPast) else {
-            return spentResets.insert(dot, of: cell.written(at: entry.stamp))
-        }
-        let hasExpired = entry.isGone && entry.hasDeadline && collection(of: table) == nil
-        rewrite(position, table, cell, &context) { handle in
-            var counter = entry.kind == .counter && !handle.isKeptUnsettled ? CompactCounter(entry) : nil
-            counter?.dropReset(dot)
-            if let counter, handle.partition.pointee.store(counter, at: position, for: handle) {
-                // The compact forms do not look at the clock.
-                if hasExpired, let stored = handle.slot?.entry { table.pointee.setGone(stored, true) }
-                return
-            }
-            var state = handle.partition.pointee.state(of: entry)
-            state.dropReset(dot)
-            handle.partition.pointee.store(state, for: handle)
-        }
     }
 }
 

@@ -31,7 +31,7 @@ struct WaitingCounters {
 
     private var line: [Place] = []
     private var head = 0
-    var pruning = PruningPace()
+    private var pruning = PruningPace()
 
     var isEmpty: Bool { head == line.count }
     var count: Int { line.count - head }
@@ -43,10 +43,24 @@ struct WaitingCounters {
         line.append(place)
     }
 
-    mutating func removeAll(where isStale: (Place) -> Bool) {
+    /// Drops the places of counters that are gone, and all but the first place of a counter that was created again.
+    mutating func prune(in partition: borrowing Partition) {
+        guard pruning.isDue(count: count, liveMax: partition.owningEntries) else { return }
         compact()
-        line.removeAll(where: isStale)
+        var counters: [Entry] = []
+        line.removeAll { place in
+            guard let table = place.table(in: partition) else { return true }
+            let before = counters.count
+            // With its flag cleared, the counter is not found again from a later place.
+            while let entry = place.waitingSlot(table, partition)?.entry {
+                entry.waits = false
+                if entry.kind == .counter || entry.kind == .marked { counters.append(entry) }
+            }
+            return counters.count == before
+        }
         if line.capacity > 4 * line.count { line = line.map { $0 } }
+        for entry in counters { entry.waits = true }
+        pruning.note(kept: count)
     }
 
     @inline(never)
@@ -72,6 +86,11 @@ struct WaitingCounters {
     func peek(_ countMax: Int, _ cut: Stamp, _ body: (Place) -> Void) {
         for place in line[head..<min(head + countMax, line.count)] where place.tick <= cut.tick { body(place) }
     }
+
+    func prefetch(upTo cut: Stamp, _ tables: UnsafeMutablePointer<Table>) {
+        peek(8, cut) { if $0.type == .string { tables[Int($0.database)].prefetchBucket($0.hash) } }
+        peek(8, cut) { if $0.type == .string { tables[Int($0.database)].prefetchEntry($0.hash, secondLineOffset: 64) } }
+    }
 }
 
 extension KeyHandle {
@@ -83,7 +102,7 @@ extension KeyHandle {
         }
         var counter = CompactCounter(position.entry)
         let cut = partition.pointee.isStandalone ? counter.modified : partition.pointee.settleCut
-        return !isKeptUnsettled && counter.settle(cut) && partition.pointee.store(counter, at: position, for: self)
+        return !isKeptUnsettled && counter.settle(cut) && counter.store(at: position, for: self)
     }
 }
 
@@ -96,199 +115,140 @@ extension WaitingCounters.Place {
             type: collection?.pointee.type ?? .string,
             keyHash: collection.map { handle.partition.pointee.hash(of: $0.pointee.owner.key) } ?? 0)
     }
-}
 
-extension Partition {
-    /// Drops the places of counters that are gone, and all but the first of a counter that was made anew.
-    mutating func pruneWaitingCounters() {
-        guard waitingCounters.pruning.isDue(count: waitingCounters.count, liveMax: owningEntries) else { return }
-        var waiting = WaitingCounters()
-        swap(&waiting, &waitingCounters)
-        var counters: [Entry] = []
-        waiting.removeAll { place in
-            guard let table = table(of: place) else { return true }
-            let before = counters.count
-            // Without its mark the counter is not found again from a later place.
-            while let entry = waitingSlot(place, table)?.entry {
-                entry.waits = false
-                if entry.kind == .counter || entry.kind == .marked { counters.append(entry) }
-            }
-            return counters.count == before
-        }
-        for entry in counters { entry.waits = true }
-        waiting.pruning.note(kept: waiting.count)
-        swap(&waiting, &waitingCounters)
-    }
-
-    /// One slice.
-    mutating func settleCounters(_ context: inout ExecutionContext) {
-        if waitingCounters.isEmpty { return }
-        let cut = isStandalone ? Stamp.distantFuture : settleCut
-        // Settling counts as no use of a key.
-        let leavesAccessAlone = context.leavesAccessAlone
-        context.leavesAccessAlone = true
-        defer { context.leavesAccessAlone = leavesAccessAlone }
-        for step in 0..<waitingCounters.slice {
-            if step % 8 == 0 { prefetchCounters(cut) }
-            guard let place = waitingCounters.next(cut) else { return }
-            if let table = table(of: place) { settleNext(place, table, cut, &context) }
-        }
-    }
-
-    private mutating func prefetchCounters(_ cut: Stamp) {
-        waitingCounters.peek(8, cut) {
-            if $0.type == .string { tables[Int($0.database)].prefetchBucket($0.hash) }
-        }
-        waitingCounters.peek(8, cut) {
-            if $0.type == .string { tables[Int($0.database)].prefetchEntry($0.hash, secondLineOffset: 64) }
-        }
-    }
-
-    /// Nil where its collection has gone since.
-    func table(of place: WaitingCounters.Place) -> UnsafeMutablePointer<Table>? {
-        let table = changeableTable(Int(place.database))
-        if place.type == .string { return table }
-        return table.pointee.find(place.keyHash) {
-            $0.kind == .collection && $0.collection.pointee.type == place.type && hash(of: $0.key) == place.keyHash
+    /// Nil if the cell's collection no longer exists.
+    func table(in partition: borrowing Partition) -> UnsafeMutablePointer<Table>? {
+        let table = partition.changeableTable(Int(database))
+        if type == .string { return table }
+        return table.pointee.find(keyHash) {
+            $0.kind == .collection && $0.collection.pointee.type == type && partition.hash(of: $0.key) == keyHash
         }?.entry.collection.table
     }
 
-    private func waitingSlot(_ place: WaitingCounters.Place, _ table: UnsafeMutablePointer<Table>) -> SlotPosition? {
+    fileprivate func waitingSlot(_ table: UnsafeMutablePointer<Table>, _ partition: borrowing Partition)
+        -> SlotPosition?
+    {
         // The cell of a collection's deadline has no name. Its tag differs from that of an element with an empty name.
-        let isDeadline = place.type != .string && place.hash == table.pointee.deadlineHash
-        return table.pointee.find(place.hash) {
-            $0.waits && (isDeadline ? $0.keyLength == 0 : hash(of: $0.key) == place.hash)
+        let isDeadline = type != .string && hash == table.pointee.deadlineHash
+        return table.pointee.find(hash) {
+            $0.waits && (isDeadline ? $0.keyLength == 0 : partition.hash(of: $0.key) == hash)
         }
     }
 
-    private mutating func settleNext(
-        _ place: WaitingCounters.Place, _ table: UnsafeMutablePointer<Table>, _ cut: Stamp,
-        _ context: inout ExecutionContext
-    ) {
-        while let position = waitingSlot(place, table) {
+    /// Settles the cells that wait here. One that was written after the cut goes to the end of the queue.
+    func settle(upTo cut: Stamp, _ partition: inout Partition, _ context: inout ExecutionContext) {
+        guard let table = table(in: partition) else { return }
+        while let position = waitingSlot(table, partition) {
             position.entry.waits = false
             guard position.entry.kind == .counter || position.entry.kind == .marked else { continue }
-            if position.entry.stamp <= cut {
-                settle(position, table, place, &context)
-            } else {
+            guard position.entry.stamp <= cut else {
                 position.entry.waits = true
-                waitingCounters.append(place.written(at: position.entry.stamp))
-                return
+                return partition.waitingCounters.append(written(at: position.entry.stamp))
+            }
+            rewrite(position, table, &partition, &context) { handle in
+                if !handle.settleCompactly(position) { handle.partition.pointee.store(handle.state, for: handle) }
             }
         }
     }
 
-    private mutating func settle(
-        _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ place: WaitingCounters.Place,
-        _ context: inout ExecutionContext
-    ) {
-        rewrite(position, table, place, &context) { handle in
-            if !handle.settleCompactly(position) { handle.partition.pointee.store(handle.state, for: handle) }
-        }
-    }
-
-    /// Lends the handle of a cell that `body` stores in another form, with the same value.
+    /// Calls `body` with the handle of a cell, which it stores in another form with the same value.
     @inline(__always)
-    mutating func rewrite(
-        _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ place: WaitingCounters.Place,
+    func rewrite(
+        _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ partition: inout Partition,
         _ context: inout ExecutionContext, _ body: (KeyHandle) -> Void
     ) {
         // The name lies in the entry, which is about to be freed.
         context.text.removeAll()
         context.text.append(position.entry.key)
         let name = context.text.view
-        if let collection = collection(of: table) {
-            touch(collection)
-            if place.hash != table.pointee.deadlineHash { leaveOrder(of: collection, name, place.hash) }
+        if let collection = partition.collection(of: table) {
+            partition.touch(collection)
+            if hash != table.pointee.deadlineHash { partition.leaveOrder(of: collection, name, hash) }
         }
-        withUnsafeMutablePointer(to: &self) { partition in
+        withUnsafeMutablePointer(to: &partition) { partition in
             withUnsafeMutablePointer(to: &context) { context in
                 let handle = KeyHandle(
-                    partition: partition, context: context, database: Int(place.database),
-                    collection: partition.pointee.collection(of: table), hash: place.hash, name: name)
+                    partition: partition, context: context, database: Int(database),
+                    collection: partition.pointee.collection(of: table), hash: hash, name: name)
                 body(handle)
                 handle.noteNeighbours()
             }
         }
     }
+}
 
-    /// Makes a counter the key's state, in the most compact form that says it all.
-    mutating func store(_ counter: CompactCounter, shown: Int64, at position: SlotPosition?, for handle: KeyHandle) {
-        if counter.hasResets {
-            let spent = counter.spentResets
-            if let own = ownReset(among: spent) {
-                var counter = counter
+extension CompactCounter {
+    /// A plain number as a counter without increments; nil if the value is not a number.
+    init?(plain entry: Entry, isSettled: Bool) {
+        guard let number = entry.kind == .integer ? entry.integer : entry.inlineBytes.canonicalInteger else {
+            return nil
+        }
+        self.init(plain: number, stamp: entry.stamp, deadline: entry.effectiveDeadline, isSettled: isSettled)
+    }
+
+    /// Makes this the key's state, in the most compact form that says it all.
+    func store(shown: Int64, at position: SlotPosition?, for handle: KeyHandle) {
+        let partition = handle.partition
+        if hasResets {
+            let spent = spentResets
+            if let own = partition.pointee.causal.ownReset(among: spent) {
+                var counter = self
                 counter.dropReset(own)
-                return store(counter, shown: shown, at: position, for: handle)
+                return counter.store(shown: shown, at: position, for: handle)
             }
-            enqueue(spent: spent, of: handle, modified: counter.modified, former: position?.entry)
+            partition.pointee.spentResets.enqueue(spent, of: handle, modified: modified, former: position?.entry)
         }
-        if !counter.exists, !counter.marks.isBlank { noteOrphan(handle.place, modified: counter.modified) }
-        let deadline = counter.deadline
-        if counter.isPlain {
+        if !exists, !marks.isBlank { partition.pointee.noteOrphan(handle.place, modified: modified) }
+        let deadline = deadline
+        if isPlain {
             handle.shape(
-                position, kind: .integer, valueLength: 8, deadline: deadline, stamp: counter.modified
-            ).integer = counter.base
+                position, kind: .integer, valueLength: 8, deadline: deadline, stamp: modified
+            ).integer = base
             return
         }
-        if counter.isBlank {
-            if let position { discard(position, handle.table, handle.hash) }
+        if isBlank {
+            if let position { partition.pointee.discard(position, handle.table, handle.hash) }
             return
         }
-        let needed = counter.bytesNeeded
+        let needed = bytesNeeded
         let entry: Entry
         if let present = position?.entry, present.kind == .counter, present.storedValueLength >= needed,
             present.hasDeadline == (deadline != nil)
         {
             entry = present
-            entry.stamp = counter.modified
+            entry.stamp = modified
             if let deadline { handle.setDeadline(entry, deadline) }
             handle.noteAccess(entry)
         } else {
             entry = handle.shape(
-                position, kind: .counter, valueLength: needed, deadline: deadline, stamp: counter.modified)
+                position, kind: .counter, valueLength: needed, deadline: deadline, stamp: modified)
         }
-        counter.write(to: entry, shown: shown)
+        write(to: entry, shown: shown)
         handle.collection?.pointee.mayHaveHistories = true
         handle.table.pointee.setGone(entry, !entry.counterExists)
         if !entry.waits {
             entry.waits = true
-            waitingCounters.append(WaitingCounters.Place(handle, tick: counter.modified.tick))
+            partition.pointee.waitingCounters.append(WaitingCounters.Place(handle, tick: modified.tick))
         }
     }
 
-    /// The same from a general state. False, and nothing done, where it does not fit.
-    mutating func store(_ counter: CompactCounter, at position: SlotPosition?, for handle: KeyHandle) -> Bool {
-        guard let shown = counter.shown else { return false }
-        store(counter, shown: shown, at: position, for: handle)
+    /// The same from a general state. Returns false, with nothing changed, if the sum does not fit.
+    func store(at position: SlotPosition?, for handle: KeyHandle) -> Bool {
+        guard let shown else { return false }
+        store(shown: shown, at: position, for: handle)
         return true
     }
 
-    /// A plain number as a counter without increments; nil for what is no number.
-    mutating func counter(plain entry: Entry) -> CompactCounter? {
-        guard let number = entry.kind == .integer ? entry.integer : entry.inlineBytes.canonicalInteger else {
-            return nil
-        }
-        return CompactCounter(
-            plain: number, stamp: entry.stamp, deadline: entry.hasDeadline ? entry.deadlineMilliseconds : nil,
-            isSettled: isStandalone || entry.stamp <= settleCut)
-    }
-
     /// Gives a counter the general form, for callers that look at what a deadline has left of it.
-    mutating func generalize(_ position: SlotPosition, _ handle: KeyHandle) {
-        if let collection = handle.collection { leaveOrder(of: collection, position.entry, handle.hash) }
+    static func generalize(_ position: SlotPosition, _ handle: KeyHandle) {
+        let partition = handle.partition
+        if let collection = handle.collection {
+            partition.pointee.leaveOrder(of: collection, position.entry, handle.hash)
+        }
         let state = CompactCounter(position.entry).state
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
-        give(state, to: entry)
-        if !isStandalone { unsettled.insert(DatabaseKey(handle.place)) }
-    }
-
-    /// The stamp that a write would have now.
-    @inline(__always)
-    func nextStamp(_ context: borrowing ExecutionContext) -> Stamp {
-        if !draftStamp.isZero { return draftStamp }
-        var clock = clock
-        return clock.next(unixMilliseconds: context.nowMilliseconds, replica: replica)
+        partition.pointee.give(state, to: entry)
+        if !partition.pointee.isStandalone { partition.pointee.unsettled.insert(DatabaseKey(handle.place)) }
     }
 }

@@ -77,8 +77,8 @@ public final class JoinWalk {
     public func step(cellsMax: Int, _ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
         switch phase {
         case .beginning:
-            known = partition.pointee.stateContext
-            start = Stamp(tick: partition.pointee.clock.tick, replica: partition.pointee.replica)
+            known = partition.pointee.causal.stateContext
+            start = Stamp(tick: partition.pointee.causal.clock.tick, replica: partition.pointee.replica)
             phase = known.coversAll(of: document.head.context) ? .done : .ownCells(CellCursor())
         case .ownCells(var cursor):
             var left = cellsMax
@@ -160,11 +160,8 @@ public final class JoinWalk {
     /// As `Partition.joinState`.
     public func finish(limit: Stamp, _ context: UnsafeMutablePointer<ExecutionContext>) -> StateJoinOutcome {
         guard isValid else { return partition.pointee.joinState(state, limit: limit, &context.pointee) }
-        switch partition.pointee.beginJoin(document, limit: limit, keepsNames: false) {
-        case .over(let outcome): return outcome
-        case .begun(var joiner):
-            joinDifferences(&joiner, context)
-            return partition.pointee.endJoin(joiner, document, &context.pointee)
+        return StateJoiner.join(document, limit: limit, keepsNames: false, partition, context) {
+            joinDifferences(&$0, context)
         }
     }
 
@@ -172,7 +169,7 @@ public final class JoinWalk {
     private var isValid: Bool {
         guard case .done = phase else { return false }
         let own = partition.pointee.replica
-        return partition.pointee.fences == known.fences && known.covers(document.head.context.versions[own])
+        return partition.pointee.causal.fences == known.fences && known.covers(document.head.context.versions[own])
             && partition.pointee.versions.stamps.allSatisfy { $0.replica == own || known.versions.covers($0) }
     }
 
@@ -192,9 +189,9 @@ public final class JoinWalk {
             let slice = document.slices[place.slice]
             var reader = ByteReader(slice.entries, offset: place.offset, bookmark: place.bookmark)
             guard let entry = reader.stateEntry(databases: partition.pointee.databaseCount) else { continue }
-            joiner.join(entry, rules[place.slice], slice.context.settleCut, partition, context)
+            joiner.join(entry, rules[place.slice], slice.context.settleCut)
         }
-        for differences in left { joiner.joinAbsent(differences.absent, partition, context) }
+        for differences in left { joiner.joinAbsent(differences.absent) }
     }
 
     /// To be called once, whatever has become of the join.

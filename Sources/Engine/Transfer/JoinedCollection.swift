@@ -75,8 +75,8 @@ final class JoinedCollection {
 
     var isReplaceable: Bool {
         droppedCount == version.cellCount && version == Version(key, partition)
-            && (!partition.pointee.receiver.pendingClears.concern(key)
-                || partition.pointee.receiver.faults.contains(.stagesPastClears))
+            && (!partition.pointee.causal.receiver.pendingClears.concern(key)
+                || partition.pointee.faults.contains(.stagesPastClears))
     }
 
     func replace(_ joiner: inout StateJoiner, _ context: UnsafeMutablePointer<ExecutionContext>) {

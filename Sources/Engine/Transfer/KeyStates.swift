@@ -7,18 +7,33 @@
 import Base
 import CRDT
 
-extension Partition {
+public struct KeyStates {
+    private let bytes: ByteView
+    private let version: UInt8
+    private let settledUpTo: Stamp
+    private var reader: ByteReader
+
+    public init(_ bytes: ByteView) {
+        self.bytes = bytes
+        reader = ByteReader(bytes)
+        version = reader.byte()
+        if version != StateExport.version { reader.fail() }
+        settledUpTo = reader.stamp()
+    }
+
     /// Writes the states of keys. Those that are not here are left out: a peer that has them keeps them.
-    public func writeKeyStates(_ keys: [(database: Int, name: [UInt8])], into out: inout ByteBuffer) {
+    public static func write(
+        _ keys: [(database: Int, name: [UInt8])], of partition: borrowing Partition, into out: inout ByteBuffer
+    ) {
         out.forgetLastPlace()
         out.append(StateExport.version)
-        out.append(littleEndian: settleCut.rawValue)
-        for (database, name) in keys where database >= 0 && database < databaseCount {
+        out.append(littleEndian: partition.settleCut.rawValue)
+        for (database, name) in keys where database >= 0 && database < partition.databaseCount {
             name.withView { name in
-                _ = tables[database].find(hash(of: name)) { entry in
+                _ = partition.tables[database].find(partition.hash(of: name)) { entry in
                     guard entry.matches(name) else { return false }
                     if entry.kind == .collection {
-                        visitCells(of: entry.collection) { $1.entry.export($0, to: &out) }
+                        partition.visitCells(of: entry.collection) { $1.entry.export($0, to: &out) }
                     } else {
                         entry.export(CellPlace(database: database, key: name), to: &out)
                     }
@@ -28,92 +43,55 @@ extension Partition {
         }
     }
 
-    /// Takes over those states that win. `limit`: as in `joinState`.
-    public mutating func adopt(
-        keyStates bytes: ByteView, limit: Stamp = .distantFuture, key: (UInt64, UInt64),
-        _ context: inout ExecutionContext
+    /// The next cell; nil after the last one, and if the bytes are malformed.
+    public mutating func next(databases: Int = Limits.storedDatabases) -> (place: CellPlace, state: KeyState)? {
+        guard reader.isValid, !reader.isAtEnd else { return nil }
+        switch reader.stateEntry(databases: databases) {
+        case .plain(let entry): return (entry.place, entry.state(settledUpTo: settledUpTo))
+        case .general(let place, let state): return (place, state)
+        case .name, nil:
+            reader.fail()
+            return nil
+        }
+    }
+
+    /// Stores the states that win. `limit`: as in `Partition.joinState`.
+    public func adopt(
+        in partition: UnsafeMutablePointer<Partition>, limit: Stamp = .distantFuture, key: (UInt64, UInt64),
+        _ context: UnsafeMutablePointer<ExecutionContext>
     ) -> StateJoinOutcome {
-        precondition(draftStamp.isZero, "states arrived while a frame is being drafted")
-        var check = ByteReader(bytes)
-        let version = check.byte()
-        guard check.isValid else { return .malformed }
-        guard version == StateExport.version else { return .unknownVersion(version) }
-        let settledUpTo = check.stamp()
-        let start = check.offset
-        while !check.isAtEnd {
-            guard let entry = check.stateEntry(databases: databaseCount), check.isValid else { return .malformed }
-            if case .name = entry { return .malformed }
+        precondition(partition.pointee.draftStamp.isZero, "states arrived while a frame is being drafted")
+        guard version == StateExport.version else { return bytes.isEmpty ? .malformed : .unknownVersion(version) }
+        let databases = partition.pointee.databaseCount
+        var (check, cells, adopted) = (self, self, 0)
+        while check.next(databases: databases) != nil {}
+        guard check.reader.isValid else { return .malformed }
+        if check.reader.latestStamp > limit { return .ahead(check.reader.latestStamp) }
+        while let (place, theirs) = cells.next(databases: databases) {
+            partition.pointee.causal.clock.observe(theirs.modified)
+            let handle = partition.handle(place, context)
+            guard theirs.wins(against: partition.pointee.state(of: handle), at: place, key) else { continue }
+            handle.become(theirs)
+            partition.pointee.causal.noteSeen(theirs.latestParts { _ in true })
+            adopted += 1
         }
-        guard check.isValid else { return .malformed }
-        if check.latestStamp > limit { return .ahead(check.latestStamp) }
-        var reader = ByteReader(bytes.dropFirst(start))
-        var adopted = 0
-        while let entry = reader.stateEntry(databases: databaseCount) {
-            switch entry {
-            case .plain(let entry):
-                let state = entry.state(settledUpTo: settledUpTo)
-                if adopt(state, entry.place, key, &context) { adopted += 1 }
-            case .general(let place, let state):
-                if adopt(state, place, key, &context) { adopted += 1 }
-            case .name: break
-            }
-            if reader.isAtEnd { break }
-        }
-        settleTouched(versions.stamps.max() ?? .zero)
-        if adopted > 0 { digestCache.invalidate() }
+        partition.pointee.settleTouched(partition.pointee.versions.stamps.max() ?? .zero)
+        if adopted > 0 { partition.pointee.digestCache.invalidate() }
         return .joined(keysChanged: adopted)
     }
-
-    private mutating func adopt(
-        _ theirs: KeyState, _ place: CellPlace, _ key: (UInt64, UInt64), _ context: inout ExecutionContext
-    ) -> Bool {
-        clock.observe(theirs.modified)
-        var isAdopted = false
-        withHandle(place, &context) { handle in
-            let mine = handle.partition.pointee.state(of: handle)
-            func fingerprint(_ state: KeyState) -> UInt128 {
-                state.fingerprint(place, at: .min, key: key) ?? 0
-            }
-            if mine.modified > theirs.modified { return }
-            if mine.modified == theirs.modified {
-                let (here, there) = (fingerprint(mine), fingerprint(theirs))
-                if here > there || here == there && !precedes(mine, theirs) { return }
-            }
-            isAdopted = true
-            handle.become(theirs)
-            handle.partition.pointee.noteSeen(theirs.latestParts { _ in true })
-        }
-        return isAdopted
-    }
 }
 
-/// States that show the same now may still show something else once a deadline has passed.
-private func precedes(_ left: KeyState, _ right: KeyState) -> Bool {
-    var leftBytes = ByteBuffer()
-    var rightBytes = ByteBuffer()
-    left.named().encode(to: &leftBytes)
-    right.named().encode(to: &rightBytes)
-    return leftBytes.view < rightBytes.view
-}
-
-/// The states that `writeKeyStates` wrote, for tools that look at them without taking them over.
-public struct KeyStatesReader {
-    private var reader: ByteReader
-    private let settledUpTo: Stamp
-
-    public init(_ bytes: ByteView) {
-        reader = ByteReader(bytes)
-        if reader.byte() != StateExport.version { reader.fail() }
-        settledUpTo = reader.stamp()
-    }
-
-    /// Nil behind the last, and where the bytes are none.
-    public mutating func next() -> KeyState? {
-        guard reader.isValid, !reader.isAtEnd else { return nil }
-        switch reader.stateEntry(databases: Limits.storedDatabases) {
-        case .plain(let entry): return entry.state(settledUpTo: settledUpTo)
-        case .general(_, let state): return state
-        case .name, nil: return nil
-        }
+extension KeyState {
+    fileprivate func wins(against other: KeyState, at place: CellPlace, _ key: (UInt64, UInt64)) -> Bool {
+        if modified != other.modified { return modified > other.modified }
+        let own = fingerprint(place, at: .min, key: key) ?? 0
+        let others = other.fingerprint(place, at: .min, key: key) ?? 0
+        if own != others { return own > others }
+        // States that look the same now may differ once a deadline has passed.
+        var ownBytes = ByteBuffer()
+        var otherBytes = ByteBuffer()
+        named().encode(to: &ownBytes)
+        other.named().encode(to: &otherBytes)
+        return otherBytes.view < ownBytes.view
     }
 }

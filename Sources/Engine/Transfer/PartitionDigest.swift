@@ -13,6 +13,8 @@ public struct PartitionDigest: Equatable, Sendable {
     /// By slot within the partition.
     public var buckets: [UInt128] = []
 
+    static func bucket(of name: ByteView) -> Int { Slots.slot(of: name) % Slots.perPartition }
+
     /// The value of `versions` for a version vector.
     public static func name(of versions: VersionVector, key: (UInt64, UInt64)) -> UInt64 {
         if versions.stamps.isEmpty { return 0 }
@@ -52,24 +54,6 @@ struct DigestCache {
 }
 
 extension Partition {
-    /// The sums over keys that are there at `before`, Unix milliseconds. `key` is the cluster's.
-    public mutating func digest(before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest {
-        complete(PartitionSurvey(.buckets, before: milliseconds, key: key)).digest
-    }
-
-    /// The keys of one slot, as they go into its sum.
-    public mutating func keyDigests(bucket: Int, before milliseconds: Int64, key: (UInt64, UInt64)) -> [KeyDigest] {
-        complete(PartitionSurvey(.keys(bucket: bucket), before: milliseconds, key: key)).keys
-    }
-
-    private mutating func complete(_ survey: PartitionSurvey) -> PartitionSurvey {
-        var survey = survey
-        withUnsafeMutablePointer(to: &self) { _ = survey.advance($0, stepsMax: .max) }
-        return survey
-    }
-
-    static func digestBucket(of name: ByteView) -> Int { Slots.slot(of: name) % Slots.perPartition }
-
     /// Spoils what a key shows, so that nodes differ although they have applied the same: for tests of repair.
     public mutating func corrupt(database: Int, key: ByteView, _ context: inout ExecutionContext) -> Bool {
         var isDone = false

@@ -19,7 +19,7 @@ public struct PartitionSurvey {
     public private(set) var digest = PartitionDigest()
     public private(set) var keys: [KeyDigest] = []
     public private(set) var ranges: [UInt32] = []
-    /// As `writeKeyStates` writes them.
+    /// As `KeyStates.write` writes them.
     public private(set) var states: [UInt8] = []
     /// The work so far: buckets, cells, and 256 bytes of a large value count one each.
     public private(set) var stepCount = 0
@@ -112,7 +112,7 @@ public struct PartitionSurvey {
 
     private mutating func closeKey() {
         guard open.isThere(at: milliseconds) else { return }
-        let bucket = open.name.withView { Partition.digestBucket(of: $0) }
+        let bucket = open.name.withView { PartitionDigest.bucket(of: $0) }
         digest.buckets[bucket] &+= open.sum
         digest.sum &+= open.sum
         guard case .keys = subject else { return }
@@ -139,7 +139,7 @@ public struct PartitionSurvey {
         case .ranges:
             // The head comes last: its settle cut has to cover what has settled during the walk.
             var head = ByteBuffer(capacity: 16)
-            partition.pointee.writeKeyStates([], into: &head)
+            KeyStates.write([], of: partition.pointee, into: &head)
             states.insert(contentsOf: head.array, at: 0)
         }
     }
@@ -149,7 +149,7 @@ extension PartitionSurvey.Subject {
     fileprivate func includes(_ database: Int, _ name: ByteView) -> Bool {
         switch self {
         case .buckets: true
-        case .keys(let bucket): Partition.digestBucket(of: name) == bucket
+        case .keys(let bucket): PartitionDigest.bucket(of: name) == bucket
         case .ranges(let wanted, let key, _, _): database == wanted && key.withView { $0 == name }
         }
     }

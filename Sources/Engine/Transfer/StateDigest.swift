@@ -1,6 +1,6 @@
 /// What a state shows, added up: the digest of a snapshot, and how many keys of which kind are in it.
 ///
-/// The sum is that of `Partition.digest`, so that a snapshot can be compared with a node by A2.DIGEST: over all
+/// The sum is that of `PartitionDigest`, so that a snapshot can be compared with a node by A2.DIGEST: over all
 /// partitions, of the keys that are there at a time. It does not depend on the order of partitions or keys.
 import Base
 import CRDT

@@ -43,15 +43,16 @@ public struct StateExport: Sendable {
     public mutating func writeHead(_ partition: UnsafeMutablePointer<Partition>, into out: inout ByteBuffer) {
         let versions = partition.pointee.versions
         if !request.isEmpty { since = firstNews(versions) }
-        salt = partition.pointee.exportSalt(versions)
+        // The salt differs from one state to the next, and no client can predict it.
+        var bytes = ByteBuffer(capacity: 64)
+        bytes.append(versions)
+        salt = partition.pointee.hash(of: bytes.view)
         var head = StateHead()
         head.salt = salt
-        head.context = StateContext(
-            versions: versions, fences: partition.pointee.fences, settleCut: partition.pointee.settleCut,
-            deferred: partition.pointee.receiver.deferred, pendingClears: partition.pointee.receiver.pendingClears)
-        // A node that counts only itself has a cut that no peer has agreed to.
-        head.cut = partition.pointee.isStandalone ? .zero : partition.pointee.cut
-        head.chains = partition.pointee.exportChains
+        head.context = partition.pointee.causal.stateContext
+        // No peer has agreed to the cut of a standalone node.
+        head.cut = partition.pointee.isStandalone ? .zero : partition.pointee.causal.cut
+        head.chains = partition.pointee.causal.dependencyChain.chains(own: partition.pointee.replica)
         head.encode(to: &out)
     }
 
@@ -73,7 +74,7 @@ public struct StateExport: Sendable {
     ) -> Bool {
         let start = out.count
         Self.beginSlice(
-            versions: partition.pointee.versions, fences: partition.pointee.fences,
+            versions: partition.pointee.versions, fences: partition.pointee.causal.fences,
             settleCut: partition.pointee.settleCut, into: &out)
         var left = bucketsMax
         var cursor = cursor
@@ -184,21 +185,6 @@ extension StateEntry {
             out.append(StateExport.Tag.name)
             out.append(littleEndian: hash)
         }
-    }
-}
-
-extension Partition {
-    /// Differs from one state to the next, and no client can tell it in advance.
-    func exportSalt(_ versions: VersionVector) -> UInt64 {
-        var bytes = ByteBuffer(capacity: 64)
-        bytes.append(versions)
-        return keyHash(bytes.view, seed: hashSeed)
-    }
-
-    fileprivate var exportChains: [(replica: Replica, versions: VersionVector)] {
-        var chains = dependencyChain.origins.map { (replica: $0.replica, versions: $0.versions) }
-        chains.append((replica, VersionVector(dependencyChain.told.stamps.filter { $0.replica != replica })))
-        return chains
     }
 }
 

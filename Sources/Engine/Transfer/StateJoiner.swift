@@ -16,16 +16,50 @@ struct StateJoiner {
     /// What the sender's keys show beyond its head's versions, of each replica the latest.
     private(set) var seenAhead = VersionVector()
     /// The sender's cuts hold here too, once this is done.
-    var raisesCut = false
+    private(set) var raisesCut = false
 
     /// Salted hashes of the names the sender has; nothing is kept where nothing was here. Looked up, never iterated.
     private var names: Set<UInt64> = []
     private let keepsNames: Bool
+    private let partition: UnsafeMutablePointer<Partition>
+    private let context: UnsafeMutablePointer<ExecutionContext>
     private let faults: Faults
     /// Nothing has been removed ahead of its coming, on either side.
     private let isUnhindered: Bool
 
-    init(_ head: StateHead, _ known: StateContext, keepsNames: Bool, faults: Faults) {
+    /// Joins a state as one step, with the partition locked throughout. `joinCells` is called unless the state is refused or
+    /// has nothing new.
+    static func join(
+        _ document: StateDocument, limit: Stamp, keepsNames: Bool, _ partition: UnsafeMutablePointer<Partition>,
+        _ context: UnsafeMutablePointer<ExecutionContext>, joinCells: (inout StateJoiner) -> Void
+    ) -> StateJoinOutcome {
+        precondition(partition.pointee.draftStamp.isZero, "a state arrived while a frame is being drafted")
+        let known = partition.pointee.causal.stateContext
+        // Written before the two had heard of each other: the cut here does not account for it.
+        let meetsStrangers = document.earliestParts.contains { $0 <= known.settleCut && !known.knows($0.replica) }
+        if document.latestStamp > limit { return .ahead(document.latestStamp) }
+        // Nothing is written here any more at or below the sender's cut.
+        partition.pointee.causal.clock.observe(document.latestWrite)
+        if known.coversAll(of: document.head.context) { return .joined(keysChanged: 0) }
+        if meetsStrangers { partition.pointee.causal.postponeSettling() }
+        var joiner = StateJoiner(document.head, known, keepsNames: keepsNames, partition, context)
+        joiner.raisesCut = joiner.mayRaiseCut(to: document.head, known)
+        joinCells(&joiner)
+        partition.pointee.settleTouched(document.latestWrite)
+        // A state does not list the keys that its sender has removed.
+        partition.pointee.resurrectedKeys.noteRemoval(document.head.context.versions.stamps.max() ?? .zero)
+        partition.pointee.resurrectedKeys.noteKept(from: joiner.keptFrom)
+        partition.pointee.causal.advance(over: joiner)
+        partition.pointee.digestCache.invalidate()
+        partition.pointee.settleWhatIsStable(&context.pointee)
+        return .joined(keysChanged: joiner.keysChanged)
+    }
+
+    private init(
+        _ head: StateHead, _ known: StateContext, keepsNames: Bool, _ partition: UnsafeMutablePointer<Partition>,
+        _ context: UnsafeMutablePointer<ExecutionContext>
+    ) {
+        (self.partition, self.context, faults) = (partition, context, partition.pointee.faults)
         var head = head
         if faults.contains(.joinForgetsPending) {
             head.context.deferred = Deferred()
@@ -36,8 +70,35 @@ struct StateJoiner {
         self.head = head
         self.known = known
         self.keepsNames = keepsNames
-        self.faults = faults
         isUnhindered = known.deferred.isEmpty && known.pendingClears.isEmpty
+    }
+
+    /// Whether the sender's cuts are true here as well, once its state has been joined: not where there are writes
+    /// here up to them, or may be some on their way, of replicas that the sender has not heard of.
+    private func mayRaiseCut(to head: StateHead, _ known: StateContext) -> Bool {
+        let strangers = known.versions.stamps.filter { !head.context.knows($0.replica) }
+        if strangers.isEmpty { return true }
+        let limit = head.cut
+        for stranger in strangers where stranger.replica != partition.pointee.replica {
+            if known.coverage(of: stranger.replica).asCut < limit.asCut { return false }
+        }
+        func isStrange(_ stamp: Stamp) -> Bool {
+            stamp <= limit && strangers.contains { $0.replica == stamp.replica }
+        }
+        var hasStrange = false
+        for database in 0..<partition.pointee.databaseCount {
+            var position: UInt64? = 0
+            while let at = position, !hasStrange {
+                position = partition.pointee.visitCells(database, from: at) { _, slot in
+                    if let state = slot.entry.unsettledState {
+                        hasStrange = hasStrange || state.hasPart(isStrange)
+                    } else {
+                        hasStrange = hasStrange || isStrange(slot.entry.stamp)
+                    }
+                }
+            }
+        }
+        return !hasStrange
     }
 
     private func rule(_ context: StateContext) -> StateJoin {
@@ -53,14 +114,11 @@ struct StateJoiner {
 
     // MARK: what the sender has
 
-    mutating func join(
-        _ slice: StateSlice, _ partition: UnsafeMutablePointer<Partition>,
-        _ context: UnsafeMutablePointer<ExecutionContext>
-    ) {
+    mutating func join(_ slice: StateSlice) {
         let rule = begin(slice)
         var reader = ByteReader(slice.entries)
         while let entry = reader.stateEntry(databases: partition.pointee.databaseCount) {
-            join(entry, rule, slice.context.settleCut, partition, context)
+            join(entry, rule, slice.context.settleCut)
         }
     }
 
@@ -70,10 +128,7 @@ struct StateJoiner {
         return rule(slice.context)
     }
 
-    mutating func join(
-        _ entry: StateEntry, _ rule: StateJoin, _ settleCut: Stamp, _ partition: UnsafeMutablePointer<Partition>,
-        _ context: UnsafeMutablePointer<ExecutionContext>
-    ) {
+    mutating func join(_ entry: StateEntry, _ rule: StateJoin, _ settleCut: Stamp) {
         switch entry {
         case .plain(let entry):
             let handle = partition.handle(entry.place, context)
@@ -117,7 +172,7 @@ struct StateJoiner {
     }
 
     private mutating func join(_ theirs: KeyState, _ handle: KeyHandle, _ rule: StateJoin) {
-        var mine = handle.partition.pointee.state(of: handle)
+        var mine = partition.pointee.state(of: handle)
         var theirs = theirs
         if faults.contains(.joinIgnoresPast) { (mine, theirs) = (mine.named(), theirs.named()) }
         var joined = mine
@@ -136,9 +191,7 @@ struct StateJoiner {
 
     // MARK: what the sender does not have
 
-    mutating func joinAbsent(
-        _ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>
-    ) {
+    mutating func joinAbsent() {
         guard keepsNames, !faults.contains(.joinKeepsAbsent) else { return }
         for database in 0..<partition.pointee.databaseCount {
             var doubtful: [DatabaseKey] = []
@@ -152,14 +205,11 @@ struct StateJoiner {
                     }
                 }
             }
-            joinAbsent(doubtful, partition, context)
+            joinAbsent(doubtful)
         }
     }
 
-    mutating func joinAbsent(
-        _ cells: [DatabaseKey], _ partition: UnsafeMutablePointer<Partition>,
-        _ context: UnsafeMutablePointer<ExecutionContext>
-    ) {
+    mutating func joinAbsent(_ cells: [DatabaseKey]) {
         let rule = rule(head.context)
         for cell in cells { cell.withPlace { join(KeyState(), partition.handle($0, context), rule) } }
     }
@@ -180,29 +230,29 @@ extension KeyHandle {
     /// Puts in a key that is known to be absent.
     fileprivate func insert(_ plain: PlainEntry) {
         announce()
-        let entry = partition.pointee.allocate(plain, named: name, access: context.pointee.access.initialWord)
+        let entry = plain.allocate(named: name, access: context.pointee.access.initialWord, in: &partition.pointee)
         partition.pointee.insert(entry, table, hash)
     }
 }
 
-extension Partition {
-    mutating func allocate(_ plain: PlainEntry, named name: ByteView, access: UInt32) -> Entry {
-        let isLarge = plain.value.count >= Limits.sharedValueBytesMin
-        let isInteger = plain.integer != nil
-        let entry = allocate(
+extension PlainEntry {
+    func allocate(named name: ByteView, access: UInt32, in partition: inout Partition) -> Entry {
+        let isLarge = value.count >= Limits.sharedValueBytesMin
+        let isInteger = integer != nil
+        let entry = partition.allocate(
             kind: isInteger ? .integer : isLarge ? .shared : .bytes, key: name,
-            valueLength: isInteger || isLarge ? 8 : plain.value.count, deadline: plain.deadline, stamp: plain.stamp,
+            valueLength: isInteger || isLarge ? 8 : value.count, deadline: deadline, stamp: stamp,
             access: access)
-        if let integer = plain.integer {
+        if let integer {
             entry.integer = integer
         } else if isLarge {
-            let block = CountedBlock.copying(plain.value)
+            let block = CountedBlock.copying(value)
             entry.block = block
-            ownedBytes += block.footprintBytes
+            partition.ownedBytes += block.footprintBytes
         } else {
-            a2_memory_copy(entry.valueAddress, plain.value.start, plain.value.count)
+            a2_memory_copy(entry.valueAddress, value.start, value.count)
         }
-        if plain.isRaw { entry.isRaw = true }
+        if isRaw { entry.isRaw = true }
         return entry
     }
 }

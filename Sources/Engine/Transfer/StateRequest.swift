@@ -44,7 +44,7 @@ public struct StateRequest: Equatable, Sendable {
 extension Partition {
     /// What this replica has here.
     public func stateRequest() -> StateRequest {
-        StateRequest(versions: versions, fences: fences, isEmpty: keyCount == 0)
+        StateRequest(versions: versions, fences: causal.fences, isEmpty: keyCount == 0)
     }
 }
 

@@ -76,8 +76,8 @@ final class DirectorySnapshot: SnapshotSource {
     func keyState(database: Int, key: [UInt8]) -> KeyState? {
         let partition = key.withView { Slots.partition(of: $0) }
         var states = ByteBuffer()
-        node.partitions[partition].pointee.writeKeyStates([(database: database, name: key)], into: &states)
-        var reader = KeyStatesReader(states.view)
-        return reader.next()
+        KeyStates.write([(database: database, name: key)], of: node.partitions[partition].pointee, into: &states)
+        var reader = KeyStates(states.view)
+        return reader.next()?.state
     }
 }

@@ -1,0 +1,206 @@
+/// Deadlines: expiry is a function of state and time; this file only gives memory back.
+///
+/// A read never shows a key past its deadline, whether or not it was reclaimed. A sweep walks the partitions in slices
+/// and frees what has expired and is stable. Each partition knows the earliest deadline in it, and how well the last
+/// sweep paid, so idle partitions cost nothing and a million keys expiring at once are freed in slices that no client
+/// notices. While a member is away nothing becomes stable, and the sweep selects keys for `ExpiredRemoval`.
+import Base
+import CRDT
+
+final class ExpirySweep {
+    /// Where in the hash space of which database the sweep goes on.
+    private var database = 0
+    private var position: UInt64 = 0
+    private(set) var isUnderWay = false
+    /// When a slice or a reader last looked at an expired key.
+    var lookedMilliseconds = Int64.min
+    var hasForgotten = false
+    /// Seen since the sweep began.
+    private var earliestSeenMilliseconds = Int64.max
+    private var visited = 0
+    /// Freed, or no longer counted where a member may still lack the deadline.
+    private var reclaimed = 0
+    /// No new sweep before this, and how long the partition rests after one that found little.
+    private var nextMilliseconds = Int64.min
+    private var restMilliseconds: Int64 = 100
+
+    private static let restMillisecondsMin: Int64 = 100
+    private static let restMillisecondsMax: Int64 = 10_000
+    /// While caches or subscribers wait to hear of expired keys.
+    private static let heardRestMillisecondsMax: Int64 = 1000
+
+    /// One slice of the sweep: at most `bucketsMax` buckets. Returns whether there is more to do now.
+    /// With `mayWrite` the caller has to follow with `removeSelected`.
+    func step(
+        _ partition: inout Partition, bucketsMax: Int, mayWrite: Bool = false, _ context: inout ExecutionContext
+    ) -> Bool {
+        let now = context.nowMilliseconds
+        if mayWrite { partition.removal.selectOrphans(partition, at: now) }
+        if !isUnderWay {
+            guard partition.earliestDeadlineMilliseconds <= now else { return false }
+            let haste =
+                isExpiryHeard(&partition, &context) ? max(restMilliseconds - Self.heardRestMillisecondsMax, 0) : 0
+            guard nextMilliseconds <= now + haste else { return false }
+            isUnderWay = true
+            database = 0
+            position = 0
+            earliestSeenMilliseconds = .max
+            visited = 0
+            reclaimed = 0
+            // Deadlines set from here on lower this again.
+            partition.earliestDeadlineMilliseconds = .max
+        }
+        lookedMilliseconds = now
+        let selects = mayWrite && partition.causal.mayHaveYoungKeys(at: now)
+        var left = bucketsMax
+        // A hash with expired fields may fill a slice alone.
+        while left > 0, partition.removal.selected.count < ExpiredRemoval.fieldsMax {
+            while database < partition.databaseCount, partition.tables[database].volatileCount == 0,
+                partition.collections.expiringHashes == 0 || partition.tables[database].count == 0
+            {
+                database += 1
+                position = 0
+            }
+            if database == partition.databaseCount {
+                finish(&partition, now)
+                return false
+            }
+            let (sweptDatabase, start, selected) = (database, position, partition.removal.selected.count)
+            sweepBucket(&partition, now, &context)
+            if selects {
+                _ = partition.removal.selectExpired(&partition, .overdue, sweptDatabase, from: start, &context)
+            }
+            reclaimed += partition.removal.selected.count - selected
+            left -= 1
+        }
+        return true
+    }
+
+    private func isExpiryHeard(_ partition: inout Partition, _ context: inout ExecutionContext) -> Bool {
+        partition.collectsWrites(0, &context) || context.audience.events.contains(.expired)
+    }
+
+    private func sweepBucket(_ partition: inout Partition, _ now: Int64, _ context: inout ExecutionContext) {
+        var expired = InlineArray<16, UInt>(repeating: 0)
+        var count = 0
+        var earliest = Int64.max
+        var visited = 0
+        var newlyGone = 0
+        var ended: [Entry] = []
+        let mayBeContested = partition.collections.mayBeContested
+        var lingering: [Entry] = []
+        let isHeard = isExpiryHeard(&partition, &context)
+        let hasExpiringHashes = partition.collections.expiringHashes > 0
+        var hashes: [UnsafeMutablePointer<Collection>] = []
+        let next = partition.tables[database].visit(self.position) { position in
+            if hasExpiringHashes, position.entry.kind == .collection, position.entry.collection.pointee.type == .hash,
+                !position.entry.hasDeadline || position.entry.deadlineMilliseconds > now
+            {
+                hashes.append(position.entry.collection)
+            }
+            guard position.hasDeadline else { return }
+            visited += 1
+            let entry = position.entry
+            let deadline = entry.deadlineMilliseconds
+            if isHeard, deadline <= now, !entry.isGone, entry.isExpired(at: now) { ended.append(entry) }
+            if deadline <= now, count < 16, partition.causal.mayReclaim(entry, now),
+                !partition.keepsExpired(of: entry, database)
+            {
+                expired[count] = UInt(bitPattern: entry.address)
+                count += 1
+                return
+            }
+            earliest = min(earliest, deadline)
+            if deadline <= now, mayBeContested || entry.kind == .collection { lingering.append(entry) }
+            // What is gone for another reason stays so.
+            if deadline <= now, !entry.isGone, entry.isExpired(at: now) {
+                entry.isGone = true
+                newlyGone += 1
+            }
+        }
+        partition.changeableTable(database).pointee.goneCount += newlyGone
+        partition.changeableTable(database).pointee.goneVolatileCount += newlyGone
+        for entry in ended { partition.announceExpiry(database, entry.key, &context) }
+        for entry in lingering { sweepLingering(&partition, entry, now) }
+        for index in 0..<count {
+            guard let address = UnsafeMutableRawPointer(bitPattern: expired[index]) else { continue }
+            let hash = partition.hash(of: Entry(address: address).key)
+            guard let position = partition.tables[database].find(hash, where: { $0.address == address }) else {
+                continue
+            }
+            context.expiredKeys &+= 1
+            hasForgotten = true
+            // A client that watched it alive sees that it is gone; one that watched it expired has missed nothing.
+            partition.forget(position, partition.changeableTable(database), hash)
+        }
+        for collection in hashes {
+            let fields = partition.reclaimFields(of: collection, at: now)
+            if fields.count > 0 {
+                hasForgotten = true
+                partition.announceExpiry(database, collection.pointee.owner.key, ofFields: true, &context)
+            }
+            earliest = min(earliest, fields.earliestMilliseconds)
+            visited += fields.count
+            count += fields.count
+        }
+        partition.settleTouched(.zero)
+        self.visited += visited
+        reclaimed += count + newlyGone
+        earliestSeenMilliseconds = min(earliestSeenMilliseconds, earliest)
+        if let next {
+            position = next
+        } else {
+            database += 1
+            position = 0
+        }
+    }
+
+    /// The entry stays past its deadline: a part of a collection may outlive it, or its key may have another type.
+    private func sweepLingering(_ partition: inout Partition, _ entry: Entry, _ now: Int64) {
+        if entry.kind == .collection, !entry.isGone, entry.stamp <= partition.settleCut,
+            partition.collections.partlyExpired.count < 1024
+        {
+            let type = entry.collection.pointee.type
+            partition.collections.partlyExpired.append(
+                DatabaseKey(CellPlace(database: database, key: entry.key, type: type, part: .whole)))
+        }
+        guard partition.collections.mayBeContested else { return }
+        partition.showWinner(database, entry.key, partition.hash(of: entry.key), at: now)
+        if partition.causal.mayReclaim(entry, now), partition.keepsExpired(of: entry, database) {
+            partition.collections.expiredContests.insert(DatabaseKey(database: database, key: entry.key.array))
+        }
+    }
+
+    private func finish(_ partition: inout Partition, _ now: Int64) {
+        isUnderWay = false
+        partition.earliestDeadlineMilliseconds = min(partition.earliestDeadlineMilliseconds, earliestSeenMilliseconds)
+        // A sweep that freed a tenth of what it looked at was worth repeating soon.
+        let paid = reclaimed * 10 >= visited
+        let rest = paid ? restMilliseconds / 2 : restMilliseconds * 2
+        restMilliseconds = min(
+            max(rest, Self.restMillisecondsMin), Self.restMillisecondsMax)
+        nextMilliseconds = now + restMilliseconds
+        for database in 0..<partition.databaseCount {
+            partition.changeableTable(database).pointee.shrinkIfSparse(&partition.arena, partition.pages)
+        }
+        partition.recountTableBytes()
+    }
+}
+
+extension CausalState {
+    /// Whether a key that does not exist any more can be forgotten: its past deadline is stable, so no member can
+    /// still hold a write that would have moved it. A history goes only as a whole, and once it has settled.
+    func mayReclaim(_ entry: Entry, _ nowMilliseconds: Int64) -> Bool {
+        if entry.kind == .collection {
+            if isStandalone { return entry.collection.isExpired(at: nowMilliseconds) }
+            return entry.stamp <= settleCut && entry.collection.isExpired(at: settleCut.unixMilliseconds)
+        }
+        if entry.isUnsettled, !isStandalone, entry.stamp > settleCut { return false }
+        guard let state = entry.unsettledState else {
+            return isStandalone || faults.contains(.reclaimsByClock)
+                || entry.stamp <= settleCut && settleCut.unixMilliseconds >= entry.deadlineMilliseconds
+        }
+        if isStandalone { return !state.exists(at: nowMilliseconds) }
+        return state.modified <= settleCut && !state.exists(at: settleCut.unixMilliseconds)
+    }
+}

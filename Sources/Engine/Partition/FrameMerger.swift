@@ -1,0 +1,250 @@
+/// Applies the records of one frame to a partition, from a peer or from the log. A malformed frame changes nothing.
+///
+/// Nearly all records are plain. Without a conflict these are applied straight from their bytes, by the rule that their
+/// author used (`ApplyRecord`). All others are decoded and merged in general form. Both paths leave the same state.
+import Base
+import CRDT
+
+struct FrameMerger {
+    let frame: FrameContext
+    let partition: UnsafeMutablePointer<Partition>
+    let context: UnsafeMutablePointer<ExecutionContext>
+
+    /// The frame must be the next one of its origin, and all writes up to its cut must have been applied.
+    @inline(__always)
+    func merge(_ records: ByteView) -> MergeOutcome {
+        precondition(partition.pointee.draftStamp.isZero, "a frame arrived while one is being drafted")
+        partition.pointee.causal.receiver.versions.advance(to: partition.pointee.latestOwnStamp)
+        let notifies = context.pointee.audience.events.contains(.fromPeers)
+        guard notifies ? applyAndNotify(records) : apply(records) else { return .malformed }
+        partition.pointee.resurrectedKeys.noteWrite(frame.stamp)
+        partition.pointee.settleTouched(frame.stamp)
+        partition.pointee.causal.noteMerged(frame.stamp)
+        return .applied
+    }
+
+    @inline(never)
+    private func applyAndNotify(_ records: ByteView) -> Bool {
+        guard let decoded = decode(records) else { return false }
+        let events = PeerEvents(of: decoded, in: partition, at: context.pointee.nowMilliseconds)
+        guard apply(records) else { return false }
+        events.notify(&context.pointee)
+        return true
+    }
+
+    // MARK: Plain records
+
+    /// Applies a frame's records. False, and nothing changed, where they are malformed.
+    @inline(__always)
+    private func apply(_ records: ByteView) -> Bool {
+        guard admitsFastMerge else { return applyAny(records) }
+        var reader = ByteReader(records)
+        guard let first = PlainRecord(&reader), first.place.database < partition.pointee.databaseCount else {
+            return records.isEmpty || applyAny(records)
+        }
+        if reader.isAtEnd {
+            guard reader.latestStamp <= frame.stamp else { return false }
+            return take(first) || applyAny(records)
+        }
+        return applySeveral(records)
+    }
+
+    private func applySeveral(_ records: ByteView) -> Bool {
+        // All of it is looked at before anything is changed.
+        var reader = ByteReader(records)
+        while !reader.isAtEnd {
+            guard let record = PlainRecord(&reader), record.place.database < partition.pointee.databaseCount else {
+                return applyAny(records)
+            }
+        }
+        guard reader.latestStamp <= frame.stamp else { return false }
+        reader = ByteReader(records)
+        while !reader.isAtEnd {
+            var again = reader
+            guard let record = PlainRecord(&reader) else { return false }
+            if !take(record), let general = RecordCodec.decode(&again) {
+                merge(general)
+            }
+        }
+        return true
+    }
+
+    @inline(__always)
+    private var admitsFastMerge: Bool {
+        !partition.pointee.isStandalone && partition.pointee.faults.isEmpty && frame.stamp > partition.pointee.settleCut
+    }
+
+    @inline(__always)
+    private func take(_ record: PlainRecord) -> Bool {
+        if record.place.part == .whole || record.place.groupName != nil { return false }
+        if record.place.type == .stream, record.setsBase { context.pointee.streamReceipts?.note(record.place) }
+        // The general rules remember a removal that comes before its mark, and apply it when the mark comes.
+        if record.lifetime != nil,
+            !partition.pointee.causal.receiver.deferred.isEmpty
+                || !partition.pointee.causal.receiver.versions.covers(record.replacedExpire)
+        {
+            return false
+        }
+        guard partition.pointee.causal.receiver.pendingClears.isEmpty,
+            frame.isCovered(by: partition.pointee.causal.receiver.versions)
+        else {
+            return takeOutOfOrder(record)
+        }
+        return applyToCell(record)
+    }
+
+    /// The record, or an earlier remove, has overtaken a write of a third node. With links of unequal delay that is the
+    /// usual case, so it does not go the general way either.
+    @inline(never)
+    private func takeOutOfOrder(_ record: PlainRecord) -> Bool {
+        let key = DatabaseKey(record.place)
+        var record = record
+        let adds = record.setsBase || record.increments || record.lifetime != nil
+        if adds, partition.pointee.causal.receiver.pendingClears.covers(frame.stamp, of: key) {
+            guard record.clears, !record.increments, record.lifetime == nil, record.resetCount == 0 else {
+                return false
+            }
+            // The value has been removed already. The record still removes what it replaced.
+            record = PlainRecord(record.place)
+            record.clears = true
+        }
+        let onlyRemoves = record.clears && !record.setsBase && !record.increments && record.lifetime == nil
+        let findsNothing =
+            onlyRemoves && record.resetCount == 0 && record.place.isInCollection
+            && partition.pointee.findCollection(of: record.place) == nil
+        guard findsNothing || applyToCell(record) else { return false }
+        if onlyRemoves { partition.pointee.resurrectedKeys.hasRemoval = true }
+        if record.clears, !frame.isCovered(by: partition.pointee.causal.receiver.versions) {
+            partition.pointee.causal.receiver.pendingClears.insert(frame, of: key)
+        }
+        return true
+    }
+
+    @inline(__always)
+    private func applyToCell(_ record: PlainRecord) -> Bool {
+        let key = partition.handle(record.place, context)
+        guard key.apply(record, frame.stamp, frame, key.slot) else { return false }
+        key.announceChange()
+        return true
+    }
+
+    // MARK: General records
+
+    /// The general way. False, and nothing changed, where the records are malformed.
+    private func applyAny(_ records: ByteView) -> Bool {
+        guard let decoded = decode(records) else { return false }
+        for record in decoded { merge(record) }
+        return true
+    }
+
+    private func merge(_ record: Record) {
+        switch record {
+        case .key(let key, let delta): merge(delta, key)
+        case .clearDatabase(let database): clear(database: database)
+        }
+    }
+
+    private func decode(_ records: ByteView) -> [Record]? {
+        var reader = ByteReader(records)
+        var decoded: [Record] = []
+        var names = SharedKeyNames()
+        while !reader.isAtEnd {
+            guard let record = RecordCodec.decode(&reader, sharing: &names) else { return nil }
+            let database =
+                switch record {
+                case .key(let key, _): key.database
+                case .clearDatabase(let database): database
+                }
+            guard database < partition.pointee.databaseCount else { return nil }
+            if case .key(let key, let delta) = record, !key.withPlace({ $0.admits(delta) }) { return nil }
+            // A replica packs only its own patches.
+            if case .key(_, let delta) = record, let pack = delta.packs.first, pack.last.replica != frame.origin {
+                return nil
+            }
+            decoded.append(record)
+        }
+        // No frame removes, or builds on, what is still to be written.
+        return reader.latestStamp <= frame.stamp ? decoded : nil
+    }
+
+    private func merge(_ delta: Delta, _ key: DatabaseKey) {
+        if key.part == .whole { return partition.pointee.mergeClear(of: key, delta, frame, &context.pointee) }
+        key.withPlace { place in
+            if place.type == .stream, delta.base != nil { context.pointee.streamReceipts?.note(place) }
+            let handle = partition.handle(place, context)
+            if delta.base == nil, let group = handle.place.groupName, let stream = handle.collection {
+                partition.pointee.noteOvertaken(group.array, in: stream, by: frame)
+            }
+            func merge(into state: inout KeyState) {
+                state.merge(delta, of: key, in: frame, receiver: &partition.pointee.causal.receiver)
+            }
+            if !delta.packs.isEmpty, handle.repack(merge) { return }
+            if handle.mergeInPlace(delta, stamp: frame.stamp, merge) { return }
+            var state = partition.pointee.state(of: handle)
+            merge(into: &state)
+            handle.become(state)
+        }
+    }
+
+    private func clear(database: Int) {
+        partition.pointee.resurrectedKeys.hasRemoval = true
+        if !frame.isCovered(by: partition.pointee.causal.receiver.versions) {
+            partition.pointee.causal.receiver.pendingClears.insert(frame, ofDatabase: database)
+        }
+        var keys: [DatabaseKey] = []
+        var found: [UnsafeMutablePointer<Collection>] = []
+        var position: UInt64? = 0
+        while let at = position {
+            position = partition.pointee.tables[database].visit(at) { slot in
+                if slot.entry.kind == .collection { return found.append(slot.entry.collection) }
+                keys.append(DatabaseKey(database: database, key: slot.entry.key.array))
+            }
+        }
+        for key in keys { partition.pointee.mergeClear(key, frame, &context.pointee) }
+        for collection in found { partition.pointee.mergeClear(collection, frame, &context.pointee) }
+    }
+
+    // MARK: The log of a standalone node
+
+    /// Repeats a frame as this node wrote it while it had no peers: every write is stable at once.
+    @inline(__always)
+    func replayStandalone(_ records: ByteView) -> MergeOutcome {
+        var reader = ByteReader(records)
+        guard let record = PlainRecord(&reader), reader.isAtEnd,
+            record.place.database < partition.pointee.databaseCount, rewrite(record)
+        else { return replayInGeneralForm(records) }
+        partition.pointee.causal.noteReplayed(frame.stamp)
+        partition.pointee.settleTouched(frame.stamp)
+        return .applied
+    }
+
+    @inline(never)
+    private func replayInGeneralForm(_ records: ByteView) -> MergeOutcome {
+        guard let decoded = decode(records) else { return .malformed }
+        for record in decoded {
+            if case .key(let key, _) = record, key.part != .whole,
+                key.withPlace({ isInSnapshot(partition.handle($0, context).slot) })
+            {
+                continue
+            }
+            merge(record)
+        }
+        partition.pointee.causal.noteReplayed(frame.stamp)
+        if !partition.pointee.unsettled.isEmpty { partition.pointee.settleWhatIsStable(&context.pointee) }
+        partition.pointee.settleTouched(frame.stamp)
+        return .applied
+    }
+
+    /// Whether the snapshot took the cell after this frame was written, so that its settled value includes the frame.
+    @inline(__always)
+    private func isInSnapshot(_ cell: SlotPosition?) -> Bool { (cell?.entry.stamp ?? .zero) >= frame.stamp }
+
+    /// Returns false, with nothing changed, if the record needs the general rules.
+    @inline(__always)
+    private func rewrite(_ record: PlainRecord) -> Bool {
+        if record.place.part == .whole { return false }
+        let key = partition.handle(record.place, context)
+        let position = key.slot
+        return isInSnapshot(position) || key.apply(record, frame.stamp, SeenAll(), position)
+    }
+}

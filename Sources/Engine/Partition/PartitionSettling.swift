@@ -1,0 +1,61 @@
+/// Compaction at causal stability: works off the queues of unsettled cells as the settle cut advances.
+import Base
+import CRDT
+
+extension Partition {
+    /// Forgets the history that no frame still in flight can ask for; of compact counters a share of them.
+    public mutating func settleWhatIsStable(_ context: inout ExecutionContext) {
+        retryContestedCells()
+        settleHistories(&context)
+        settleCounters(&context)
+        settleTouched(.zero)
+        dropSpentResets(hasOwnPast: false, &context)
+        guard !isStandalone, momentMilliseconds > settleCut.unixMilliseconds + PruningPace.stallMilliseconds else {
+            return
+        }
+        // A queue reads the partition while it is pruned, so it is moved out for that time.
+        var (counters, keys) = (exchange(&waitingCounters, with: .init()), exchange(&unsettled, with: .init()))
+        counters.prune(in: self)
+        keys.prune(in: self)
+        (waitingCounters, unsettled) = (counters, keys)
+    }
+
+    private mutating func settleHistories(_ context: inout ExecutionContext) {
+        guard !unsettled.isEmpty, isStandalone || settleCut > unsettled.cut else { return }
+        for key in unsettled.take(at: settleCut) {
+            withHandle(key, &context) { handle in
+                guard let entry = handle.slot?.entry, entry.kind == .general else { return }
+                // Storing settles, and remembers the key again if something is left.
+                handle.partition.pointee.store(entry.general.takeUnretainedValue().state, for: handle)
+                handle.noteNeighbours()
+            }
+        }
+    }
+
+    /// One slice.
+    private mutating func settleCounters(_ context: inout ExecutionContext) {
+        if waitingCounters.isEmpty { return }
+        let cut = isStandalone ? Stamp.distantFuture : settleCut
+        // Settling does not count as a use of a key.
+        let leavesAccessAlone = exchange(&context.leavesAccessAlone, with: true)
+        defer { context.leavesAccessAlone = leavesAccessAlone }
+        for step in 0..<waitingCounters.slice {
+            if step % 8 == 0 { waitingCounters.prefetch(upTo: cut, tables) }
+            guard let place = waitingCounters.next(cut) else { return }
+            place.settle(upTo: cut, &self, &context)
+        }
+    }
+
+    /// One slice. Returns whether there may be more to drop at once. `hasOwnPast`: every frame that this replica ever wrote is
+    /// here. Otherwise a peer may yet bring back one that continues a run.
+    @discardableResult
+    public mutating func dropSpentResets(hasOwnPast: Bool, _ context: inout ExecutionContext) -> Bool {
+        if spentResets.isEmpty { return false }
+        let ready = spentResets.takeReady(hasOwnPast: hasOwnPast, causal)
+        let leavesAccessAlone = exchange(&context.leavesAccessAlone, with: true)
+        for reset in ready { reset.drop(hasOwnPast: hasOwnPast, &self, &context) }
+        context.leavesAccessAlone = leavesAccessAlone
+        settleTouched(.zero)
+        return ready.count == SpentResets.sliceMax
+    }
+}

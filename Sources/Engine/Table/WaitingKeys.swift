@@ -1,0 +1,47 @@
+/// Keys in general form that the cut has not reached, each once, in the order in which they came to wait.
+import Base
+import CRDT
+
+struct WaitingKeys {
+    private var order: [DatabaseKey] = []
+    /// Looked up, never iterated.
+    private var members: Set<DatabaseKey> = []
+    /// Where the cut stood when they were last looked through: before it moves there is nothing to do.
+    private(set) var cut = Stamp.zero
+    private var names = SharedKeyNames()
+    private var pruning = PruningPace()
+    /// A key takes an array of its own, and a place in the order and in the set.
+    private static let placeBytes = 32 + 3 * MemoryLayout<DatabaseKey>.stride
+
+    var isEmpty: Bool { order.isEmpty }
+    var count: Int { order.count }
+    var footprintBytes: Int { order.count * Self.placeBytes + names.unsharedBytes }
+
+    func contains(_ key: DatabaseKey) -> Bool { members.contains(key) }
+
+    mutating func insert(_ key: DatabaseKey) {
+        if members.contains(key) { return }
+        let key = names.share(key)
+        members.insert(key)
+        order.append(key)
+    }
+
+    /// Drops the cells that no longer have the general form.
+    mutating func prune(in partition: borrowing Partition) {
+        guard pruning.isDue(count: count, liveMax: partition.owningEntries) else { return }
+        let kept = order.filter { key in key.withPlace { partition.entry(at: $0)?.kind == .general } }
+        (order, members, names) = ([], [], SharedKeyNames())
+        for key in kept { insert(key) }
+        pruning.note(kept: count)
+    }
+
+    mutating func take(at cut: Stamp) -> [DatabaseKey] {
+        self.cut = cut
+        defer {
+            order = []
+            names = SharedKeyNames()
+            members.removeAll(keepingCapacity: true)
+        }
+        return order
+    }
+}
