@@ -177,3 +177,21 @@ private final class Tally: Sendable {
         #expect(tally.read.load(ordering: .relaxed) > 1000)
     }
 }
+
+@Suite struct BacklogKindTests {
+    @Test(
+        "Every kind is read back, also where the position in the word wraps", arguments: [0, 1 << 33 - 64] as [UInt64])
+    func everyKind(start: UInt64) throws {
+        let memory = UnsafeMutableRawPointer.allocate(byteCount: 4096, alignment: 64)
+        defer { memory.deallocate() }
+        memory.initializeMemory(as: UInt8.self, repeating: 0, count: 4096)
+        let backlog = Backlog(capacity: 4096, memory: memory, start: start)
+        #expect(Backlog.Kind(rawValue: 0) == nil && (64...255).allSatisfy { Backlog.Kind(rawValue: $0) == nil })
+        for kind in (1..<64).compactMap(Backlog.Kind.init(rawValue:)) {
+            let position = backlog.end
+            backlog.append(.empty, .empty, kind)
+            let entry = try #require(backlog.entryForLog(at: position))
+            #expect(entry.kind == kind && entry.length == 0 && entry.next == backlog.end)
+        }
+    }
+}

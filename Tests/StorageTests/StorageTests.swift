@@ -27,7 +27,7 @@ struct StorageTests {
                     let entries = (0...number % 3).map { [UInt8](repeating: UInt8(number), count: number * 7 + $0) }
                     var content = ByteBuffer()
                     for entry in entries {
-                        LogEntry.appendHead(kind: number % 16, length: entry.count, into: &content)
+                        LogEntry.appendHead(kind: number % LogEntry.kindsMax, length: entry.count, into: &content)
                         content.append(entry)
                     }
                     try writer.append(content.view, entryCount: entries.count, unixMilliseconds: Int64(number))

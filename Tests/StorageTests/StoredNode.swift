@@ -140,7 +140,7 @@ struct StoredLife {
             model.counter += 1
             var bytes = sizes[random.below(sizes.count)]
             if random.below(60) == 0 { bytes = 6000 }
-            LogEntry.appendHead(kind: random.below(16), length: bytes, into: &content)
+            LogEntry.appendHead(kind: random.below(LogEntry.kindsMax), length: bytes, into: &content)
             content.append(littleEndian: model.counter)
             content.append([UInt8](repeating: UInt8(truncatingIfNeeded: model.counter), count: bytes - 8))
         }

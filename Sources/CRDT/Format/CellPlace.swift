@@ -1,8 +1,9 @@
 /// Where a cell stands. A cell is what has a value and a history of its own: the value of a key, an element of a
 /// collection, and the marks from which a collection's deadline follows.
 ///
-///     place = database + type · 32 (1), key (length, bytes) [part]     type: as `ValueType`, 0 for the key's own value
-///           | 31 + type · 32 (1), part     in the same database and under the same key as the last place in a collection
+///     place = database + short · 32 (1), key (length, bytes) [[tag(1)] part]
+///           | 31 + short · 32 (1), [tag(1)] part     in the same database and under the same key as the last place in a collection
+///     short = a `ValueType` tag below 6 (0 for the key's own value) · 6: the tag follows in a byte of its own
 ///     part  = varint: 0 all of the collection · 1 its deadline · an element's length + 2, and its name
 ///
 /// Records, states and what is remembered of removes all spell it this way. The `bookmark` of the buffer and of the reader is the
@@ -45,7 +46,7 @@ public struct CellPlace {
 
     /// Whether the cell can expire by itself. Readers of frames and states refuse a deadline on any other.
     @inline(__always)
-    public var admitsDeadline: Bool { type == .string || part == .element && (type == .hash || type == .quota) }
+    public var admitsDeadline: Bool { type == .string || part == .element && type.rules.admitsElementDeadlines }
 
     /// Whether a cell here can have this state.
     public func admits(_ state: KeyState) -> Bool {
@@ -62,6 +63,12 @@ public struct CellPlace {
 }
 
 private let sameKey: UInt8 = 31
+private let wideTagMin: UInt8 = 6
+
+extension ValueType {
+    @inline(__always)
+    fileprivate var headBits: UInt8 { min(rawValue, wideTagMin) << 5 }
+}
 
 extension ByteBuffer {
     @inline(__always)
@@ -75,18 +82,19 @@ extension ByteBuffer {
 
     @inline(__always)
     private mutating func appendKey(_ place: CellPlace) {
-        append(UInt8(truncatingIfNeeded: place.database) | place.type.rawValue << 5)
+        append(UInt8(truncatingIfNeeded: place.database) | place.type.headBits)
         append(varint: place.key.count)
         append(place.key)
     }
 
     private mutating func append(inCollection place: CellPlace) {
         if bookmark >= 0, view.key(at: bookmark) == (place.database, place.key) {
-            append(sameKey | place.type.rawValue << 5)
+            append(sameKey | place.type.headBits)
         } else {
             bookmark = count
             appendKey(place)
         }
+        if place.type.rawValue >= wideTagMin { append(place.type.rawValue) }
         switch place.part {
         case .whole: append(varint: 0)
         case .deadline: append(varint: 1)
@@ -133,12 +141,13 @@ extension ByteReader {
             bookmark = offset - 1
             place = longForm(head)
         }
-        readPart(of: &place, type: head >> 5)
+        readPart(of: &place, shortTag: head >> 5)
         return place
     }
 
-    private mutating func readPart(of place: inout CellPlace, type: UInt8) {
-        guard let type = ValueType(rawValue: type) else { return fail() }
+    private mutating func readPart(of place: inout CellPlace, shortTag: UInt8) {
+        let tag = shortTag == wideTagMin ? byte() : shortTag
+        guard min(tag, wideTagMin) == shortTag, let type = ValueType(rawValue: tag) else { return fail() }
         place.type = type
         let part = varint()
         switch part {

@@ -221,9 +221,10 @@ extension Delta {
         if place.part == .whole { return isClear }
         if !packs.isEmpty { return !place.isInCollection }
         if let patches, patches.operations.replacesValue {
-            return place.type == .list && place.part == .element && patches.target != .empty && !clears && base == nil
+            return place.type.rules.order == .position && place.part == .element && patches.target != .empty && !clears
+                && base == nil
         }
-        if base?.scoreMark != nil { return place.type == .sortedSet && place.part == .element }
+        if base?.scoreMark != nil { return place.type.rules.order == .score && place.part == .element }
         return true
     }
 }

@@ -15,7 +15,7 @@ public struct Contender: Sendable {
 
     fileprivate var rank: (Stamp, UInt8) {
         // An INCR in a region that has not heard of a quota must not end its limit.
-        (type == .quota && !isExpired ? .distantFuture : written, type.rawValue)
+        (type.rules.limitsWrites && !isExpired ? .distantFuture : written, type.rawValue)
     }
 }
 

@@ -4,30 +4,6 @@
 /// needs no tombstone.
 import Base
 
-/// As formats spell it.
-public enum ValueType: UInt8, Sendable, CaseIterable {
-    case string = 0
-    case set = 1
-    case hash = 2
-    case list = 3
-    case sortedSet = 4
-    case stream = 5
-    case quota = 6
-
-    /// As TYPE replies it.
-    public var name: StaticString {
-        switch self {
-        case .string: "string"
-        case .set: "set"
-        case .hash: "hash"
-        case .list: "list"
-        case .sortedSet: "zset"
-        case .stream: "stream"
-        case .quota: "quota"
-        }
-    }
-}
-
 public struct KeyState: Equatable, Sendable {
     /// The stamp of the last record applied to the key, or a later one: a node that has applied all up to it knows the
     /// key.

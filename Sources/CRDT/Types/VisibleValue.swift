@@ -10,11 +10,11 @@ public enum VisibleValue: Equatable, Sendable {
     /// A collection out of its cells.
     public init(_ type: ValueType, cells: [(name: [UInt8], value: [UInt8])]) {
         let cells = cells.sorted { $0.name.lexicographicallyPrecedes($1.name) }
-        switch type {
-        case .string, .set: self = .collection(type, cells.map(\.name))
-        case .list: self = .collection(type, cells.map(\.value))
-        case .hash, .stream, .quota: self = .collection(type, cells.flatMap { [$0.name, $0.value] })
-        case .sortedSet:
+        switch type.rules.content {
+        case .names: self = .collection(type, cells.map(\.name))
+        case .values: self = .collection(type, cells.map(\.value))
+        case .pairs where type.rules.order != .score: self = .collection(type, cells.flatMap { [$0.name, $0.value] })
+        case .pairs:
             let scored = cells.map { (score: $0.value.withView { Double(text: $0) } ?? 0, cell: $0) }
             // What is equal stays in the order of its names.
             let order = scored.indices.sorted {
@@ -29,12 +29,4 @@ public enum VisibleValue: Equatable, Sendable {
                 })
         }
     }
-}
-
-extension ValueType {
-    /// Whether an element is two things to clients: field and value, member and score.
-    public var hasPairs: Bool { self == .hash || self == .sortedSet || self == .stream || self == .quota }
-
-    /// Whether elements stand in an order that readers ask for.
-    public var isOrdered: Bool { self == .list || self == .sortedSet || self == .stream }
 }

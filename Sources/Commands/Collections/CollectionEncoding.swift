@@ -46,13 +46,11 @@ extension KeyHandle {
 extension CollectionHandle {
     fileprivate func encodingName(_ thresholds: EncodingThresholds) -> StaticString {
         switch type {
-        case .string: "raw"
         case .list: isShortList(thresholds.listSize) ? "listpack" : "quicklist"
         case .hash:
             !isSmall(thresholds.hashEntries, thresholds.hashBytes)
                 ? "hashtable" : hasFieldDeadlines ? "listpackex" : "listpack"
         case .stream: "stream"
-        case .quota: "raw"
         case .sortedSet: isSmall(thresholds.sortedSetEntries, thresholds.sortedSetBytes) ? "listpack" : "skiplist"
         case .set:
             if count <= thresholds.integers, allSatisfy({ $0.name.canonicalInteger != nil }) {
@@ -60,6 +58,7 @@ extension CollectionHandle {
             } else {
                 isSmall(thresholds.setEntries, thresholds.setBytes) ? "listpack" : "hashtable"
             }
+        default: "raw"
         }
     }
 

@@ -10,20 +10,6 @@ extension ExecutionContext {
     }
 }
 
-extension ValueType {
-    public var events: KeyEvents {
-        switch self {
-        case .string: .string
-        case .set: .set
-        case .hash: .hash
-        case .list: .list
-        case .sortedSet: .sortedSet
-        case .stream: .stream
-        case .quota: .generic
-        }
-    }
-}
-
 extension KeyHandle {
     @inline(__always)
     public func notify(_ kind: KeyEvents, _ event: StaticString) {
@@ -49,7 +35,7 @@ extension CollectionHandle {
     @inline(__always)
     public func notify(_ event: StaticString) {
         if key.context.pointee.audience.events.isEmpty { return }
-        key.notify(type.events, event)
+        key.notify(type.rules.eventClass, event)
         if count == 0 { key.notify(.generic, "del") }
     }
 }
@@ -99,11 +85,12 @@ extension Delta {
     public func events(at cell: DatabaseKey) -> [(kind: KeyEvents, name: StaticString)] {
         if cell.part == .whole { return [] }
         let isElement = cell.part == .element
-        var events = isElement ? eventOfValue(at: cell).map { [(kind: cell.type.events, name: $0)] } ?? [] : []
+        var events =
+            isElement ? eventOfValue(at: cell).map { [(kind: cell.type.rules.eventClass, name: $0)] } ?? [] : []
         if let deadline = newDeadline ?? base?.deadline {
             let persists = deadline == Lifetime.never
             events.append(
-                cell.type == .hash && isElement
+                cell.type.rules.hasExpiringFields && isElement
                     ? (.hash, persists ? "hpersist" : "hexpire") : (.generic, persists ? "persist" : "expire"))
         }
         return events
@@ -112,14 +99,9 @@ extension Delta {
     private func eventOfValue(at cell: DatabaseKey) -> StaticString? {
         let (sets, adds) = (base != nil, increment != nil)
         guard sets || adds || clears || patches != nil else { return nil }
-        return switch cell.type {
-        case .string: sets ? "set" : adds ? "incrby" : patches != nil ? "setrange" : nil
-        case .set: sets ? "sadd" : "srem"
-        case .hash: sets ? "hset" : adds ? "hincrby" : "hdel"
-        case .sortedSet: sets ? "zadd" : adds ? "zincr" : "zrem"
-        case .stream: !cell.element.withView(StreamName.isOfEntry) ? nil : sets ? "xadd" : "xdel"
-        case .quota: sets ? "quotaset" : nil
-        case .list: patches != nil ? "lset" : !sets ? "lrem" : cell.element.first == ListName.before ? "lpush" : "rpush"
-        }
+        let rules = cell.type.rules
+        if rules.hasStreamCells, !cell.element.withView(StreamName.isOfEntry) { return nil }
+        if sets { return (cell.element.first == ListName.before ? rules.prependEvent : nil) ?? rules.writeEvent }
+        return (adds ? rules.incrementEvent : nil) ?? (patches != nil ? rules.patchEvent : nil) ?? rules.removeEvent
     }
 }

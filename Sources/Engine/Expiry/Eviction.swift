@@ -56,8 +56,7 @@ public struct EvictionSampler {
                         let entry = slot.entry
                         // What is gone already frees nothing.
                         if sampled >= keysMax || entry.isGone { return }
-                        // Without its quota INCR would count without a limit.
-                        if entry.kind == .collection, entry.collection.pointee.type == .quota { return }
+                        if entry.valueType.rules.limitsWrites { return }
                         if policy.considersVolatileOnly, !entry.hasDeadline { return }
                         sampled += 1
                         let score = score(entry, partition.replica, context.access, &context.random)

@@ -50,7 +50,7 @@ public final class ExpiredRemoval {
                 entry.isExpired(at: now)
             {
                 keys.append((entry, end))
-            } else if hasExpiringHashes, entry.kind == .collection, entry.collection.pointee.type == .hash {
+            } else if hasExpiringHashes, entry.valueType.rules.hasExpiringFields {
                 hashes.append(entry.collection)
             }
         }
@@ -109,7 +109,8 @@ public final class ExpiredRemoval {
                 field.isExpired(at: now)
             {
                 let place = CellPlace(
-                    database: database, key: owner.key, type: .hash, part: .element, element: field.key)
+                    database: database, key: owner.key, type: collection.pointee.type, part: .element,
+                    element: field.key)
                 fields.append(DatabaseKey(place))
             }
             return true

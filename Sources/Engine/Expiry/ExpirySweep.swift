@@ -93,7 +93,7 @@ final class ExpirySweep {
         let hasExpiringHashes = partition.collections.expiringHashes > 0
         var hashes: [UnsafeMutablePointer<Collection>] = []
         let next = partition.tables[database].visit(self.position) { position in
-            if hasExpiringHashes, position.entry.kind == .collection, position.entry.collection.pointee.type == .hash,
+            if hasExpiringHashes, position.entry.valueType.rules.hasExpiringFields,
                 !position.entry.hasDeadline || position.entry.deadlineMilliseconds > now
             {
                 hashes.append(position.entry.collection)

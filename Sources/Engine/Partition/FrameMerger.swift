@@ -77,7 +77,9 @@ struct FrameMerger {
     @inline(__always)
     private func take(_ record: PlainRecord) -> Bool {
         if record.place.part == .whole || record.place.groupName != nil { return false }
-        if record.place.type == .stream, record.setsBase { context.pointee.streamReceipts?.note(record.place) }
+        if record.place.type.rules.hasStreamCells, record.setsBase {
+            context.pointee.streamReceipts?.note(record.place)
+        }
         // The general rules remember a removal that comes before its mark, and apply it when the mark comes.
         if record.lifetime != nil,
             !partition.pointee.causal.receiver.deferred.isEmpty
@@ -170,7 +172,7 @@ struct FrameMerger {
     private func merge(_ delta: Delta, _ key: DatabaseKey) {
         if key.part == .whole { return partition.pointee.mergeClear(of: key, delta, frame, &context.pointee) }
         key.withPlace { place in
-            if place.type == .stream, delta.base != nil { context.pointee.streamReceipts?.note(place) }
+            if place.type.rules.hasStreamCells, delta.base != nil { context.pointee.streamReceipts?.note(place) }
             let handle = partition.handle(place, context)
             if delta.base == nil, let group = handle.place.groupName, let stream = handle.collection {
                 partition.pointee.noteOvertaken(group.array, in: stream, by: frame)

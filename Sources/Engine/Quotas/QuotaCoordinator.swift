@@ -134,8 +134,8 @@ public final class QuotaCoordinator: Sendable {
 
 /// Rules to leave out, so that tests can show that each is needed. Only debug builds can set them.
 public struct QuotaFaults: OptionSet, Sendable {
-    public let rawValue: UInt16
-    public init(rawValue: UInt16) { self.rawValue = rawValue }
+    public let rawValue: UInt64
+    public init(rawValue: UInt64) { self.rawValue = rawValue }
 
     public static let givesSpentTokens = QuotaFaults(rawValue: 1 << 0)
     public static let tellsGiftsUnsynced = QuotaFaults(rawValue: 1 << 1)

@@ -65,6 +65,7 @@ extension CellPlace {
     /// Of the cell that makes a consumer group exist; nil for any other.
     @inline(__always)
     var groupName: ByteView? {
-        type == .stream && !element.isEmpty && element[0] == StreamName.group.rawValue ? element.dropFirst(1) : nil
+        type.rules.hasStreamCells && !element.isEmpty && element[0] == StreamName.group.rawValue
+            ? element.dropFirst(1) : nil
     }
 }

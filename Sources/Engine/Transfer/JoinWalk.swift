@@ -139,7 +139,7 @@ public final class JoinWalk {
 
     /// Nil for a string, for lifetime marks, and for a collection that is small on both sides.
     private func collection(of place: CellPlace) -> JoinedCollection? {
-        guard place.isInCollection, place.part == .element, place.type != .quota else { return nil }
+        guard place.isInCollection, place.part == .element, !place.type.rules.limitsWrites else { return nil }
         if let recent, recent.key.withPlace({ $0.isOfOneValue(with: place) }) { return recent.collection }
         let key = DatabaseKey(CellPlace(database: place.database, key: place.key, type: place.type, part: .whole))
         let ownCount = partition.pointee.findCollection(of: place)?.pointee.table.count ?? 0

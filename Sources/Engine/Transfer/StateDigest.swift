@@ -8,9 +8,9 @@ import CRDT
 public struct StateDigest: Equatable, Sendable {
     public var sum: UInt128 { totals.sum }
     /// Keys that are there at the time. A key that two regions have written as two types counts as both.
-    public var keys: Int { totals.keys.reduce(0, +) }
+    public var keys: Int { totals.keys.values.reduce(0, +) }
     public var volatileKeys: Int { totals.volatileKeys }
-    public func keys(of type: ValueType) -> Int { totals.keys[Int(type.rawValue)] }
+    public func keys(of type: ValueType) -> Int { totals.keys[type] ?? 0 }
     /// Cells with a history: concurrent values, running counters, patches.
     public private(set) var unsettledKeys = 0
     /// Entries that are stored and show nothing at the time.
@@ -26,14 +26,13 @@ public struct StateDigest: Equatable, Sendable {
 
     private struct Totals: Equatable {
         var sum: UInt128 = 0
-        /// By type.
-        var keys = [Int](repeating: 0, count: ValueType.allCases.count)
+        var keys: [ValueType: Int] = [:]
         var volatileKeys = 0
 
         mutating func add(_ key: KeySum, at milliseconds: Int64) {
             guard key.isThere(at: milliseconds) else { return }
             sum &+= key.sum
-            keys[Int(key.type.rawValue)] += 1
+            keys[key.type, default: 0] += 1
             if key.deadline != nil { volatileKeys += 1 }
         }
     }

@@ -17,7 +17,7 @@ import Base
 import CRDT
 
 public struct StateExport: Sendable {
-    public static let version: UInt8 = 4
+    public static let version: UInt8 = 5
 
     enum Tag {
         static let endOfSlice: UInt8 = 0

@@ -137,11 +137,7 @@ struct SnapshotSurvey {
     }
 
     private var keysByType: [(name: StaticString, count: Int)] {
-        let types: [(StaticString, ValueType)] = [
-            ("strings", .string), ("sets", .set), ("hashes", .hash), ("lists", .list), ("zsets", .sortedSet),
-            ("streams", .stream), ("quotas", .quota),
-        ]
-        return types.map { ($0, digest.keys(of: $1)) }
+        ValueType.allCases.map { ($0.rules.pluralName, digest.keys(of: $0)) }
     }
 
     var rows: [(String, String)] {

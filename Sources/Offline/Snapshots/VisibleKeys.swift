@@ -231,7 +231,7 @@ enum WriteCommands {
             return commands
         case .collection(let found, let elements): (type, parts) = (found, elements)
         }
-        guard !keepsExisting, let filling = type.fillingCommand else {
+        guard !keepsExisting, let filling = type.rules.fillCommand?.description else {
             commands.append(
                 [
                     Array("RESTORE".utf8), name, deadline ?? Array("0".utf8), payload(type, parts, key.fieldDeadlines),
@@ -279,20 +279,9 @@ enum WriteCommands {
 }
 
 extension ValueType {
-    fileprivate var fillingCommand: String? {
-        switch self {
-        case .string: "SET"
-        case .set: "SADD"
-        case .hash: "HSET"
-        case .list: "RPUSH"
-        case .sortedSet: "ZADD"
-        case .stream, .quota: nil
-        }
-    }
-
     /// ZADD wants the score first.
     fileprivate func asArguments(_ parts: ArraySlice<[UInt8]>) -> [[UInt8]] {
-        guard self == .sortedSet else { return Array(parts) }
+        guard rules.order == .score else { return Array(parts) }
         return stride(from: parts.startIndex, to: parts.endIndex, by: 2).flatMap { [parts[$0 + 1], parts[$0]] }
     }
 }

@@ -11,29 +11,29 @@
 /// Peers are sent what was written here. A node that keeps a log also enters what it took in from others, for the
 /// log alone; see `LogBuffer` for its reader, which must never fall behind.
 ///
-///     word   u64   high half: position / 8 + 1, low half: kind of the entry (3 bits), length (29 bits)
+///     word   u64   from the top: position / 8 + 1 (30 bits), kind of the entry (6 bits), length (28 bits)
 ///     entry, padded to 8 bytes
 import Base
 import CIntrinsics
 import Synchronization
 
 public final class Backlog: @unchecked Sendable {
-    /// What an entry is.
+    /// What an entry is. The numbers go from 1 to 63, so that zeroed memory is never taken for an entry.
     public enum Kind: UInt32, Sendable {
         /// Frames written here.
-        case own = 0
+        case own = 1
         /// A frame written here whose records stand beside the backlog.
-        case ownLarge = 1
+        case ownLarge = 2
         /// A frame that a peer wrote.
-        case foreign = 2
+        case foreign = 3
         /// A state, key states, an event: see `LogRecord`. What is large stands beside the backlog.
-        case state = 3
-        case keyStates = 4
-        case event = 5
+        case state = 4
+        case keyStates = 5
+        case event = 6
         /// Empty marks around the entries of a transaction too large for one: the log takes all between them at once, and
         /// whatever others enter meanwhile with them.
-        case groupBegins = 6
-        case groupEnds = 7
+        case groupBegins = 7
+        case groupEnds = 8
 
         public var isOwn: Bool { self == .own || self == .ownLarge }
         /// Nothing of it goes into the log.
@@ -51,13 +51,14 @@ public final class Backlog: @unchecked Sendable {
     private let largeFrames: Guarded<LargeFrames>
 
     private static let wordBytes = 8
-    private static let lengthBits: UInt64 = 29
+    private static let lengthBits: UInt64 = 28
+    private static let kindBits: UInt64 = 6
 
     /// `memory` is all zero, as the system hands it out: what another backlog left there at the same positions would pass
     /// for entries of this one between their reservation and their writing.
     public init(capacity: Int, memory: UnsafeMutableRawPointer, start: UInt64 = 0, log: LogBuffer? = nil) {
         precondition(
-            capacity >= 4096 && capacity & (capacity - 1) == 0 && capacity <= 1 << Self.lengthBits,
+            capacity >= 4096 && capacity & (capacity - 1) == 0 && capacity / 4 < 1 << Self.lengthBits,
             "backlog of \(capacity) bytes")
         precondition(start % 8 == 0, "a backlog that starts at \(start)")
         self.capacity = capacity
@@ -140,7 +141,7 @@ public final class Backlog: @unchecked Sendable {
 
     @inline(__always)
     private static func word(_ position: UInt64, _ length: Int, _ kind: Kind) -> UInt64 {
-        (position / 8 &+ 1) << 32 | UInt64(kind.rawValue) << lengthBits | UInt64(length)
+        (position / 8 &+ 1) << (kindBits + lengthBits) | UInt64(kind.rawValue) << lengthBits | UInt64(length)
     }
 
     @inline(__always)
@@ -211,9 +212,9 @@ public final class Backlog: @unchecked Sendable {
     @inline(__always)
     private func entry(at position: UInt64) -> (kind: Kind, length: Int)? {
         let present = word(at: position).pointee.load(ordering: .acquiring)
-        guard present >> 32 == (position / 8 &+ 1) & 0xFFFF_FFFF else { return nil }
+        guard (present ^ Self.word(position, 0, .own)) >> (Self.kindBits + Self.lengthBits) == 0 else { return nil }
         let length = Int(present & (1 << Self.lengthBits - 1))
-        let kind = Kind(rawValue: UInt32(truncatingIfNeeded: present >> Self.lengthBits & 7))
+        let kind = Kind(rawValue: UInt32(truncatingIfNeeded: present >> Self.lengthBits & (1 << Self.kindBits - 1)))
         // Bytes of a former lap that happen to look like the word must not send us out of the memory.
         guard length <= frameBytesMax, let kind else { return nil }
         return (kind, length)

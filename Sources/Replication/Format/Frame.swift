@@ -1,7 +1,7 @@
 /// The frame: one partition, one origin, `prev → stamp`, the records one command wrote there.
 ///
 ///     length        u24   bytes after the checksum
-///     version       u8    4
+///     version       u8    5
 ///     crc32c        u32   of those bytes
 ///     flags         u8    below; its top two bits count the dependencies, 3 for a varint count in front of them
 ///     partition     u16
@@ -50,7 +50,7 @@ public struct FrameHeader: Equatable, Sendable {
 }
 
 public enum FrameCodec {
-    public static let version: UInt8 = 4
+    public static let version: UInt8 = 5
     public static let prefixBytes = 8
     private static let stampOffset = prefixBytes + 3
 

@@ -10,18 +10,19 @@ public struct LogEntry {
 
     public var isWhole: Bool { content.count == length }
 
-    public static let kindsMax = 16
+    public static var kindsMax: Int { 1 << kindBits }
+    private static let kindBits = 6
     /// A head's length that says: the length follows in eight bytes.
-    private static let longLength = 1 << 28 - 1
+    private static var longLength: Int { 1 << (32 - kindBits) - 1 }
 
     /// What comes before an entry's bytes: append the head, then exactly `length` bytes.
     @inline(__always)
     public static func appendHead(kind: Int, length: Int, into out: inout ByteBuffer) {
         precondition(kind >= 0 && kind < kindsMax && length >= 0, "an entry of kind \(kind) and \(length) bytes")
         if length < longLength {
-            out.append(littleEndian: UInt32(length << 4 | kind))
+            out.append(littleEndian: UInt32(length << kindBits | kind))
         } else {
-            out.append(littleEndian: UInt32(longLength << 4 | kind))
+            out.append(littleEndian: UInt32(longLength << kindBits | kind))
             out.append(littleEndian: UInt64(length))
         }
     }
@@ -37,7 +38,7 @@ public struct LogEntry {
         guard bytes.count - offset >= 4 else { return nil }
         let head = Int(bytes.word32(at: offset).littleEndian)
         var start = offset + 4
-        var length = head >> 4
+        var length = head >> kindBits
         if length == longLength {
             guard bytes.count - start >= 8 else { return nil }
             let long = bytes.word64(at: start).littleEndian
@@ -47,7 +48,7 @@ public struct LogEntry {
         }
         guard length <= total - start else { return nil }
         let entry = LogEntry(
-            kind: head & 15, content: bytes.slice(start, min(length, bytes.count - start)), length: length)
+            kind: head & (kindsMax - 1), content: bytes.slice(start, min(length, bytes.count - start)), length: length)
         return (entry, start + length)
     }
 }

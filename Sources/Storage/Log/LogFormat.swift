@@ -5,7 +5,7 @@
 ///              zero(4) crc(4)
 ///     batch    magic(4) entryCount(4) length(8) position(8) durable(8) unixMilliseconds(8) contentCRC(4) crc(4),
 ///              then `length` bytes of content: entries
-///     entry    length << 4 | kind (4), or 2^28−1 << 4 | kind and the length in 8 bytes; then the bytes
+///     entry    length << 6 | kind (4), or 2^26−1 << 6 | kind and the length in 8 bytes; then the bytes
 ///
 /// All numbers are little endian. A position counts bytes of content since the log began. `durable` is the position up
 /// to which the writer knew everything to be on disk: what cannot be read below it is damage, what cannot be read
@@ -15,7 +15,7 @@ import Base
 
 public struct LogSegmentHeader: Equatable, Sendable {
     public static let byteCount = 72
-    public static let version: UInt32 = 3
+    public static let version: UInt32 = 4
     private static let magic: StaticString = "a2 log\r\n"
 
     public var number: UInt64

@@ -12,7 +12,7 @@
 import Base
 
 public struct SnapshotHeader: Equatable, Sendable {
-    public static let version: UInt32 = 3
+    public static let version: UInt32 = 4
     static let magic: StaticString = "a2 snap\n"
     private static let fixedBytes = Preamble.byteCount + 56
     private static let clusterBytesMax = 1 << 16
