@@ -9,9 +9,8 @@ import PackageDescription
 ///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options TLS
 ///     OS → Base CLinux                  TLS → OS COpenSSL
 ///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
-///     Core → Commands           Commands → Engine RESP Replication Options CLua      Engine → CRDT
-///     Manual → Commands
-///     Replication → CRDT        CRDT RESP Options → Base → CIntrinsics          CLua → CIntrinsics
+///     Core Manual → Commands → NodeState CLua   NodeState → Engine RDB RESP Replication Options
+///     Engine RDB Replication → CRDT             CRDT RESP Options → Base → CIntrinsics      CLua → CIntrinsics
 let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"] != nil
 
 /// `A2_DEBUGGER=1 swift build` optimizes nothing and describes every variable. Other builds have line tables only,
@@ -37,7 +36,8 @@ let settings: [SwiftSetting] =
 /// Assertions stay on, and files still compile one by one, so a rebuild after an edit stays short.
 /// Storage is not listed: compiled this way by Swift 6.3, a `DataDirectory` does not release its lock when it ends.
 let optimizedForTests: Set = [
-    "Base", "CRDT", "RESP", "Replication", "Engine", "Commands", "Core", "Simulator", "TestSupport", "CRDTTests",
+    "Base", "CRDT", "RESP", "Replication", "Engine", "RDB", "NodeState", "Commands", "Core", "Simulator", "TestSupport",
+    "CRDTTests",
 ]
 
 func settings(of name: String) -> [SwiftSetting] {
@@ -73,9 +73,13 @@ let package = Package(
         module("Replication", ["Base", "CIntrinsics", "CRDT"]),
         module("Options", ["Base"]),
         module("Engine", ["Base", "CIntrinsics", "CRDT"]),
-        module("Commands", ["Base", "CIntrinsics", "CLua", "CRDT", "Replication", "Engine", "RESP", "Options"]),
-        module("Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "Commands"]),
-        module("Manual", ["Commands", "Options"]),
+        module("RDB", ["Base", "CRDT", "CIntrinsics"]),
+        module("NodeState", ["Base", "CIntrinsics", "CRDT", "Replication", "Engine", "RDB", "RESP", "Options"]),
+        module(
+            "Commands",
+            ["Base", "CIntrinsics", "CLua", "CRDT", "Replication", "Engine", "RESP", "Options", "NodeState", "RDB"]),
+        module("Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands"]),
+        module("Manual", ["NodeState", "Commands", "Options"]),
         module("OS", ["Base", "CLinux"]),
         module("Storage", ["Base", "CIntrinsics", "Replication", "OS"]),
         // Linked dynamically, so that Debian's security updates reach it.
@@ -84,18 +88,18 @@ let package = Package(
         module("Client", ["Base", "RESP", "OS", "Options", "TLS"]),
         module("Bench", ["Base", "RESP", "OS", "Options", "TLS", "Client"]),
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
-        module("Console", ["Base", "RESP", "OS", "Options", "Commands", "TLS", "Client", "CEdit"]),
+        module("Console", ["Base", "RESP", "OS", "Options", "NodeState", "Commands", "TLS", "Client", "CEdit"]),
         module(
             "Offline",
             [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "Commands", "Core", "OS", "Options", "Storage",
-                "TLS", "Client",
+                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "RDB", "Commands", "Core", "OS",
+                "Options", "Storage", "TLS", "Client",
             ]),
         module(
             "Server",
             [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "Commands", "Core", "OS", "Options", "Storage",
-                "TLS", "CLinux",
+                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
+                "Storage", "TLS", "CLinux",
             ]),
         .executableTarget(
             name: "a2",
@@ -105,11 +109,13 @@ let package = Package(
         // Drives real processes; shared by every test target that does.
         .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: settings(of: "TestSupport")),
         .testTarget(
-            name: "EndToEndTests", dependencies: ["Base", "Options", "Replication", "Simulator", "TestSupport"],
+            name: "EndToEndTests", dependencies: ["Base", "Options", "Replication", "Simulator", "TestSupport", "RDB"],
             exclude: ["IntendedDifferences.md", "Scripts", "Shims"], swiftSettings: settings),
         .target(
             name: "Simulator",
-            dependencies: ["Base", "CRDT", "Replication", "RESP", "Engine", "Commands", "Core", "Storage"],
+            dependencies: [
+                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "Storage",
+            ],
             path: "Tests/Simulator", swiftSettings: settings(of: "Simulator")),
 
         tests("BaseTests", ["Base", "CIntrinsics"]),
@@ -121,27 +127,34 @@ let package = Package(
         tests(
             "OfflineTests",
             [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "Commands", "Core", "OS", "Options", "Storage",
-                "Client", "Offline", "TestSupport",
+                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
+                "Storage", "Client", "Offline", "TestSupport",
             ]),
+        tests("RDBTests", ["Base", "RDB"]),
         tests("RESPTests", ["Base", "RESP"]),
         tests("EngineTests", ["Base", "CRDT", "Engine", "TestSupport"]),
         tests("CRDTTests", ["Base", "CRDT", "TestSupport"]),
         tests(
             "CommandsTests",
-            ["Base", "CRDT", "RESP", "Replication", "Engine", "Options", "Commands", "Core", "TestSupport"]),
-        tests("ManualTests", ["Commands", "Manual", "Options", "TestSupport"]),
+            [
+                "Base", "CRDT", "RESP", "Replication", "Engine", "Options", "NodeState", "RDB", "Commands", "Core",
+                "TestSupport",
+            ]),
+        tests("ManualTests", ["NodeState", "Commands", "Manual", "Options", "TestSupport"]),
         tests("OptionsTests", ["Base", "Options", "TestSupport"]),
         tests(
             "ServerTests",
-            ["Base", "Replication", "RESP", "Engine", "Commands", "Core", "OS", "Options", "Server", "TestSupport"]),
-        tests("TidyTests", ["Base", "Commands"]),
+            [
+                "Base", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options", "Server",
+                "TestSupport",
+            ]),
+        tests("TidyTests", ["Base", "NodeState", "Commands"]),
         tests("ReplicationTests", ["Base", "CRDT", "Replication", "Simulator"]),
         tests(
             "SimulatorTests",
             [
-                "Base", "CRDT", "Replication", "RESP", "Engine", "Commands", "Core", "Storage", "Simulator",
-                "TestSupport",
+                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "RDB", "Commands", "Core", "Storage",
+                "Simulator", "TestSupport",
             ]),
     ]
 )

@@ -2,6 +2,7 @@
 /// through without ever being here whole, and a length that lies allocates no more than there are bytes.
 import Base
 import OS
+import RDB
 
 final class ByteSource {
     /// For messages.

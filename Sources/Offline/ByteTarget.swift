@@ -1,6 +1,7 @@
 /// Where a tool writes its result: standard output, or a file that appears under its name only when it is whole.
 import Base
 import OS
+import RDB
 
 final class ByteTarget {
     /// For messages; nil for standard output.

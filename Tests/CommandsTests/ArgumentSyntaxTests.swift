@@ -3,6 +3,7 @@ import Base
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 struct ArgumentSyntaxTests {
     /// A tree in one line: name:type, =TOKEN, ? optional, + multiple, * with its token, (children).
@@ -60,7 +61,7 @@ struct ArgumentSyntaxTests {
 
     @Test("Every row's notation is balanced, names its arguments and its keys")
     func rows() {
-        func check(_ nodes: [ArgumentNode], _ row: Command) {
+        func check(_ nodes: [ArgumentNode], _ row: CommandSpec) {
             for node in nodes {
                 #expect(!node.name.isEmpty && !node.name.contains { "[]<>|".contains($0) }, "\(row.fullName)")
                 if node.kind == .oneof || node.kind == .block { #expect(!node.children.isEmpty, "\(row.fullName)") }

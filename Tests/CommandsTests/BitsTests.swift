@@ -3,6 +3,7 @@ import Base
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 private func randomBytes(_ random: inout SeededRandom) -> [UInt8] {
     let count = random.below(70)

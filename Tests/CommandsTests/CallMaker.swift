@@ -3,6 +3,7 @@
 import Base
 
 @testable import Commands
+@testable import NodeState
 
 struct CallMaker {
     var random: SeededRandom

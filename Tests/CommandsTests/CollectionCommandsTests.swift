@@ -3,6 +3,7 @@ import Base
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 @Suite struct CollectionCommandsTests {
     let redis = NodeHarness()

@@ -3,6 +3,7 @@ import Base
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 struct DigestTests {
     @Test("The fingerprint is SipHash-2-4-128, by its authors' test vectors")

@@ -6,6 +6,7 @@ import Engine
 import Replication
 
 @testable import Commands
+@testable import NodeState
 
 struct ExtremePeer {
     private var random: SeededRandom

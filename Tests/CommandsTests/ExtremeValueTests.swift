@@ -11,6 +11,7 @@ import TestSupport
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 @Suite struct ExtremeValueTests {
     private static let isTraced = TestEnvironment.variable("A2_FUZZ_TRACE") != nil

@@ -3,6 +3,7 @@ import Base
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 @Suite struct HistoryCommandsTests {
     private func pass(seconds: Int64, _ harness: NodeHarness) {
@@ -49,7 +50,7 @@ import Testing
             harness(line: "A2.EVENTS").hasPrefix("*1000 *8 $2 id :101 ")
                 && harness(line: "A2.EVENTS 1099").hasPrefix("*2 "))
         for (rules, isAllowed) in [("+@all ~own:*", false), ("+@all -@admin ~*", false), ("+@admin %R~*", true)] {
-            var user = UserRules(allChannels: false)
+            var user = UserRules(.shared, allChannels: false)
             try user.apply(all: Array(rules.utf8).words, allChannels: false)
             harness.session.pointee.user = User(Array("u".utf8), user)
             for line in ["A2.EVENTS", "A2.HOT"] {

@@ -6,6 +6,7 @@ import Replication
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 struct InfoReplicationTests {
     private let harness = NodeHarness()

@@ -3,6 +3,7 @@ import Base
 import Commands
 import Core
 import Engine
+import NodeState
 import Options
 import RESP
 import Replication
@@ -55,7 +56,7 @@ final class NodeHarness {
         backlogMemory.initializeMemory(as: UInt8.self, repeating: 0, count: 1 << 20)
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         node = Node(
-            replica: replica, databaseCount: databaseCount, partitions: partitions,
+            replica: replica, commands: .shared, databaseCount: databaseCount, partitions: partitions,
             backlog: Backlog(capacity: 1 << 20, memory: backlogMemory), statistics: [statistics], settings: settings,
             identity: identity, process: process)
         executor = Executor(node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: seed))
@@ -124,7 +125,7 @@ final class NodeHarness {
         guard case .command(let range, _) = parser.next(view, into: &list, limits: ParserLimits()) else { return [] }
         return withUnsafeTemporaryAllocation(of: CountedBlock.self, capacity: 1) { none in
             guard let blocks = none.baseAddress else { return [] }
-            let arguments = Arguments(
+            let arguments = NodeState.Arguments(
                 ranges: list.pointer(at: range.lowerBound), count: range.count, buffer: view.start,
                 side: list.sideStart, blocks: UnsafePointer(blocks))
             let found = CommandTable.shared.find(arguments[0])

@@ -1,8 +1,10 @@
 /// Payloads written by a redis-server 7.0.15, and payloads nobody would write.
 import Base
+import RDB
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 @Suite struct PayloadCommandsTests {
     let redis = NodeHarness()

@@ -2,6 +2,7 @@
 import Base
 
 @testable import Commands
+@testable import RDB
 
 struct PayloadMaker {
     private(set) var bytes: [UInt8]

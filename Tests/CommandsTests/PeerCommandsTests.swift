@@ -6,6 +6,7 @@ import Replication
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 /// A cluster seen from node 1: one peer in good health, one that has gone silent, one that is no member any more.
 func clusterReport() -> ClusterReport {

@@ -4,6 +4,7 @@ import Options
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 @Suite struct RequestMemoryTests {
     enum Bound: CaseIterable { case maxmemory, machine }

@@ -5,6 +5,7 @@ import Options
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 @Suite struct RestrictedUserTests {
     /// In the values of the keys `other:*`, which the calls name, and in the name of a key that they never name.

@@ -6,6 +6,7 @@ import Synchronization
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 struct ServerCommandTests {
     private static let badName = "-ERR Client names cannot contain spaces, newlines or special characters."

@@ -1,6 +1,7 @@
 /// The string, counter and bitmap commands: the behaviour that a transcript cannot show.
 import Base
 import Commands
+import NodeState
 import Testing
 
 @Suite struct StringCommandsTests {

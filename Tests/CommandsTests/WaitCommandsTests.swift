@@ -4,6 +4,7 @@ import Replication
 import Testing
 
 @testable import Commands
+@testable import NodeState
 
 @Suite struct WaitCommandsTests {
     private let harness = NodeHarness()

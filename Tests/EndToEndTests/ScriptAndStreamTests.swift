@@ -1,6 +1,7 @@
 /// Scripts that misbehave, libraries and streams that travel, on real processes.
 import Base
 import Foundation
+import RDB
 import TestSupport
 import Testing
 

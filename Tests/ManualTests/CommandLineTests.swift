@@ -1,6 +1,7 @@
 /// The command line, and the generated completions and manual pages that are checked in.
 import Commands
 import Glibc
+import NodeState
 import TestSupport
 import Testing
 

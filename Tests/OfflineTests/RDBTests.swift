@@ -3,6 +3,7 @@ import Base
 import CRDT
 import Commands
 import Foundation
+import NodeState
 import TestSupport
 import Testing
 

@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Foundation
+import NodeState
 import OS
 import Options
 import Replication

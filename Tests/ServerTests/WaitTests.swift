@@ -1,6 +1,7 @@
 /// WAIT with a loop and a peer thread: who is woken when peers acknowledge, and who goes without.
 import Base
 import Commands
+import NodeState
 import Replication
 import Synchronization
 import TestSupport

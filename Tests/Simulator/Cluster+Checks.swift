@@ -4,6 +4,7 @@ import CRDT
 import Commands
 import Core
 import Engine
+import NodeState
 import Replication
 
 /// The frames of each replica, in the order of their writing, by partition.

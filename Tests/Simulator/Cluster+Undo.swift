@@ -6,6 +6,7 @@ import CRDT
 import Commands
 import Core
 import Engine
+import NodeState
 import Replication
 
 /// How often the hard cases came up.

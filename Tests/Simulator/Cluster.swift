@@ -6,6 +6,7 @@ import Base
 import Commands
 import Core
 import Engine
+import NodeState
 import Replication
 
 public final class Cluster {

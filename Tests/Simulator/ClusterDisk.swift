@@ -5,6 +5,7 @@ import CRDT
 import Commands
 import Core
 import Engine
+import NodeState
 import Replication
 
 /// Rules of whoever keeps a node's log to leave out, so that the tests can show that each is needed.

@@ -5,6 +5,7 @@ import CRDT
 import Commands
 import Core
 import Engine
+import NodeState
 import Replication
 
 /// A node's clocks, as far as they are from the time of the simulation.

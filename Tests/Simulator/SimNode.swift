@@ -5,6 +5,7 @@ import CRDT
 import Commands
 import Core
 import Engine
+import NodeState
 import RESP
 import Replication
 
@@ -117,7 +118,7 @@ public final class SimNode {
         var process = ProcessInterface()
         process.steadyMilliseconds = { reader.node?.steadyMilliseconds ?? 0 }
         node = Node(
-            replica: replica, databaseCount: Self.databases, partitions: partitions,
+            replica: replica, commands: .shared, databaseCount: Self.databases, partitions: partitions,
             backlog: Backlog(capacity: backlogBytes, memory: backlogMemory, start: start, log: log),
             statistics: [statistics], process: process)
         executor = Executor(

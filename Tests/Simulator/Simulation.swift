@@ -8,6 +8,7 @@ import CRDT
 import Commands
 import Core
 import Engine
+import NodeState
 import RESP
 import Replication
 

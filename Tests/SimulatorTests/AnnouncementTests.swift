@@ -1,6 +1,7 @@
 /// Others settle by what a node announces: whatever that is, the node still knows it after a crash.
 import Base
 import Commands
+import NodeState
 import Replication
 import Testing
 

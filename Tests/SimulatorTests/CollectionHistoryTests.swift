@@ -4,6 +4,8 @@ import Commands
 import Core
 import Engine
 import Glibc
+import NodeState
+import RDB
 import RESP
 import Replication
 import TestSupport

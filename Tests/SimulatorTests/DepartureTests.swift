@@ -4,6 +4,7 @@ import Base
 import CRDT
 import Commands
 import Core
+import NodeState
 import Replication
 import Testing
 

@@ -1,4 +1,5 @@
 /// What is done to a collection costs what it changes, however large the collection is.
+import NodeState
 #if DEBUG
     import Base
     import CRDT

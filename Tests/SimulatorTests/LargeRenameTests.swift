@@ -1,6 +1,7 @@
 /// A peer never has neither name of a RENAME, whatever the size of the value.
 import Base
 import Commands
+import NodeState
 import RESP
 import Replication
 import Testing

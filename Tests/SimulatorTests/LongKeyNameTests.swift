@@ -3,6 +3,7 @@ import Base
 import CRDT
 import Commands
 import Engine
+import NodeState
 import RESP
 import Replication
 import Testing

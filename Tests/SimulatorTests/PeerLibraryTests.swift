@@ -1,6 +1,7 @@
 /// Libraries that come from a peer.
 import Commands
 import Core
+import NodeState
 import RESP
 import Testing
 

@@ -3,6 +3,7 @@ import Base
 import CRDT
 import Commands
 import Core
+import NodeState
 import RESP
 import Synchronization
 import TestSupport

@@ -5,6 +5,7 @@ import Commands
 import Core
 import Engine
 import Glibc
+import NodeState
 import TestSupport
 import Testing
 

@@ -1,6 +1,7 @@
 /// A cluster in which nothing happens but what a test says.
 import Base
 import Commands
+import NodeState
 import RESP
 import Replication
 import Testing

@@ -1,6 +1,7 @@
 /// A value that needs longer on a link than silence is allowed to last: it arrives, and the link stays up.
 import Commands
 import Core
+import NodeState
 import RESP
 import Replication
 import Testing

@@ -4,6 +4,7 @@
 import Base
 import Commands
 import Core
+import NodeState
 import RESP
 import TestSupport
 import Testing

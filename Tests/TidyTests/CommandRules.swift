@@ -1,5 +1,6 @@
 /// Rules about the rows of the command table: complete, consistent in themselves, and met by some test.
 import Commands
+import NodeState
 
 struct CommandRow: Sendable {
     /// In capitals, a subcommand's with its parent's: "CLIENT KILL".
@@ -14,7 +15,7 @@ struct CommandRow: Sendable {
     let group: String
     let conflict: String
 
-    init(_ row: Command, parent: String?) {
+    init(_ row: CommandSpec, parent: String?) {
         name = [parent, row.name.description].compactMap { $0 }.joined(separator: " ")
         arity = row.arity
         isWrite = row.flags.contains(.write)

@@ -16,7 +16,7 @@ import Testing
         #expect(rules.layout.names.isSuperset(of: ["Base", "Core", "OS", "Server", "a2"]))
         #expect(
             rules.layout.deterministic.isSuperset(of: [
-                "Base", "CRDT", "RESP", "Replication", "Engine", "Commands", "Core",
+                "Base", "CRDT", "RESP", "Replication", "Engine", "RDB", "NodeState", "Commands", "Core",
             ]))
         #expect(rules.layout.deterministic.isDisjoint(with: ["OS", "Server", "CLinux", "a2"]))
     }

@@ -1,6 +1,7 @@
 /// The rules about rows, on rows that break them.
 import Base
 import Commands
+import NodeState
 import Testing
 
 @Suite struct PlantedRowTests {
@@ -12,7 +13,7 @@ import Testing
         let row = Command(
             name: "X", arity: arity, flags: flags, arguments: arguments, summary: summary, since: since, group: group,
             conflict: conflict)
-        return CommandRules.problems(of: CommandRow(row, parent: parent)).count
+        return CommandRules.problems(of: CommandRow(row.spec, parent: parent)).count
     }
 
     @Test("Each field that is missing or wrong is a problem of its own")
@@ -56,7 +57,7 @@ import Testing
     @Test("Repeated names, and the line a row stands on")
     func names() {
         let row = CommandRow(
-            Command(name: "KILL", arity: 1, summary: "S.", since: "1.0.0", group: "server"), parent: "CLIENT")
+            Command(name: "KILL", arity: 1, summary: "S.", since: "1.0.0", group: "server").spec, parent: "CLIENT")
         #expect(CommandRules.repeatedNames([row, row]) == ["CLIENT KILL"])
         let file = SourceFile(
             path: "Sources/Commands/F.swift",

@@ -29,7 +29,7 @@ import Testing
     @Test("Where the unwrapping of a value that is always there must cost nothing")
     func uncheckedUnwraps() {
         let exemptions = Exemptions([
-            "Sources/Commands/Dispatch/CommandTable.swift": "the rows are never empty; read once per request",
+            "Sources/NodeState/Requests/CommandTable.swift": "the rows are never empty; read once per request",
             "Sources/Engine/Table/Entry.swift": "an entry's kind was written by this process; read once per request",
             "Sources/Engine/Table/Table.swift": "addresses of buckets and entries are never 0; read once per request",
         ])
@@ -47,17 +47,18 @@ import Testing
 
     @Test("Where sharing between threads is promised, not proven") func uncheckedSharing() {
         let exemptions = Exemptions([
-            "Sources/Base/Crc64.swift": "a table that is complete before anybody reads it",
+            "Sources/RDB/Crc64.swift": "a table that is complete before anybody reads it",
             "Sources/Base/Guarded.swift": "an address that only ThreadSanitizer's build has, and nobody reads behind",
             "Sources/Base/Hashing.swift": "a table that is complete before anybody reads it",
-            "Sources/Commands/Dispatch/Command.swift": "rows that are complete before anybody reads them",
-            "Sources/Commands/Dispatch/CommandTable.swift": "rows that are complete before anybody reads them",
+            "Sources/Commands/Dispatch/Rows.swift": "rows that are complete before anybody reads them",
+            "Sources/NodeState/Requests/CommandSpec.swift": "rows that are complete before anybody reads them",
+            "Sources/NodeState/Requests/CommandTable.swift": "rows that are complete before anybody reads them",
             "Sources/Engine/Quotas/QuotaHandle.swift": "the node keeps its desk, and the held partition its accounts",
             "Sources/Commands/Dispatch/Invocation.swift":
                 "the node outlives every call; counting references would cost each",
-            "Sources/Commands/Listening/PartitionListeners.swift": "guarded by the lock of its partition",
-            "Sources/Commands/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
-            "Sources/Commands/Operation/LoopStatistics.swift":
+            "Sources/NodeState/Listening/PartitionListeners.swift": "guarded by the lock of its partition",
+            "Sources/NodeState/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
+            "Sources/NodeState/Statistics/LoopStatistics.swift":
                 "atomics; only the pointer to them is unknown to the compiler",
             "Sources/Engine/Partition/Partition.swift": "addresses of partitions, which are lent under locks",
             "Sources/OS/HugePages.swift": "guarded by its lock",

@@ -1,6 +1,8 @@
 /// ACL: users, what they may do, and what they were refused.
 import Base
+import CRDT
 import Engine
+import NodeState
 import Options
 import RESP
 
@@ -259,4 +261,42 @@ private func aclHelp(_ call: inout Invocation) throws(CommandError) {
         "WHOAMI",
         "    Names the user that this connection is logged in as.",
     ])
+}
+
+/// The caller holds `StoredUsers.partition`.
+extension Invocation {
+    private var usersKey: KeyHandle { key(named: StoredUsers.key).inDatabase(StoredUsers.database) }
+
+    /// Gives the node the users that are stored.
+    public func readUsers() {
+        guard node.users.file == nil,
+            node.partitions[StoredUsers.partition].pointee.databaseCount > StoredUsers.database
+        else { return }
+        var facts: [[UInt8]: Set<UserFact>] = [:]
+        usersKey.peekCollection()?.forEach { member in
+            let parts = member.name.array.split(separator: 32, maxSplits: 3, omittingEmptySubsequences: false).map(
+                Array.init)
+            guard parts.count == 4, let life = UInt64(parts[1].text),
+                let field = UserFact.Field(rawValue: parts[2].text)
+            else { return }
+            facts[parts[0], default: []].insert(UserFact(field, parts[3]).inLife(life))
+        }
+        for conflict in node.users.adopt(facts) { node.process.log(3, conflict) }
+    }
+
+    /// From now on the user has these facts. Those of `renewing` are written even if it had them.
+    func store(_ facts: [UserFact], renewing: [UserFact.Field] = [], of name: [UInt8]) throws(CommandError) {
+        let life = facts == [.deleted] ? node.users.facts(of: name).life : node.users.nextLife(of: name)
+        let facts = facts.map { $0.inLife(life) }
+        guard node.users.file == nil else { return node.users.set(Set(facts), of: name) }
+        if let gate = node.shutGate { throw .built(gate.text) }
+        let former = node.users.facts(of: name)
+        let gone = former.subtracting(facts).map { $0.member(of: name) }.sorted { $0.lexicographicallyPrecedes($1) }
+        let set = try collectionToFill(of: usersKey, .set)
+        for fact in facts where !former.contains(fact) || renewing.contains(fact.field) {
+            fact.member(of: name).withView { _ = set.add($0) }
+        }
+        for member in gone { member.withView { _ = set.remove($0) } }
+        readUsers()
+    }
 }

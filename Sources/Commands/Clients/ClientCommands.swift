@@ -1,5 +1,6 @@
 /// CLIENT: this connection, and through the process around the node every other one.
 import Base
+import NodeState
 import RESP
 
 private let own: CommandFlags = [.noScript, .loading, .stale]

@@ -1,5 +1,6 @@
 /// Who is there and in which protocol: PING, ECHO, AUTH, HELLO, RESET, QUIT, SELECT.
 import Base
+import NodeState
 import Options
 import RESP
 

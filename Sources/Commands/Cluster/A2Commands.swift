@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import Options
 import RESP
 
@@ -28,15 +29,6 @@ let a2Commands: [Command] = [
         since: "0.1.0", group: "a2", complexity: "O(R) per partition, for R replicas.",
         conflict: "equal on all nodes that have applied the same writes", handler: versions),
 ]
-
-extension Arguments {
-    /// A partition or bucket number below `bound`, if the argument is a number at all.
-    func number(_ index: Int, below bound: Int, _ error: StaticString) throws(CommandError) -> Int? {
-        guard index < count, let number = self[index].canonicalInteger else { return nil }
-        guard 0..<Int64(bound) ~= number else { throw .fixed(error) }
-        return Int(number)
-    }
-}
 
 extension ReplyWriter {
     /// Replica and stamp, alternating: a map by replica.

@@ -1,6 +1,7 @@
 /// CLUSTER, so that clients of Redis Cluster spread their load over a region. No node ever answers MOVED.
 import Base
 import Engine
+import NodeState
 import RESP
 
 let clusterCommands: [Command] = [

@@ -1,6 +1,7 @@
 /// A2.DIGEST: whether two nodes agree, and down to which key they do not.
 import Base
 import Engine
+import NodeState
 import Options
 import RESP
 

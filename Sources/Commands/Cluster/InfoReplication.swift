@@ -2,6 +2,7 @@
 /// "crdt" has the names of Redis Enterprise where it has some for what is told.
 import Base
 import Engine
+import NodeState
 import Options
 import Replication
 

@@ -3,6 +3,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 import Replication
 
@@ -66,14 +67,6 @@ let peerCommands: [Command] = [
 extension CommandError {
     fileprivate static let noPeers = CommandError.fixed("ERR this node has no peers")
     fileprivate static let noSuchPeer = CommandError.fixed("ERR no such peer")
-}
-
-extension ClusterReport.Peer {
-    /// Neither gone nor replaced: a name whose writes are to come.
-    public var isPresent: Bool { membership == "member" || membership == "joining" }
-
-    /// Both links: what is written on either side reaches the other.
-    var isLinked: Bool { outgoing == "up" && incoming == "up" }
 }
 
 extension Invocation {

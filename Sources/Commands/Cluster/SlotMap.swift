@@ -1,6 +1,7 @@
 /// The living nodes of this region and their slots, as a cluster client is told.
 import Base
 import Engine
+import NodeState
 import Options
 import Replication
 

@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 
 /// Of commands that store what they have found.
@@ -94,12 +95,6 @@ extension Arguments {
 private let repeatsMax: Int64 = 10_000_000
 
 extension CollectionHandle {
-    /// Shows all elements, in the order of their hashes.
-    func forEach(_ body: (CollectionElement) -> Void) {
-        var position: UInt64? = 0
-        while let at = position { position = visit(from: at, body) }
-    }
-
     /// `count` different elements by chance, all of them where there are no more; valid until the next write.
     func randomElements(_ wanted: Int, _ body: (CollectionElement) -> Void) {
         let count = count

@@ -3,6 +3,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 
 let elementScanCommands: [Command] = [

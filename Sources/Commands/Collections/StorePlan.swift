@@ -3,6 +3,7 @@
 /// A wrong guess costs only time: the handler decides, and takes a `PreparedStore` only for the key that it writes.
 import Base
 import Engine
+import NodeState
 import RESP
 
 public struct StorePlan {

@@ -7,6 +7,7 @@
 ///
 /// Capitals are tokens, small letters name what the caller puts in. Types follow from names, because the
 /// notation has none: a name that means a number in one command means one in all.
+import NodeState
 
 /// One argument or one group of arguments.
 struct ArgumentNode: Equatable {
@@ -102,7 +103,7 @@ struct ArgumentSyntax {
     private var keysSeen = 0
 
     /// The arguments of a row.
-    static func arguments(of row: Command) -> [ArgumentNode] {
+    static func arguments(of row: CommandSpec) -> [ArgumentNode] {
         parse(row.arguments.description, keySpecCount: row.keys.count)
     }
 

@@ -1,6 +1,7 @@
-/// What follows from a row without being written in it: Redis' names of its flags, its ACL categories, its
-/// key specs as COMMAND INFO tells them.
+/// What follows from a row without being written in it: Redis' names of its flags, and its
+/// key specs as COMMAND INFO reports them.
 import Base
+import NodeState
 import RESP
 
 extension CommandFlags {
@@ -16,56 +17,7 @@ extension CommandFlags {
     ]
 }
 
-/// ACL categories, in Redis' order.
-enum CommandCategory: String, CaseIterable {
-    case keyspace, read, write, set, sortedset, list, hash, string, bitmap, hyperloglog, geo, stream, pubsub
-    case admin, fast, slow, blocking, dangerous, connection, transaction, scripting
-
-    var text: String { "@" + rawValue }
-
-    init?(named name: ByteView) {
-        for category in Self.allCases where category.rawValue.withBytes({ name.equalsIgnoringCase($0) }) {
-            self = category
-            return
-        }
-        return nil
-    }
-}
-
-extension Command {
-    /// What holds subcommands and is nothing by itself belongs to no group.
-    private var onlyContains: Bool { !subcommands.isEmpty && arity == -2 }
-
-    private var groupCategory: CommandCategory? {
-        switch group.description {
-        case "generic": .keyspace
-        case "sorted-set": .sortedset
-        case "transactions": .transaction
-        case "server", "cluster", "a2", "pubsub": nil
-        case let name: CommandCategory(rawValue: name)
-        }
-    }
-
-    /// The categories of the command, in Redis' order.
-    var aclCategories: [CommandCategory] {
-        var found: [CommandCategory] = []
-        let named = categories.description.split(separator: " ").compactMap {
-            CommandCategory(rawValue: String($0.drop { $0 == "@" }))
-        }
-        found += named
-        // A row that names its data types itself does not belong to its group's: SORT, WAIT.
-        if !onlyContains, !named.contains(where: { $0 != .dangerous && $0 != .admin }), let groupCategory {
-            found.append(groupCategory)
-        }
-        if flags.contains(.write) { found.append(.write) }
-        if flags.contains(.readOnly), groupCategory != .scripting { found.append(.read) }
-        if flags.contains(.admin) { found += [.admin, .dangerous] }
-        if flags.contains(.pubsub) { found.append(.pubsub) }
-        if flags.contains(.blocking) { found.append(.blocking) }
-        found.append(flags.contains(.fast) ? .fast : .slow)
-        return CommandCategory.allCases.filter { found.contains($0) }
-    }
-
+extension CommandSpec {
     /// The ten elements of COMMAND INFO.
     func describe(into reply: inout ReplyWriter) {
         reply.array(10)
@@ -177,7 +129,7 @@ extension KeySpec.Search {
 
 // MARK: COMMAND DOCS
 
-extension Command {
+extension CommandSpec {
     func document(into reply: inout ReplyWriter) {
         let arguments = ArgumentSyntax.arguments(of: self)
         reply.map(4 + (arguments.isEmpty ? 0 : 1) + (subcommands.isEmpty ? 0 : 1) + (conflict.isEmpty ? 0 : 1))

@@ -1,5 +1,6 @@
 /// The HELP of a command with subcommands: its lines as Redis lays them out.
 import Base
+import NodeState
 import RESP
 
 extension Invocation {

@@ -1,5 +1,6 @@
 /// What a handler leaves to be done by the executor or the loop.
 import Base
+import NodeState
 
 public enum Effect {
     case none

@@ -1,6 +1,7 @@
 /// What a command asks of the process around the node, which alone knows connections, files and clocks. The
 /// handler has checked the arguments; the loop carries the request out and writes the reply.
 import Base
+import NodeState
 
 public enum HostRequest {
     /// CLIENT LIST and CLIENT INFO: one line per matching client.

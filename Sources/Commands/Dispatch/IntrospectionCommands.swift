@@ -1,5 +1,6 @@
 /// COMMAND: the rows, told to whoever asks. Completion, hints and `help` of redis-cli come from here.
 import Base
+import NodeState
 import RESP
 
 let introspectionCommands: [Command] = [
@@ -130,7 +131,7 @@ private func commandList(_ call: inout Invocation) throws(CommandError) {
             throw .syntax
         }
     }
-    func passes(_ row: Command) -> Bool {
+    func passes(_ row: CommandSpec) -> Bool {
         switch filter {
         case .all: true
         // No row comes from a module.
@@ -179,7 +180,7 @@ private func commandGetKeysAndFlags(_ call: inout Invocation) throws(CommandErro
 }
 
 /// The call that COMMAND GETKEYS is asked about.
-private func namedCall(_ call: inout Invocation) throws(CommandError) -> (row: Command, arguments: Arguments) {
+private func namedCall(_ call: inout Invocation) throws(CommandError) -> (row: CommandSpec, arguments: Arguments) {
     let arguments = call.arguments.dropFirst(2)
     guard let found = CommandTable.shared.find(arguments[0]) else { throw .fixed("ERR Invalid command specified") }
     let row = CommandTable.shared.resolve(found, arguments).pointee
@@ -191,7 +192,7 @@ private func namedCall(_ call: inout Invocation) throws(CommandError) -> (row: C
     return (row, arguments)
 }
 
-extension Command {
+extension CommandSpec {
     /// Where the access depends on the options, the access this call asks for.
     fileprivate func flags(of spec: KeySpec, in arguments: Arguments) -> [String] {
         guard spec.use == nil else { return spec.flagNames }

@@ -4,6 +4,7 @@
 /// partitions of the command's keys are lent to it while the handler runs, and no others.
 import Base
 import Engine
+import NodeState
 import RESP
 
 public struct Invocation: ~Copyable {
@@ -116,13 +117,16 @@ public struct Invocation: ~Copyable {
     public var commandName: String { command.pointee.fullName }
 }
 
-extension Command {
-    public typealias Reference = UnsafePointer<Command>
+extension CommandError {
+    /// A subcommand called with more arguments than any of its forms has.
+    public static func badSubcommand(_ call: borrowing Invocation) -> CommandError {
+        let name = (call.command.pointee.parent ?? call.command.pointee.name).description
+        return .bytes(
+            Array("ERR unknown subcommand or wrong number of arguments for '".utf8) + shown(call.arguments[1], 128)
+                + Array("'. Try \(name) HELP.".utf8))
+    }
 
-    /// In lower case, as error texts and statistics spell it.
-    public var fullName: String {
-        let own = name.description.lowercased()
-        guard let parent else { return own }
-        return "\(parent.description.lowercased())|\(own)"
+    public static func invalidExpireTime(_ call: borrowing Invocation) -> CommandError {
+        .built("ERR invalid expire time in '\(call.commandName)' command")
     }
 }

@@ -1,5 +1,6 @@
 /// MULTI, EXEC, DISCARD, WATCH, UNWATCH. What EXEC does stands in `Core/Executor+Transaction`.
 
+import NodeState
 import RESP
 
 let transactionCommands: [Command] = [

@@ -5,6 +5,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 
 private let setConflict: StaticString = "of one field the later value wins; different fields never meet"

@@ -1,6 +1,7 @@
 /// What KEYS and SCAN find.
 import Base
 import Engine
+import NodeState
 import RESP
 
 /// Bulk strings collected for an array whose length is known at the end. Millions of them are sent from the
@@ -62,4 +63,9 @@ extension PartitionVisit {
         partition.pointee.visitKeys(
             database: database, from: position, nowMilliseconds: context.pointee.nowMilliseconds, body)
     }
+}
+
+extension Invocation {
+    /// Nil for a user without restrictions.
+    var listableKeys: ListableKeys? { session.access?.listableKeys(command, arguments) }
 }

@@ -1,6 +1,7 @@
 /// When keys end: EXPIRE and its kin, TTL and its kin, PERSIST.
 import Base
 import Engine
+import NodeState
 import RESP
 
 let expiryCommands: [Command] = [

@@ -1,6 +1,7 @@
 /// The option of SET and GETEX that says when the key ends.
 import Base
 import Engine
+import NodeState
 
 struct ExpiryOption {
     enum Kind {

@@ -1,5 +1,6 @@
 /// Glob patterns as arguments of commands.
 import Base
+import NodeState
 import RESP
 
 extension Arguments {

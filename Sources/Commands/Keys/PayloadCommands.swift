@@ -1,9 +1,9 @@
 /// DUMP and RESTORE: a value as one opaque string that Redis takes as well.
-///
-///     type u8, the value as in an RDB file, RDB version u16, CRC-64 of all that u64
 import Base
 import CRDT
 import Engine
+import NodeState
+import RDB
 import RESP
 
 let payloadCommands: [Command] = [
@@ -37,39 +37,7 @@ let payloadCommands: [Command] = [
         categories: "@keyspace @dangerous", handler: restoreYielding),
 ]
 
-public enum DumpPayload {
-    static let typeString: UInt8 = 0
-    /// What is written: Redis 7.0 and everything later reads it.
-    public static let versionWritten: UInt16 = 10
-    /// Of a hash whose fields have deadlines.
-    public static let versionOfFieldDeadlines: UInt16 = 12
-    static let versionMax: UInt16 = 12
-    static let footerBytes = 10
-
-    public static func make(_ value: ByteView) -> ByteBuffer {
-        var payload = ByteBuffer(capacity: min(value.count, 1 << 20) + 32)
-        payload.append(typeString)
-        RDBString.append(value, to: &payload)
-        finish(&payload)
-        return payload
-    }
-
-    /// Of a type byte and a value.
-    public static func finish(_ payload: inout ByteBuffer, version: UInt16 = versionWritten) {
-        payload.append(littleEndian: version)
-        payload.append(littleEndian: crc64(payload.view))
-    }
-
-    /// What stands before the footer, or nil where the footer does not fit it.
-    static func body(of payload: ByteView) -> ByteView? {
-        guard payload.count >= footerBytes else { return nil }
-        let bodyBytes = payload.count - footerBytes
-        var footer = ByteReader(payload.dropFirst(bodyBytes))
-        guard footer.littleEndian(UInt16.self) <= versionMax else { return nil }
-        return footer.littleEndian(UInt64.self) == crc64(payload.slice(0, bodyBytes + 2))
-            ? payload.slice(0, bodyBytes) : nil
-    }
-
+extension DumpPayload {
     /// The value in a checked body. Like Redis it does not mind what follows the value.
     static func read(_ body: ByteView, for call: borrowing Invocation) throws(CommandError) -> RestoredValue {
         var reader = ByteReader(body)

@@ -1,6 +1,7 @@
 /// Numbers of all partitions, read one by one as each is lent: what INFO and MEMORY tell of the keyspace.
 import Base
 import Engine
+import NodeState
 
 /// What a survey has added up.
 struct KeyspaceSurvey {

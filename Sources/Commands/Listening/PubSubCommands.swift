@@ -1,6 +1,7 @@
 /// Publish and subscribe. A connection's loop keeps its subscriptions; a message leaves when its command has committed.
 import Base
 import Engine
+import NodeState
 import RESP
 import Replication
 

@@ -1,5 +1,6 @@
 /// CLIENT TRACKING and its kin; their rows stand with those of CLIENT.
 import Base
+import NodeState
 import RESP
 
 @Sendable

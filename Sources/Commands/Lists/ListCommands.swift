@@ -5,6 +5,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 
 let listCommands: [Command] = [

@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 
 let listSearchCommands: [Command] = [

@@ -1,6 +1,7 @@
 /// CONFIG: the settings of the running node, by the one table of options.
 import Base
 import Engine
+import NodeState
 import Options
 import RESP
 import Synchronization

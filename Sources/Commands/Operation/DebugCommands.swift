@@ -1,6 +1,7 @@
 /// DEBUG, as far as tests of Redis clients use it, and only where the operator allows it.
 import Base
 import Engine
+import NodeState
 import Options
 import RESP
 import Synchronization

@@ -1,5 +1,6 @@
 /// SLOWLOG and LATENCY: what took long.
 import Base
+import NodeState
 import Options
 import RESP
 
@@ -236,7 +237,7 @@ private func latencyDoctor(_ call: inout Invocation) throws(CommandError) {
 private func latencyHistogram(_ call: inout Invocation) throws(CommandError) {
     let reply = call.reply.beginDeferred(.map)
     var count = 0
-    func add(_ row: Command) {
+    func add(_ row: CommandSpec) {
         let sum = call.node.statistics(of: row)
         if sum.calls == 0 { return }
         count += 1
@@ -265,13 +266,6 @@ private func latencyHistogram(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Node {
-    /// What all loops together counted of a row.
-    func statistics(of row: Command) -> LoopStatistics.Row {
-        var sum = LoopStatistics.Row()
-        for loop in statistics { loop.add(row.index, to: &sum) }
-        return sum
-    }
-
     /// The histogram of a row in buckets of powers of two of microseconds, cumulated; empty ones left out.
     func microsecondBuckets(_ sum: LoopStatistics.Row) -> [(upTo: Int64, cumulated: UInt64)] {
         var buckets: [(upTo: Int64, cumulated: UInt64)] = []

@@ -2,6 +2,7 @@
 /// dashboard finds what it reads. What a2 does not have is told as the constant it always is.
 import Base
 import Engine
+import NodeState
 import Options
 import RESP
 import Replication
@@ -260,7 +261,7 @@ struct InfoReport {
 
     // MARK: Rows
 
-    private var allRows: [Command] { CommandTable.shared.commands.flatMap { [$0] + $0.subcommands } }
+    private var allRows: [CommandSpec] { CommandTable.shared.commands.flatMap { [$0] + $0.subcommands } }
 
     private var commandStatistics: Fields {
         allRows.compactMap { row in

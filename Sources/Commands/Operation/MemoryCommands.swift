@@ -1,6 +1,7 @@
 /// MEMORY: what keys cost, and all of it together.
 import Base
 import Engine
+import NodeState
 import RESP
 import Replication
 import Synchronization

@@ -3,6 +3,7 @@
 /// Names that begin with redis_ are redis_exporter's, so that its dashboards and alerts fit.
 import Base
 import Engine
+import NodeState
 import Options
 import RESP
 import Replication
@@ -46,20 +47,6 @@ extension ClusterReport.Peer {
     /// How old the peer's writes may be that this node lacks; nil where the peer has never been heard.
     fileprivate var behindMilliseconds: Int64? {
         health == "alive" ? lagMilliseconds ?? silentMilliseconds : silentMilliseconds
-    }
-}
-
-public struct DurationHistogram: Sendable {
-    fileprivate static let boundsMicroseconds: [Int64] = [250, 1000, 4000, 16_000, 64_000, 256_000, 1_024_000, .max]
-    /// Each counts the shorter durations too.
-    fileprivate var counts = boundsMicroseconds.map { _ in 0 }
-    fileprivate var sumMicroseconds: Int64 = 0
-
-    public init() {}
-
-    public mutating func add(microseconds: Int64) {
-        sumMicroseconds += microseconds
-        for index in counts.indices where microseconds <= Self.boundsMicroseconds[index] { counts[index] += 1 }
     }
 }
 

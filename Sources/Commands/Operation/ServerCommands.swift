@@ -1,5 +1,6 @@
 /// The server as a whole: its time, its role, its end; and what a2 is not, a host of modules.
 import Base
+import NodeState
 import Options
 import RESP
 import Replication

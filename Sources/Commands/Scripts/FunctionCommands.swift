@@ -2,6 +2,8 @@
 import Base
 import CRDT
 import Engine
+import NodeState
+import RDB
 import RESP
 
 private let reads: CommandFlags = [.noScript, .managesScripts]

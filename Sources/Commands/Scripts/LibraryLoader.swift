@@ -1,6 +1,7 @@
 /// Runs the texts of libraries in the Lua of one thread: to examine them for the catalog, and to call their functions.
 import Base
 import CLua
+import NodeState
 
 public final class LibraryLoader {
     private struct Loaded {

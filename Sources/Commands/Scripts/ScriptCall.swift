@@ -1,16 +1,6 @@
 /// What EVAL, EVALSHA and FCALL are called with.
 import Base
-
-public enum ScriptKind: Sendable {
-    case script, function
-
-    /// For a client that waits too long for one.
-    public var busy: CommandError {
-        self == .script
-            ? .fixed("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
-            : .fixed("BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.")
-    }
-}
+import NodeState
 
 public struct ScriptCall {
     /// What the first argument is.

@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 
 private let conflict: StaticString =
@@ -141,4 +142,43 @@ private func chooseDebugging(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func help(_ call: inout Invocation) throws(CommandError) {
     call.replyHelpFromRows()
+}
+
+extension Invocation {
+    /// The caller holds `StoredCode.partition`.
+    func key(_ code: StoredCode) -> KeyHandle { key(named: code.key).inDatabase(StoredCode.database) }
+
+    /// The text that SCRIPT LOAD has stored, on any node.
+    public func loadedScript(_ hash: ScriptHash) -> ByteView? {
+        guard let scripts = key(.scripts).peekCollection() else { return nil }
+        return hash.withDigits { scripts.key.bytes(of: scripts.element($0).peek()) }
+    }
+
+    /// The Lua of this thread, for a command that `managesScripts`.
+    var lua: ScriptState {
+        get throws(CommandError) {
+            guard let scriptState else { throw .fixed("ERR Scripts are turned off on this node") }
+            return scriptState.takeUnretainedValue()
+        }
+    }
+
+    /// Brings the catalog up to date, and returns its generation. The caller holds `StoredCode.partition`.
+    @discardableResult
+    public func readLibraries() -> UInt64 {
+        let generation = node.scripts.generation
+        if node.scripts.libraries.generation != generation { updateCatalog(examined: [], generation: generation) }
+        return generation
+    }
+
+    /// For the next command of the same transaction, and for INFO.
+    func noteChangeOfCode(examined: [Library] = []) {
+        node.scripts.noteChange()
+        updateCatalog(examined: examined, generation: node.scripts.generation)
+    }
+
+    private func updateCatalog(examined: [Library], generation: UInt64) {
+        node.scripts.libraries.update(
+            from: key(.libraries).peekCollection(), examined: examined,
+            loadedScripts: key(.scripts).peekCollection()?.count ?? 0, generation: generation)
+    }
 }

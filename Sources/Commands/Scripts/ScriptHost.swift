@@ -3,6 +3,7 @@
 /// LuaJIT calls functions of C, which cannot be generic: so they find this class, and the executor's is its heir.
 import Base
 import CLua
+import NodeState
 
 open class ScriptHost {
     /// Nil unless the text of a library runs.

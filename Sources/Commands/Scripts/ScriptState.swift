@@ -1,6 +1,7 @@
 /// Lua on one thread: the first script opens it, and it keeps what it has compiled.
 import Base
 import CLua
+import NodeState
 import RESP
 
 /// A script or a function in the Lua of one thread.

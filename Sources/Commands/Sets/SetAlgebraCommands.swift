@@ -4,6 +4,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 
 let setAlgebraCommands: [Command] = [

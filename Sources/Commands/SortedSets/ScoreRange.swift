@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 
 extension Double {
     /// As strtod reads it: space in front does not matter, nor does anything behind a zero byte. No digits at all are zero, and

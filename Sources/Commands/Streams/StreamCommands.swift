@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 
 private let removal: StaticString = "removes what it had seen; entries added elsewhere at the same time stay"

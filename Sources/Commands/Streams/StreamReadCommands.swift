@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import RESP
 
 let streamReadCommands: [Command] = [
@@ -22,17 +23,6 @@ let streamReadCommands: [Command] = [
         conflict: "regions take turns (pop-turn-ms), so one gets each entry; while their link is cut both may",
         readAsGroup),
 ]
-
-extension Arguments {
-    /// The first half of what stands behind STREAMS: what is locked, and what is read.
-    var streamKeys: Range<Int> {
-        var index = 1
-        while index < count, !isWord(index, "streams") {
-            index += isWord(index, "group") ? 3 : 1
-        }
-        return index >= count ? 0..<0 : index + 1..<index + 1 + (count - index - 1) / 2
-    }
-}
 
 private struct ReadRequest {
     var limit = Int.max

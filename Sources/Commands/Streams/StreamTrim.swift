@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 import Synchronization
 
 /// What a removal does about groups that still know the entry.

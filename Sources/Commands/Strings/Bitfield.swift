@@ -1,5 +1,6 @@
 /// The integers of BITFIELD: any width, at any bit, highest bit first.
 import Base
+import NodeState
 
 struct BitfieldType {
     let isSigned: Bool

@@ -6,6 +6,7 @@
 import Base
 import CIntrinsics
 import Engine
+import NodeState
 import RESP
 
 let bitfieldCommands: [Command] = [

@@ -3,6 +3,7 @@
 import Base
 import CIntrinsics
 import Engine
+import NodeState
 import RESP
 
 let bitmapCommands: [Command] = [

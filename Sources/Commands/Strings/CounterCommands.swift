@@ -1,6 +1,7 @@
 /// Strings as numbers. A counter and a string are one cell: INCR works on what SET wrote, SET over a counter.
 import Base
 import Engine
+import NodeState
 import RESP
 
 private let incrementConflict: StaticString =

@@ -2,6 +2,7 @@
 import Base
 import CIntrinsics
 import Engine
+import NodeState
 import RESP
 
 let lcsCommands: [Command] = [

@@ -1,6 +1,7 @@
 /// Several strings in one command. The keys' partitions are all held, so no client of this node sees half of it.
 import Base
 import Engine
+import NodeState
 import RESP
 
 let multiStringCommands: [Command] = [

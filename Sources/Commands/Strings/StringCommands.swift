@@ -4,6 +4,7 @@
 /// To add one: add its row, then its handler below.
 import Base
 import Engine
+import NodeState
 import RESP
 
 let stringCommands: [Command] = [

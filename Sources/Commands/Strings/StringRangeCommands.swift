@@ -1,6 +1,7 @@
 /// Parts of a string: its length, a piece of it, a change inside it or at its end.
 import Base
 import Engine
+import NodeState
 import RESP
 
 let stringRangeCommands: [Command] = [

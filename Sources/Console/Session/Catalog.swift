@@ -5,6 +5,7 @@
 import Base
 import Client
 import Commands
+import NodeState
 import RESP
 
 struct Catalog: Sendable {
@@ -45,7 +46,7 @@ struct Catalog: Sendable {
         return catalog
     }()
 
-    private mutating func add(_ row: Command, parent: String?) {
+    private mutating func add(_ row: CommandSpec, parent: String?) {
         let name = (parent.map { $0 + " " } ?? "") + row.name.description
         entries[name] = Entry(
             name: name, syntax: row.arguments.description, summary: row.summary.description,

@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Engine
+import NodeState
 import RESP
 
 /// Why nothing of a run is to stay.

@@ -5,6 +5,7 @@
 import Base
 import Commands
 import Engine
+import NodeState
 import Synchronization
 
 extension Executor {

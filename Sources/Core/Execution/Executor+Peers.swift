@@ -4,6 +4,7 @@ import Base
 import CRDT
 import Commands
 import Engine
+import NodeState
 import Replication
 
 extension Executor {

@@ -7,6 +7,7 @@ import Base
 import CRDT
 import Commands
 import Engine
+import NodeState
 
 extension Executor {
     /// `announce` is called when `Node.copiedKeys` names the sources. `run` dispatches the command.
@@ -124,7 +125,7 @@ private final class PrivatePartition {
             context: context, partitions: PartitionArray(first: partition, strideBytes: 0), node: outer.node)
         context.pointee.drafts = true
         defer { withExtendedLifetime(standIn) { commit() } }
-        return (try? outer.command.pointee.handler(&call)) != nil
+        return (try? outer.command.handler(&call)) != nil
     }
 
     private func commit() {

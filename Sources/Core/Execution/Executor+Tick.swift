@@ -1,6 +1,7 @@
 /// What a loop tells the node, and the node the loop, about ten times a second.
 import Commands
 import Engine
+import NodeState
 
 extension Executor {
     /// Makes this loop's counters readable to INFO and takes over changed settings.

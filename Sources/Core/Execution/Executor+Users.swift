@@ -1,6 +1,7 @@
 /// The executor's part in ACL: asking before a command runs, and reading the stored users when they change.
 import Commands
 import Engine
+import NodeState
 
 extension Executor {
     @inline(__always)

@@ -7,6 +7,7 @@ import Base
 import CRDT
 import Commands
 import Engine
+import NodeState
 import RESP
 import Replication
 import Synchronization
@@ -188,7 +189,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     @inline(__always)
     mutating func invoke(_ call: inout Invocation) {
         do {
-            try call.command.pointee.handler(&call)
+            try call.command.handler(&call)
         } catch {
             fail(&call, error)
         }
@@ -203,7 +204,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         ticksAtStart = now
         statistics.count(call.command.pointee.index, ticks: elapsed)
         if elapsed > node.slowTicks.load(ordering: .relaxed) { noteSlow(&call, elapsed) }
-        if samplePace.isDue() { node.hotKeys.sample(call, &samplePace) }
+        if samplePace.isDue() { sampleKey(of: call) }
     }
 
     @inline(never)
@@ -228,6 +229,11 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
 
     @inline(never)
     private func noteSlow(_ call: inout Invocation, _ ticks: UInt64) {
-        node.noteSlow(call, ticks: ticks)
+        node.noteSlow(call.command, call.arguments, call.session, ticks: ticks, nowMilliseconds: call.nowMilliseconds)
+    }
+
+    @inline(never)
+    private mutating func sampleKey(of call: borrowing Invocation) {
+        node.hotKeys.sample(call.command, call.arguments, database: call.session.database, node.partitions, &samplePace)
     }
 }

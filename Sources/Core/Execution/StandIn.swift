@@ -1,5 +1,6 @@
 /// A session and a reply for commands that run where the client's own are out of reach: those belong to its loop.
 import Commands
+import NodeState
 import RESP
 
 public final class StandIn {

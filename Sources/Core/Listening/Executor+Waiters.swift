@@ -7,6 +7,7 @@ import Base
 import CRDT
 import Commands
 import Engine
+import NodeState
 import RESP
 
 extension Executor {
@@ -106,7 +107,7 @@ extension Executor {
                     arguments: arguments, command: command, reply: reply, session: session, context: context,
                     partitions: partitions, node: node)
                 call.serving = serving
-                do throws(CommandError) { try command.pointee.handler(&call) } catch {
+                do throws(CommandError) { try command.handler(&call) } catch {
                     if call.claim() { fail(&call, error) }
                 }
             }

@@ -7,6 +7,7 @@ import Base
 import CRDT
 import Commands
 import Engine
+import NodeState
 import Replication
 import Synchronization
 

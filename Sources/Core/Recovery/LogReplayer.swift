@@ -5,6 +5,7 @@
 import Base
 import Commands
 import Engine
+import NodeState
 import Replication
 
 /// Why the log does not make a node: it is damaged in a way that checksums do not show, or not this node's.

@@ -2,6 +2,7 @@
 /// `KeptReplication`.
 import Base
 import Commands
+import NodeState
 import Replication
 
 public struct RecoveredPast: Sendable {

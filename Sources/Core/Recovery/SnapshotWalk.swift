@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Engine
+import NodeState
 import Replication
 
 /// What a snapshot says of the node besides its keys: how what is in it is to be taken up again.

@@ -5,6 +5,7 @@
 /// they are read. All else that a message names is seen by `believed` before anything is done with it.
 import Base
 import Commands
+import NodeState
 import Replication
 
 extension Replicator {

@@ -10,6 +10,7 @@
 import Base
 import Commands
 import Engine
+import NodeState
 import Replication
 
 /// A range costs four bytes, and its cells if it differs.

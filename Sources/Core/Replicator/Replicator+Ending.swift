@@ -4,6 +4,7 @@
 /// working until each peer has acknowledged. A node without a disk would lose whatever it had not sent.
 import Base
 import Commands
+import NodeState
 import Replication
 
 struct HandOver {

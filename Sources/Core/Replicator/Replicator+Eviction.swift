@@ -4,6 +4,7 @@
 /// its log and in INFO.
 import Base
 import Commands
+import NodeState
 import Replication
 import Synchronization
 

@@ -2,6 +2,7 @@
 /// is what an operator has asked for with --stability-timeout: a member dead for that long is expelled.
 import Base
 import Commands
+import NodeState
 import Replication
 
 extension Replicator {

@@ -1,6 +1,7 @@
 /// Links from dial to close: handshakes, and what each message is handed to.
 import Base
 import Commands
+import NodeState
 import Replication
 
 extension Replicator {

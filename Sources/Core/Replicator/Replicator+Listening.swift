@@ -5,6 +5,7 @@
 /// receiver keeps it until those are applied. Nothing is relayed, logged or repeated.
 import Base
 import Commands
+import NodeState
 import Replication
 import Synchronization
 

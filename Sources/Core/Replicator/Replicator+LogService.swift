@@ -6,6 +6,7 @@
 /// that the peer sees that this node lives and counts it, others go out meanwhile which prove nothing.
 import Base
 import Commands
+import NodeState
 import Replication
 
 /// So much is read at a time, and put into one message.

@@ -4,6 +4,7 @@
 /// hears that we have applied something after a joiner came knows of the joiner already.
 import Base
 import Commands
+import NodeState
 import Replication
 
 extension Replicator {

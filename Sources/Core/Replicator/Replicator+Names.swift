@@ -2,6 +2,7 @@
 /// again.
 import Base
 import Commands
+import NodeState
 import Replication
 
 extension Replicator {

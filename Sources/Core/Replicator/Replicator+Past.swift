@@ -8,6 +8,7 @@
 import Base
 import Commands
 import Engine
+import NodeState
 import Replication
 
 extension WriteGate {

@@ -6,6 +6,7 @@
 import Base
 import Commands
 import Engine
+import NodeState
 import Replication
 
 extension Replicator {

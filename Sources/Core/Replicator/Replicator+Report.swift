@@ -1,6 +1,7 @@
 /// What replication says of itself, a few times a second, for INFO, ROLE and A2.PEERS.
 import Base
 import Commands
+import NodeState
 import Replication
 
 private let reportMilliseconds: Int64 = 100

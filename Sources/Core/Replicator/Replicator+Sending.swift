@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Engine
+import NodeState
 import Replication
 import Synchronization
 

@@ -5,6 +5,7 @@
 /// counts on it gets what it writes. Without one it waits, as long as it is refused: no peer would take its writes.
 import Base
 import Commands
+import NodeState
 import Replication
 
 extension Replicator {

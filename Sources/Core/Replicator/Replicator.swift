@@ -10,6 +10,7 @@ import Base
 import CRDT
 import Commands
 import Engine
+import NodeState
 import Replication
 import Synchronization
 

@@ -6,6 +6,7 @@ import Base
 import CLua
 import Commands
 import Engine
+import NodeState
 import RESP
 import Synchronization
 
@@ -47,7 +48,7 @@ extension Executor {
         ticksAtStart = locking.ticks()
         var failure: CommandError?
         beginLua(call.command.pointee.parent?.isWord("function") == true ? .function : .script, call, host)
-        do { try call.command.pointee.handler(&call) } catch { failure = error }
+        do { try call.command.handler(&call) } catch { failure = error }
         endLua(host)
         conclude(&call, failure)
     }

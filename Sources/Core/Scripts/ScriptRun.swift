@@ -3,6 +3,7 @@ import Base
 import CLua
 import Commands
 import Engine
+import NodeState
 import RESP
 import Synchronization
 

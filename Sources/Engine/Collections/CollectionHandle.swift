@@ -115,6 +115,12 @@ public struct CollectionHandle {
         return true
     }
 
+    /// Shows all elements, in the order of their hashes.
+    public func forEach(_ body: (CollectionElement) -> Void) {
+        var position: UInt64? = 0
+        while let at = position { position = visit(from: at, body) }
+    }
+
     /// Shows the elements from a position of the hash space to the end of its bucket. Returns where the next begins, nil
     /// behind the last.
     public func visit(from position: UInt64, _ body: (CollectionElement) -> Void) -> UInt64? {

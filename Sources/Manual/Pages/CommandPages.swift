@@ -1,10 +1,11 @@
 /// a2-commands(7): the rows as people read them. The repository keeps the output.
 import Commands
+import NodeState
 
 enum CommandPages {
     /// Groups in the order in which the table has them, each with its commands in that order.
-    private static var groups: [(title: String, commands: [Command])] {
-        var groups: [(title: String, commands: [Command])] = []
+    private static var groups: [(title: String, commands: [CommandSpec])] {
+        var groups: [(title: String, commands: [CommandSpec])] = []
         for command in CommandTable.shared.commands {
             let title = title(of: command.group.description)
             if let place = groups.firstIndex(where: { $0.title == title }) {
@@ -67,7 +68,7 @@ enum CommandPages {
         return text + ".Sh SEE ALSO\n.Xr a2 1 ,\n.Xr redis-cli 1 ,\n.Xr a2-replication 7 ,\n.Xr a2-serve 8\n"
     }
 
-    private static func item(_ row: Command, named name: String) -> String {
+    private static func item(_ row: CommandSpec, named name: String) -> String {
         var text = ".It Ic \(Mdoc.argument(name))"
         text += row.arguments.description.isEmpty ? "\n" : " Ar \(Mdoc.argument(row.arguments.description))\n"
         text += Mdoc.text(ended(row.summary.description)) + "\n"

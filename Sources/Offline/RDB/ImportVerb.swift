@@ -5,6 +5,7 @@ import Client
 import Commands
 import Core
 import Engine
+import NodeState
 import OS
 import Options
 import Storage

@@ -5,8 +5,10 @@ import CRDT
 import Client
 import Commands
 import Engine
+import NodeState
 import OS
 import Options
+import RDB
 import RESP
 
 struct LiveRedis: ImportSource {

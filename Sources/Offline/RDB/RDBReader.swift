@@ -6,6 +6,8 @@
 import Base
 import CRDT
 import Commands
+import NodeState
+import RDB
 
 /// What a dump's keys are made of.
 enum RDBItem: Equatable {

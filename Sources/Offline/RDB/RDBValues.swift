@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Commands
+import RDB
 
 extension RDBReader {
     func readValue(_ type: UInt8) throws(ToolFailure) -> RDBItem {

@@ -5,7 +5,9 @@
 import Base
 import CRDT
 import Commands
+import NodeState
 import Options
+import RDB
 
 final class RDBWriter {
     private let target: ByteTarget

@@ -5,6 +5,7 @@ import CRDT
 import Commands
 import Core
 import Engine
+import NodeState
 import OS
 import Options
 import Replication

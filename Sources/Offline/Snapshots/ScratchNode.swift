@@ -4,6 +4,7 @@ import Base
 import Commands
 import Core
 import Engine
+import NodeState
 import OS
 import Replication
 import Storage
@@ -60,7 +61,7 @@ final class ScratchNode {
         Undisturbed
     > {
         let node = Node(
-            replica: origin.replica, databaseCount: Limits.storedDatabases, partitions: partitions,
+            replica: origin.replica, commands: .shared, databaseCount: Limits.storedDatabases, partitions: partitions,
             backlog: Backlog(capacity: Self.backlogBytes, memory: backlogMemory), statistics: [])
         var replayer = LogReplayer<Undisturbed>(
             node: node, cluster: cluster, share: range.lowerBound, of: 1, below: range.upperBound,

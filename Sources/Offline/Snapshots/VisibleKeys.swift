@@ -3,6 +3,8 @@ import Base
 import CRDT
 import Commands
 import Engine
+import NodeState
+import RDB
 import Storage
 
 struct VisibleKey {

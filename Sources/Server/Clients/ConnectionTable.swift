@@ -2,6 +2,7 @@
 /// event for a connection that has just been closed finds none.
 import Base
 import Commands
+import NodeState
 
 struct ConnectionTable: ~Copyable {
     private(set) var slots: [UnsafeMutablePointer<Connection>?] = []

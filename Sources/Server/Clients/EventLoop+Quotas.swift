@@ -2,6 +2,7 @@
 import Commands
 import Core
 import Engine
+import NodeState
 import RESP
 import Replication
 import Synchronization

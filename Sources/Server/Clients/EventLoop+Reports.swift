@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Core
+import NodeState
 import OS
 import Options
 import Synchronization

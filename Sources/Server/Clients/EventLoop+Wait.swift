@@ -3,6 +3,7 @@ import Base
 import Commands
 import Core
 import Engine
+import NodeState
 import RESP
 import Replication
 import Synchronization

@@ -1,6 +1,7 @@
 /// The only way from one thread into a loop: a list swapped out whole, and a coalesced wake.
 import Base
 import Commands
+import NodeState
 import OS
 import Synchronization
 

@@ -4,6 +4,7 @@
 /// instead of sleeping on a lock with all its clients.
 import Commands
 import Core
+import NodeState
 import OS
 import Synchronization
 

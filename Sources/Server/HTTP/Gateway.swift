@@ -1,6 +1,7 @@
 /// Which commands a request stands for, and what becomes of their replies.
 import Base
 import Commands
+import NodeState
 import Options
 import RESP
 
@@ -8,7 +9,7 @@ struct Route {
     /// The others run only once this has succeeded: behind a refused MULTI they would run one by one.
     var opening: [[UInt8]]?
     let commands: [[[UInt8]]]
-    /// It needs no password, and runs as `User.observer`.
+    /// It needs no password, and runs as `UserDirectory.observer`.
     var isPublic = false
     let respond: ([ReplyValue]) -> HTTPResponse
 

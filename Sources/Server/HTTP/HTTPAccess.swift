@@ -1,6 +1,7 @@
 /// Who may run commands over HTTP. A page of any site can make a browser on this machine send a request.
 import Base
 import Commands
+import NodeState
 
 extension HTTPRequest {
     /// Nil where the default user needs none.

@@ -4,6 +4,7 @@
 /// The layer belongs to the connection's loop.
 import Base
 import Commands
+import NodeState
 import OS
 import RESP
 import TLS
@@ -147,7 +148,7 @@ final class HTTPLayer {
     }
 
     private func run(_ route: Route) {
-        if route.isPublic { session.pointee.logIn(as: .observer, on: shared.node) }
+        if route.isPublic { session.pointee.logIn(as: shared.node.users.observer, on: shared.node) }
         route.commands.forEach(append)
         (state, deadlineMilliseconds) = (.runs(route), .max)
     }
@@ -179,7 +180,7 @@ final class HTTPLayer {
         }
         state = closes ? .closed : .awaitsHead
         // Between requests the connection is no user's, so that DELUSER leaves it alone.
-        session.pointee.logIn(as: .observer, on: shared.node)
+        session.pointee.logIn(as: shared.node.users.observer, on: shared.node)
         // Behind a head that makes no sense, the next request cannot be found.
         (closes, wantsBody, replyBytes) = (true, true, 0)
         input.shrink(to: 16 << 10)

@@ -10,6 +10,7 @@
 import Base
 import Commands
 import Engine
+import NodeState
 import OS
 import Options
 import Replication

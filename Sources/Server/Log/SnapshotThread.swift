@@ -6,6 +6,7 @@ import Base
 import Commands
 import Core
 import Engine
+import NodeState
 import OS
 import Options
 import Replication

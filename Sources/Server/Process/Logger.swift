@@ -4,6 +4,7 @@
 /// severity from "<5>" in front. The level can be changed while running; lines below it cost one load.
 import Base
 import Commands
+import NodeState
 import OS
 import Synchronization
 

@@ -2,6 +2,7 @@
 /// a moved log file, say that it lives and why it goes. Used by the main thread alone.
 import Base
 import Commands
+import NodeState
 import OS
 import Options
 import Synchronization

@@ -1,6 +1,7 @@
 /// The process as the node sees it: its identity, what it reads of itself, and what follows from CONFIG SET.
 import Base
 import Commands
+import NodeState
 import OS
 import Options
 import Synchronization

@@ -1,5 +1,6 @@
 /// The main thread while the loops serve: it waits for signals and requests, and ends the process in order.
 import Commands
+import NodeState
 import OS
 import Replication
 import Synchronization

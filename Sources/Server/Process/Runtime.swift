@@ -7,6 +7,7 @@ import Base
 import Commands
 import Core
 import Engine
+import NodeState
 import OS
 import Options
 import Replication
@@ -135,7 +136,8 @@ final class Runtime {
         try populator.start(also: backlogMemory, settings.backlogBytes)
         let box = SharedBox()
         let node = Node(
-            replica: replica, databaseCount: Limits.storedDatabases, partitions: locks.array, backlog: backlog,
+            replica: replica, commands: .shared, databaseCount: Limits.storedDatabases, partitions: locks.array,
+            backlog: backlog,
             // The last is the script thread's.
             statistics: (0...settings.threads).map { _ in
                 LoopStatistics(rowCount: CommandTable.shared.rowCount)

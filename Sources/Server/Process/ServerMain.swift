@@ -1,5 +1,6 @@
 /// Where a node starts: settings become a running process, and its end an exit status.
 import Commands
+import NodeState
 import OS
 import Options
 

@@ -2,6 +2,7 @@
 import Base
 import Commands
 import Core
+import NodeState
 import RESP
 import Replication
 

@@ -7,6 +7,7 @@ import Base
 import Commands
 import Core
 import Engine
+import NodeState
 import OS
 import RESP
 import Replication

@@ -1,5 +1,6 @@
 /// Certificates, the HTTP address and the users' file, checked before anything is opened.
 import Commands
+import NodeState
 import OS
 import Options
 import TLS
@@ -20,7 +21,7 @@ extension Launch {
         if settings.flag(.httpTLS), settings.integer(.tlsPort) == 0 {
             throw SettingsError(place: Option.httpTLS.name, message: "requires tls-port and a certificate")
         }
-        let trial = UserDirectory()
+        let trial = UserDirectory(.shared)
         trial.adopt(settings)
         try loadUsers(into: trial)
     }

@@ -4,6 +4,7 @@
 /// given up already.
 import Base
 import Commands
+import NodeState
 import OS
 import Synchronization
 import TLS

@@ -3,6 +3,7 @@ import Base
 import Commands
 import Core
 import Engine
+import NodeState
 import Options
 import Replication
 import TLS
@@ -29,7 +30,7 @@ extension EventLoop {
     func renewUser(_ connection: UnsafeMutablePointer<Connection>) {
         let session = connection.session
         let (former, slot) = (session.pointee.user, session.pointee.place.slot)
-        if former === User.observer { return }
+        if former === node.users.observer { return }
         guard let user = node.users[former.name], user.continues(former),
             user.admitsAll || !session.pointee.isOnProbation
         else { return expel(slot, connection) }
@@ -74,7 +75,7 @@ extension EventLoop {
 
     /// Whether a command with a password has to wait, because its host has guessed wrong too often.
     func brakes(
-        _ command: Command.Reference, _ arguments: Commands.Arguments, _ connection: UnsafeMutablePointer<Connection>
+        _ command: Command.Reference, _ arguments: NodeState.Arguments, _ connection: UnsafeMutablePointer<Connection>
     )
         -> Bool
     {

@@ -4,6 +4,7 @@
 ///     member ⇄ doubted; either → leaving → out; either → out
 import Base
 import Commands
+import NodeState
 import Replication
 
 /// A member says that this node is one no more.

@@ -1,6 +1,7 @@
 /// What the replicator watches from turn to turn: its own clock, dead members, and links that A2.LINK holds back.
 import Base
 import Commands
+import NodeState
 import Replication
 
 /// Whether this node's clock may make stamps. `Replicator+Clock` acts on it.

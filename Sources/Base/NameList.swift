@@ -1,0 +1,45 @@
+/// Names copied out of where they stand, because what comes next may move or free them.
+
+public struct NameList: ~Copyable {
+    public private(set) var count = 0
+    private var bytes = ByteBuffer(capacity: 64)
+
+    /// A name was left out because of the bound.
+    public private(set) var hasOverflowed = false
+    private let bytesMax: Int
+    private let overheadBytes: Int
+
+    /// `overheadBytes` is what each name will cost beyond its length once it is stored.
+    public init(bytesMax: Int = .max, overheadBytes: Int = 0) {
+        (self.bytesMax, self.overheadBytes) = (bytesMax, overheadBytes)
+    }
+
+    /// Whether so many more names fit. If not, the list has overflowed.
+    public mutating func hasRoom(names: Int, bytes length: Int = 0) -> Bool {
+        if bytes.count + length + (count + names) * overheadBytes > bytesMax { hasOverflowed = true }
+        return !hasOverflowed
+    }
+
+    public mutating func append(_ name: ByteView) {
+        guard hasRoom(names: 1, bytes: name.count) else { return }
+        count += 1
+        bytes.append(varint: name.count)
+        bytes.append(name)
+    }
+
+    /// The names as `forEach(in:)` reads them.
+    public var view: ByteView { bytes.view }
+
+    public mutating func removeAll() {
+        count = 0
+        hasOverflowed = false
+        bytes.removeAll()
+    }
+
+    public func forEach(_ body: (ByteView) -> Void) { Self.forEach(in: view, body) }
+
+    public static func forEach(in view: ByteView, _ body: (ByteView) -> Void) {
+        var reader = ByteReader(view)
+        while !reader.isAtEnd { body(reader.lengthPrefixed()) }
+    }
+}

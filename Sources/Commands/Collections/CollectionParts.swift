@@ -1,0 +1,66 @@
+/// Converts between a collection and the flat sequence of parts that the RDB codecs read and write.
+import Base
+import CRDT
+import Engine
+import RDB
+
+extension CollectionHandle {
+    public var partCount: Int { type.hasPairs ? count * 2 : count }
+
+    /// Shows the parts of all elements, as RDB files and restored values have them: a list's in order.
+    public func forEachPart(_ body: (ByteView) -> Void) {
+        if type == .list {
+            return visit(0..<count) { element in
+                element.withBytes(body)
+                return true
+            }
+        }
+        forEach { element in
+            body(element.name)
+            if type.hasPairs { element.withBytes(body) }
+        }
+    }
+
+    /// Takes in such parts, as a `NameList` holds them; three for each field where they come with deadlines.
+    func fill(with parts: ByteView, partsPerElement: Int) {
+        var (name, value) = (ByteView.empty, ByteView.empty)
+        var place = 0
+        NameList.forEach(in: parts) { part in
+            let isSecond = place == 1
+            defer { place = place + 1 == partsPerElement ? 0 : place + 1 }
+            if partsPerElement == 3 {
+                switch place {
+                case 0: name = part
+                case 1: value = part
+                default: setField(name, value, deadline: part.canonicalInteger ?? 0)
+                }
+                return
+            }
+            switch type {
+            case .string, .set: _ = add(part)
+            case .list: push(.bytes(part), .right)
+            case .hash where isSecond, .stream where isSecond: elementToChange(name).set(.bytes(part))
+            case .sortedSet where isSecond: setScore(Double(text: part) ?? 0, of: name)
+            case .hash, .sortedSet, .stream, .quota: name = part
+            }
+        }
+    }
+
+    /// Of a field whose deadline has passed nothing comes in.
+    private func setField(_ name: ByteView, _ value: ByteView, deadline: Int64) {
+        if deadline > 0, deadline <= key.context.pointee.nowMilliseconds { return }
+        elementToChange(name).set(.bytes(value), deadline: deadline > 0 ? .at(milliseconds: deadline) : .none)
+    }
+}
+
+extension RDBCollectionForm {
+    /// Appends a hash in which some fields have deadlines.
+    static func append(fieldsOf hash: CollectionHandle, to output: inout ByteBuffer) {
+        var earliest = Int64.max
+        hash.forEach { earliest = min(earliest, $0.deadlineMilliseconds ?? .max) }
+        beginFields(hash.count, earliest, to: &output)
+        hash.forEach { field in
+            field.withBytes { append(field.name, $0, field.deadlineMilliseconds, after: earliest, to: &output) }
+        }
+    }
+}

@@ -1,0 +1,26 @@
+/// The bounds of `RequestMemory`, for handlers whose values or replies can be much larger than their arguments.
+import Base
+import NodeState
+
+extension Invocation {
+    /// By how much this command may let the data grow. Its arguments count among the clients' bytes already.
+    var valueBytesMax: Int { min(RequestMemory(node).valueBytesMax, .max / 2) + arguments.totalBytes }
+
+    /// To be called before a value grows by more than its arguments.
+    @inline(__always)
+    func requireMemory(valueBytes: Int) throws(CommandError) {
+        if valueBytes > RequestMemory.bytesMin, valueBytes > valueBytesMax { throw RequestMemory(node).refusal }
+    }
+
+    func requireMemory(temporaryBytes: Int) throws(CommandError) {
+        if temporaryBytes > RequestMemory.bytesMin, temporaryBytes > RequestMemory(node).temporaryBytesMax {
+            throw RequestMemory(node).refusal
+        }
+    }
+
+    /// How many pending entries this command may write. Each has the names of its group and its consumer.
+    func pendingEntriesMax(nameBytes: Int) -> Int { max(valueBytesMax / max(nameBytes, 1), 1) }
+
+    /// For the parts of a collection that will be stored.
+    func boundedList() -> NameList { NameList(bytesMax: valueBytesMax, overheadBytes: 32) }
+}

@@ -1,0 +1,104 @@
+/// Which commands a selector allows: the rules as they were given, and what they come to for each row.
+import Base
+
+public struct CommandRights: Equatable, Sendable {
+    let table: CommandTable
+    private var beginsWithAll = false
+    /// In lower case, without those that a later rule has made void.
+    private var rules: [String] = []
+    /// By `CommandSpec.index`.
+    private(set) var rows: [Bool]
+    /// For rows that are allowed only with one of these first arguments: +select|0.
+    private var firstArguments: [Int: Set<String>] = [:]
+
+    /// Rules that were written for Redis name these.
+    private static let commandsOfRedis: Set = [
+        "asking", "failover", "migrate", "pfdebug", "pfselftest", "psync", "replconf",
+        "replicaof",
+        "restore-asking", "slaveof", "swapdb", "sync",
+    ]
+
+    init(_ table: CommandTable) { (self.table, rows) = (table, [Bool](repeating: false, count: table.rowCount)) }
+
+    public var text: String { ([beginsWithAll ? "+@all" : "-@all"] + rules).joined(separator: " ") }
+
+    func allows(_ command: CommandSpec.Reference, _ arguments: Arguments) -> Bool {
+        rows[command.pointee.index] || command.pointee.flags.contains(.noAuth)
+            || arguments.count > 1
+                && firstArguments[command.pointee.index]?.contains(arguments[1].string.lowercased()) == true
+    }
+
+    /// A rule that begins with + or -, in lower case.
+    mutating func apply(_ rule: String) throws(RuleFailure) {
+        let (allows, name) = (rule.hasPrefix("+"), String(rule.dropFirst()))
+        if name == "@all" {
+            self = CommandRights(table)
+            beginsWithAll = allows
+            rows = rows.map { _ in allows }
+            return
+        }
+        if name.hasPrefix("@") {
+            guard let category = CommandCategory(rawValue: String(name.dropFirst())) else { throw .unknownCommand }
+            for index in rows.indices where table.categories[index].contains(category) { set(index, allows) }
+        } else {
+            try apply(name.split(separator: "|", omittingEmptySubsequences: false).map(String.init), allows)
+        }
+        rules.removeAll { $0.dropFirst() == name || $0.dropFirst().hasPrefix(name + "|") }
+        rules.append(rule)
+    }
+
+    private mutating func apply(_ parts: [String], _ allows: Bool) throws(RuleFailure) {
+        guard let row = parts[0].withBytes({ table.find($0) })?.pointee else {
+            if Self.commandsOfRedis.contains(parts[0]) { return }
+            throw .unknownCommand
+        }
+        if parts.count == 1 {
+            for index in row.index...row.index + row.subcommands.count { set(index, allows) }
+        } else if parts[1].isEmpty {
+            throw .syntax
+        } else if let subcommand = parts[1].withBytes(row.subcommand(named:)) {
+            guard parts.count == 2 else { throw allows ? .firstArgumentOfSubcommand : .unknownCommand }
+            set(subcommand.pointee.index, allows)
+        } else {
+            guard allows, parts.count == 2, !row.isContainer else { throw .unknownCommand }
+            firstArguments[row.index, default: []].insert(parts[1])
+        }
+    }
+
+    private mutating func set(_ index: Int, _ allows: Bool) {
+        rows[index] = allows
+        firstArguments[index] = nil
+    }
+
+    /// What both allow, as further rules behind these.
+    func intersection(_ other: CommandRights) -> CommandRights {
+        var common = self
+        // A container stands before its subcommands, whose rules mend what its own has done to them.
+        for row in table.allRows {
+            let (index, name) = (row.pointee.index, row.pointee.fullName)
+            let allows = rows[index] && other.rows[index]
+            guard common.rows[index] != allows || !allows && firstArguments[index] != nil else { continue }
+            try? common.apply((allows ? "+" : "-") + name)
+            let (ours, theirs) = (firstArguments[index] ?? [], other.firstArguments[index] ?? [])
+            for word in (rows[index] ? theirs : other.rows[index] ? ours : ours.intersection(theirs)).sorted() {
+                try? common.apply("+\(name)|\(word)")
+            }
+        }
+        return common
+    }
+}
+
+/// Why a rule is refused, in Redis' words.
+enum RuleFailure: String, Error {
+    case syntax = "Syntax error"
+    case unknownCommand = "Unknown command or category name in ACL"
+    case firstArgumentOfSubcommand = "Allowing first-arg of a subcommand is not supported"
+    case keyAfterAll =
+        "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns"
+    case channelAfterAll =
+        "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels"
+    case complexPattern = "The pattern has too many characters between two '*'"
+    case noSuchPassword = "The password you are trying to remove from the user does not exist"
+    case badHash = "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
+    case writeOnce = "WORM is not supported: two regions can write a key before they hear of each other"
+}

@@ -1,0 +1,151 @@
+/// A user as sessions hold it. It never changes: an edit makes a new one, and each loop gives that to its sessions.
+import Base
+
+public final class User: Sendable {
+    public let name: [UInt8]
+    public let rules: UserRules
+    /// A user that is deleted and made again has another.
+    private let life: UInt64
+    /// Nil where the user may do everything.
+    public let access: Access?
+
+    public static let standardName = Array("default".utf8)
+    /// For commands that the node runs by itself. It is never checked or listed, so its rules need no commands.
+    static let unrestricted = User(standardName, .unrestricted(CommandTable([])))
+
+    init(_ name: [UInt8], _ rules: UserRules, life: UInt64 = 0) {
+        (self.name, self.rules, self.life) = (name, rules, life)
+        access = rules.root.allowsEverything ? nil : Access([rules.root] + rules.selectors)
+    }
+
+    public var isOn: Bool { rules.isOn }
+
+    /// Of the default user: a new connection needs no AUTH.
+    public var admitsAll: Bool { rules.isOn && rules.takesEveryPassword }
+
+    /// Whether the clients of `former` are this user's.
+    public func continues(_ former: User) -> Bool {
+        life == former.life
+    }
+
+    public var line: [UInt8] { [Array("user".utf8), name, rules.text].spaced }
+}
+
+public final class Access: Sendable {
+    private let selectors: [Selector]
+    /// The first selector's commands and its rules of the form ~prefix*: most calls need no more.
+    private let rows: [Bool]
+    private let prefixes: [[UInt8]]
+
+    fileprivate init(_ selectors: [Selector]) {
+        self.selectors = selectors
+        rows = selectors[0].commands.rows
+        prefixes = selectors[0].keys.filter { $0.use == .both && $0.pattern.last == UInt8(ascii: "*") }
+            .map { Array($0.pattern.dropLast()) }.filter { !$0.contains(where: "*?[\\".utf8.contains) }
+    }
+
+    /// The one check: for the short path, the queue, EXEC, scripts and blocked clients. The call has the row's arity.
+    @inline(never)
+    public func denial(_ command: CommandSpec.Reference, _ arguments: Arguments) -> Denial? {
+        if command.pointee.hasSingleKey, rows[command.pointee.index] {
+            let key = arguments[command.pointee.firstKey]
+            for prefix in prefixes where prefix.count <= key.count && prefix.withView({ key.slice(0, $0.count) == $0 })
+            {
+                return nil
+            }
+        }
+        var furthest = Denial.command
+        for selector in selectors {
+            guard let denial = selector.denial(command, arguments) else { return nil }
+            furthest = max(furthest, denial)
+        }
+        return furthest
+    }
+
+    /// Of a command without arguments.
+    public func mayRun(_ name: StaticString) -> Bool {
+        guard let row = selectors[0].commands.table.find(ByteView(name)) else { return false }
+        return selectors.contains { $0.commands.rows[row.pointee.index] }
+    }
+
+    /// The keys that this call may list: only selectors that allow the command contribute their patterns.
+    public func listableKeys(_ command: CommandSpec.Reference, _ arguments: Arguments) -> ListableKeys {
+        ListableKeys(selectors: selectors.filter { $0.commands.allows(command, arguments) })
+    }
+
+    public func mayRead(key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, .read) } }
+
+    public func mayHear(_ channel: ByteView, isPattern: Bool) -> Bool {
+        selectors.contains { $0.allows(channel: channel, isPattern: isPattern) }
+    }
+}
+
+/// The keys that a command such as KEYS may show: those that a pattern matches, for reading or for writing.
+public struct ListableKeys: Sendable {
+    fileprivate let selectors: [Selector]
+
+    public func contains(_ key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, []) } }
+}
+
+/// With the place of the argument that is not allowed.
+public enum Denial: Comparable {
+    case command
+    /// The row `readsAllKeys`, and the user may not.
+    case allKeys
+    case key(Int)
+    /// Of SORT.
+    case pattern(Int)
+    case channel(Int)
+
+    func object(_ command: CommandSpec.Reference, _ arguments: Arguments) -> [UInt8] {
+        switch self {
+        case .command: Array(command.pointee.fullName.utf8)
+        case .allKeys: Array("*".utf8)
+        case .key(let index), .pattern(let index), .channel(let index):
+            Array(arguments[index].raw.prefix(AccessLog.textBytesMax))
+        }
+    }
+
+    var reason: AccessLog.Reason {
+        switch self {
+        case .command: .command
+        case .allKeys, .key, .pattern: .key
+        case .channel: .channel
+        }
+    }
+
+    /// As ACL DRYRUN says it.
+    public func explanation(_ user: User, _ command: CommandSpec.Reference, _ arguments: Arguments) -> String {
+        "User \(user.name.text) has no permissions to \(self == .command ? "run" : "access") the "
+            + "'\(object(command, arguments).text)' \(reason)"
+    }
+
+    func error(_ user: User, _ command: CommandSpec.Reference, _ arguments: Arguments, _ place: AccessLog.Place)
+        -> CommandError
+    {
+        if case .pattern(let index) = self {
+            let option = arguments[index - 1].string.uppercased()
+            return .built("ERR \(option) option of SORT denied due to insufficient ACL permissions.")
+        }
+        let text =
+            switch self {
+            case .command: explanation(user, command, arguments)
+            case .allKeys: "this command names keys: it needs the permission to read all of them"
+            default: "No permissions to access a \(reason)"
+            }
+        switch place {
+        case .topLevel, .queue: return .built("NOPERM " + text)
+        case .script: return .built("ERR ACL failure in script: " + text)
+        case .exec:
+            let lost =
+                switch reason {
+                case .key: "touch the specified keys"
+                case .channel: "access one of the channels used as arguments"
+                case .command, .auth: "execute the command or subcommand"
+                }
+            return .built(
+                "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This "
+                    + "command is no longer allowed for the following reason: no permission to \(lost)")
+        }
+    }
+}

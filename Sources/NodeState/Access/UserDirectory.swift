@@ -1,0 +1,183 @@
+/// The users that this node knows, from the cluster or from its `aclfile`. All threads share it.
+import Base
+import Options
+import Synchronization
+
+public final class UserDirectory: Sendable {
+    private struct State {
+        var facts: [[UInt8]: Set<UserFact>] = [:]
+        var users: [[UInt8]: User]
+        /// The hash of `requirepass`: a password of the default user on this node only.
+        var ownPassword: [UInt8]?
+        var file: String?
+        var allChannels = false
+        var mapsCertificates = false
+    }
+
+    private let table: CommandTable
+    private let state: Guarded<State>
+    private let changes = Atomic<UInt64>(0)
+    public let log = Guarded(AccessLog())
+    /// The user of HTTP requests that need no password. It cannot be looked up or edited.
+    public let observer: User
+
+    public init(_ table: CommandTable) {
+        self.table = table
+        state = Guarded(State(users: [User.standardName: User(User.standardName, .unrestricted(table))]))
+        var rules = UserRules(table, allChannels: false)
+        try? rules.apply(all: Array("+a2.metrics +a2.ready".utf8).words, allChannels: false)
+        observer = User(Array("(observer)".utf8), rules)
+    }
+
+    /// While it stays the same, the sessions' users are those of the directory.
+    @inline(__always)
+    public var generation: UInt64 { changes.load(ordering: .acquiring) }
+
+    public subscript(name: [UInt8]) -> User? { state.withLock { $0.users[name] } }
+
+    public var standard: User {
+        guard let user = self[User.standardName] else { preconditionFailure("the default user is gone") }
+        return user
+    }
+
+    public var all: [User] { state.withLock { $0.users.values }.sorted { $0.name.lexicographicallyPrecedes($1.name) } }
+
+    /// Nil where the users belong to the cluster.
+    public var file: String? { state.withLock { $0.file } }
+
+    public func facts(of name: [UInt8]) -> Set<UserFact> { state.withLock { $0.facts[name] ?? [] } }
+
+    /// The life that an edit belongs to.
+    public func nextLife(of name: [UInt8]) -> UInt64 {
+        let facts = facts(of: name)
+        return facts.life &+ (facts.current.contains(.deleted) ? 1 : 0)
+    }
+
+    /// Without `requirepass`.
+    func storedRules(of name: [UInt8]) -> UserRules? { rules(name, facts(of: name)) }
+
+    /// Nil for a wrong name or password.
+    public func user(_ name: ByteView, password: ByteView) -> User? {
+        let (hash, mapsCertificates) = (UserRules.hash(password), state.withLock { $0.mapsCertificates })
+        guard let user = self[name.array], user.isOn else { return nil }
+        // A user without a password is meant for certificates there, also where another node has made it.
+        if user.rules.takesEveryPassword { return mapsCertificates && user.name != User.standardName ? nil : user }
+        return user.rules.passwords.contains { HMAC.areEqual($0, hash) } ? user : nil
+    }
+
+    /// What ACL SETUSER makes of a user.
+    public func edited(_ name: [UInt8], by words: [[UInt8]]) throws(CommandError) -> UserRules {
+        let known = state.withLock { $0 }
+        if name == User.standardName, let own = known.ownPassword {
+            var shown = standard.rules
+            try shown.apply(all: words, allChannels: known.allChannels)
+            if shown.isOn, !shown.passwords.contains(own) {
+                throw .fixed("ERR requirepass gives the default user a password on this node: CONFIG SET changes that")
+            }
+        }
+        var rules = storedRules(of: name) ?? UserRules(table, allChannels: known.allChannels)
+        try rules.apply(all: words, allChannels: known.allChannels)
+        if known.mapsCertificates, rules.takesEveryPassword, rules.isOn, name != User.standardName {
+            throw .fixed(
+                "ERR nopass is refused while tls-auth-clients-user is on: use resetpass for a user with a certificate")
+        }
+        return rules
+    }
+
+    // MARK: changes
+
+    public func adopt(_ settings: Settings) {
+        log.withLock { $0.lengthMax = settings.integer(.acllogMaxLen) }
+        let (password, file) = (settings.text(.requirepass), settings.text(.aclfile))
+        let hash = password.isEmpty ? nil : password.withBytes(UserRules.hash)
+        state.withLock { state in
+            state.file = file.isEmpty ? nil : file
+            state.allChannels = settings.text(.aclPubsubDefault) == "allchannels"
+            state.mapsCertificates = settings.text(.tlsAuthClientsUser) != "off"
+            if exchange(&state.ownPassword, with: hash) != hash { compile(User.standardName, &state) }
+        }
+    }
+
+    public func set(_ facts: Set<UserFact>, of name: [UInt8]) {
+        state.withLock { state in
+            state.facts[name] = facts
+            compile(name, &state)
+        }
+    }
+
+    /// These are all users. Returns a line for the log about each new conflict.
+    public func adopt(_ facts: [[UInt8]: Set<UserFact>]) -> [String] {
+        state.withLock { state in
+            let former = exchange(&state.facts, with: facts)
+            return Set(former.keys).union(facts.keys).filter { former[$0] != facts[$0] }.compactMap { name in
+                compile(name, &state)
+                guard state.users[name] != nil, Self.hasConflict(facts[name] ?? []) else { return nil }
+                return "user \(name.text) was edited on several nodes at once, and may do only what each edit allows"
+            }
+        }
+    }
+
+    public static func hasConflict(_ facts: Set<UserFact>) -> Bool {
+        [.state, .commands, .selectors].contains { field in facts.current.count { $0.field == field } > 1 }
+    }
+
+    private func compile(_ name: [UInt8], _ state: inout State) {
+        let facts = state.facts[name] ?? []
+        var rules = self.rules(name, facts)
+        if name == User.standardName, let own = state.ownPassword { rules?.add(password: own) }
+        state.users[name] = rules.map { User(name, $0, life: facts.life) }
+        changes.add(1, ordering: .releasing)
+    }
+
+    private func rules(_ name: [UInt8], _ facts: Set<UserFact>) -> UserRules? {
+        if name == User.standardName { return facts.isEmpty ? .unrestricted(table) : UserRules(table, facts: facts) }
+        return facts.isEmpty || facts.current.contains(.deleted) ? nil : UserRules(table, facts: facts)
+    }
+
+    // MARK: the file
+
+    /// All of an ACL file or nothing. Clients of a user that is still there stay connected.
+    public func load(_ contents: [UInt8], named path: String) throws(ValueError) {
+        let allChannels = state.withLock { $0.allChannels }
+        var loaded: [[UInt8]: Set<UserFact>] = [:]
+        for (number, line) in contents.split(separator: 10, omittingEmptySubsequences: false).enumerated() {
+            let (words, place) = (Array(line).words, "\(path):\(number + 1)")
+            guard let first = words.first, first.first != UInt8(ascii: "#") else { continue }
+            guard first.text == "user", words.count >= 2 else {
+                throw ValueError("\(place) should start with user keyword followed by the username.")
+            }
+            guard loaded[words[1]] == nil else {
+                throw ValueError("\(place): Duplicate user '\(words[1].text)' found.")
+            }
+            var rules = UserRules(table, allChannels: allChannels)
+            do { try rules.apply(all: Array(words[2...]), allChannels: allChannels) } catch {
+                throw ValueError("\(place): \(error.text.text.dropFirst(4)).")
+            }
+            let life = nextLife(of: words[1])
+            loaded[words[1]] = Set(rules.facts.map { $0.inLife(life) })
+        }
+        for (name, facts) in state.withLock({ $0.facts }) where loaded[name] == nil && name != User.standardName {
+            loaded[name] = [.deleted.inLife(facts.life)]
+        }
+        _ = adopt(loaded)
+    }
+
+    public var fileContents: [UInt8] {
+        all.flatMap { User($0.name, storedRules(of: $0.name) ?? $0.rules).line + [10] }
+    }
+}
+
+extension Node {
+    /// Why the session's user may not run this call, noted in ACL LOG; nil where it may.
+    public func refusal(
+        of command: CommandSpec.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
+        in place: AccessLog.Place, nowMilliseconds: Int64
+    ) -> CommandError? {
+        guard let denial = session.pointee.access?.denial(command, arguments) else { return nil }
+        let user = session.pointee.user
+        let event = AccessLog.Event(
+            reason: denial.reason, place: place, object: denial.object(command, arguments), user: user.name)
+        users.log.withLock { $0.add(event, session.pointee, command, nowMilliseconds: nowMilliseconds) }
+        return denial.error(user, command, arguments, place)
+    }
+}

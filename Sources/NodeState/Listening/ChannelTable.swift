@@ -1,0 +1,54 @@
+/// How many clients of each loop listen to a channel or a pattern. Which clients they are, only their loop knows.
+import Base
+import Replication
+
+public final class ChannelTable: Sendable {
+    private struct State {
+        var channels: [Topic: [Int]] = [:]
+        var patterns: [Topic: [Int]] = [:]
+
+        /// Of each loop; empty where no client listens.
+        func receivers(of channel: Topic) -> [Int] {
+            var counts = channels[channel] ?? []
+            for (pattern, more) in patterns where pattern.matches(channel) {
+                counts = counts.isEmpty ? more : zip(counts, more).map(+)
+            }
+            return counts
+        }
+    }
+
+    private let state = Guarded(State())
+    private let post: PostOffice
+    private let interest: PeerInterest
+
+    init(_ post: PostOffice, _ interest: PeerInterest) {
+        self.post = post
+        self.interest = interest
+    }
+
+    /// One client of a loop has subscribed (1) or unsubscribed (-1).
+    public func count(_ topic: Topic, _ change: Int, onLoop loop: Int) {
+        func apply(_ table: inout [Topic: [Int]]) {
+            var counts = table[topic] ?? post.loops.map { _ in 0 }
+            counts[loop] += change
+            table[topic] = counts.contains { $0 > 0 } ? counts : nil
+        }
+        state.withLock { if topic.kind == .pattern { apply(&$0.patterns) } else { apply(&$0.channels) } }
+        if change > 0 { interest.begin(topic) } else { interest.end(topic) }
+    }
+
+    /// To the subscribers of this node.
+    public func deliver(_ publication: Publication) {
+        let counts = state.withLock { $0.receivers(of: publication.channel) }
+        for loop in counts.indices where counts[loop] > 0 { post.post(.message(publication), to: loop) }
+    }
+
+    /// With those of patterns.
+    public func receiverCount(of channel: Topic) -> Int { state.withLock { $0.receivers(of: channel).reduce(0, +) } }
+
+    public func subscriberCount(of channel: Topic) -> Int { state.withLock { $0.channels[channel]?.reduce(0, +) ?? 0 } }
+
+    public func topics(_ kind: Topic.Kind) -> [Topic] {
+        state.withLock { (kind == .pattern ? $0.patterns : $0.channels).keys.filter { $0.kind == kind } }
+    }
+}

@@ -1,0 +1,58 @@
+/// What the log and the snapshots have last said of themselves, for INFO and LASTSAVE.
+
+public struct PersistenceReport: Sendable {
+    /// Whether there is a log at all.
+    public var isDurable = false
+    public var fsync = "no"
+    /// Positions in the log: bytes of entries since it began.
+    public var logStart: UInt64 = 0
+    public var logEnd: UInt64 = 0
+    public var logDurable: UInt64 = 0
+    public var segmentCount = 0
+    public var batches: UInt64 = 0
+    public var syncs: UInt64 = 0
+    public var lastSyncMicroseconds: Int64 = 0
+    public var slowestSyncMicroseconds: Int64 = 0
+    public var syncDurations = DurationHistogram()
+    /// Written since the last sync, and how old the oldest of it is.
+    public var diskIsFull = false
+    public var fullReason = ""
+
+    public var isSaving = false
+    public var saveStartMilliseconds: Int64 = 0
+    public var lastSaveUnixSeconds: Int64 = 0
+    /// Of the last attempt, -1 before the first.
+    public var lastSaveSeconds: Int64 = -1
+    public var lastSaveFailed = false
+    public var saves: UInt64 = 0
+    public var snapshotBytes = 0
+    public var snapshotKeys = 0
+    public var snapshotCount = 0
+    /// An undo can restore every moment after this one.
+    public var undoReachUnixMilliseconds: Int64?
+    /// Where the log stood when the last snapshot began.
+    public var snapshotStart: UInt64 = 0
+    public var framesAtSave: UInt64 = 0
+
+    /// Of the start.
+    public var keysLoaded = 0
+    public var framesReplayed = 0
+    public var loadMilliseconds: Int64 = 0
+    public var bytesTruncated = 0
+
+    public init() {}
+}
+
+public struct DurationHistogram: Sendable {
+    public static let boundsMicroseconds: [Int64] = [250, 1000, 4000, 16_000, 64_000, 256_000, 1_024_000, .max]
+    /// Each counts the shorter durations too.
+    public private(set) var counts = boundsMicroseconds.map { _ in 0 }
+    public private(set) var sumMicroseconds: Int64 = 0
+
+    public init() {}
+
+    public mutating func add(microseconds: Int64) {
+        sumMicroseconds += microseconds
+        for index in counts.indices where microseconds <= Self.boundsMicroseconds[index] { counts[index] += 1 }
+    }
+}

@@ -1,0 +1,90 @@
+/// The arguments of one call: views into the connection's query buffer, or into a queued command.
+import Base
+import Engine
+import RESP
+
+public struct Arguments {
+    @usableFromInline let ranges: UnsafePointer<ArgumentRange>
+    public let count: Int
+    @usableFromInline let buffer: UnsafePointer<UInt8>
+    @usableFromInline let side: UnsafePointer<UInt8>
+    @usableFromInline let blocks: UnsafePointer<CountedBlock>
+
+    @inlinable @inline(__always)
+    public init(
+        ranges: UnsafePointer<ArgumentRange>, count: Int, buffer: UnsafePointer<UInt8>, side: UnsafePointer<UInt8>,
+        blocks: UnsafePointer<CountedBlock>
+    ) {
+        self.ranges = ranges
+        self.count = count
+        self.buffer = buffer
+        self.side = side
+        self.blocks = blocks
+    }
+
+    @inlinable @inline(__always)
+    public subscript(index: Int) -> ByteView {
+        precondition(index >= 0 && index < count, "argument index out of range")
+        let range = ranges[index]
+        if range.block == ArgumentRange.inBuffer {
+            return ByteView(start: buffer + Int(range.offset), count: range.count)
+        }
+        if range.block == ArgumentRange.inSideBuffer {
+            return ByteView(start: side + Int(range.offset), count: range.count)
+        }
+        return blocks[Int(range.block)].view
+    }
+
+    /// The argument as a value to store: a large one brings its own block, whose reference passes along.
+    @inlinable @inline(__always)
+    public func value(_ index: Int) -> NewValue {
+        let range = ranges[index]
+        if range.block >= 0 {
+            let block = blocks[Int(range.block)]
+            block.retain()
+            return .block(block)
+        }
+        return .bytes(self[index])
+    }
+
+    /// The same arguments without the first `length`.
+    public func dropFirst(_ length: Int) -> Arguments {
+        precondition(length <= count, "dropped \(length) of \(count) arguments")
+        return Arguments(ranges: ranges + length, count: count - length, buffer: buffer, side: side, blocks: blocks)
+    }
+
+    public var totalBytes: Int { (0..<count).reduce(0) { $0 + self[$1].count } }
+
+    /// A copy that outlives the call.
+    public var words: [[UInt8]] { (0..<count).map { self[$0].array } }
+
+    /// The first half of what stands behind STREAMS: what is locked, and what is read.
+    public var streamKeys: Range<Int> {
+        var index = 1
+        while index < count, !isWord(index, "streams") {
+            index += isWord(index, "group") ? 3 : 1
+        }
+        return index >= count ? 0..<0 : index + 1..<index + 1 + (count - index - 1) / 2
+    }
+
+    // MARK: Reading options
+
+    @inlinable
+    public func integer(_ index: Int) throws(CommandError) -> Int64 {
+        guard let value = self[index].canonicalInteger else { throw .notInteger }
+        return value
+    }
+
+    /// Whether the argument is this word, given in lower case.
+    @inlinable @inline(__always)
+    public func isWord(_ index: Int, _ word: StaticString) -> Bool {
+        self[index].equalsIgnoringCase(word)
+    }
+
+    /// A partition or bucket number below `bound`, if the argument is a number at all.
+    public func number(_ index: Int, below bound: Int, _ error: StaticString) throws(CommandError) -> Int? {
+        guard index < count, let number = self[index].canonicalInteger else { return nil }
+        guard 0..<Int64(bound) ~= number else { throw .fixed(error) }
+        return Int(number)
+    }
+}

@@ -1,0 +1,289 @@
+/// Everything about a command except its handler: name, arity, flags, key positions and documentation.
+///
+/// The arity and key checks, ACL rules, COMMAND, console completion and a2-commands(7) are derived from it. The rows in
+/// the module Commands define the specs.
+import Base
+import Engine
+
+public struct CommandFlags: OptionSet, Sendable {
+    public let rawValue: UInt32
+
+    public init(rawValue: UInt32) { self.rawValue = rawValue }
+
+    public static let write = CommandFlags(rawValue: 1 << 0)
+    public static let readOnly = CommandFlags(rawValue: 1 << 1)
+    /// May need memory: refused over maxmemory when nothing can be evicted.
+    public static let denyOutOfMemory = CommandFlags(rawValue: 1 << 2)
+    public static let admin = CommandFlags(rawValue: 1 << 3)
+    public static let fast = CommandFlags(rawValue: 1 << 4)
+    public static let noScript = CommandFlags(rawValue: 1 << 5)
+    public static let loading = CommandFlags(rawValue: 1 << 6)
+    public static let stale = CommandFlags(rawValue: 1 << 7)
+    public static let skipMonitor = CommandFlags(rawValue: 1 << 8)
+    public static let skipSlowLog = CommandFlags(rawValue: 1 << 9)
+    /// Allowed before AUTH.
+    public static let noAuth = CommandFlags(rawValue: 1 << 10)
+    public static let noMulti = CommandFlags(rawValue: 1 << 11)
+    /// Runs inside MULTI instead of being queued: EXEC, DISCARD, MULTI, WATCH, QUIT, RESET.
+    public static let notQueued = CommandFlags(rawValue: 1 << 12)
+    public static let pubsub = CommandFlags(rawValue: 1 << 13)
+    public static let blocking = CommandFlags(rawValue: 1 << 14)
+    public static let noAsyncLoading = CommandFlags(rawValue: 1 << 15)
+    public static let allowBusy = CommandFlags(rawValue: 1 << 16)
+    public static let mayReplicate = CommandFlags(rawValue: 1 << 17)
+    public static let sentinelOnly = CommandFlags(rawValue: 1 << 18)
+    /// Its keys cannot be told from fixed positions alone.
+    public static let movableKeys = CommandFlags(rawValue: 1 << 19)
+    /// Only where enable-debug-command allows it.
+    public static let protected = CommandFlags(rawValue: 1 << 21)
+    /// Looks at every partition, one after the other.
+    public static let walks = CommandFlags(rawValue: 1 << 20)
+    /// EVAL and its kin, which the executor runs: their commands may need partitions that no argument names.
+    public static let runsScript = CommandFlags(rawValue: 1 << 22)
+    public static let noMandatoryKeys = CommandFlags(rawValue: 1 << 23)
+    /// SCRIPT and FUNCTION: the handler has the thread's Lua, and the partition of the stored texts.
+    public static let managesScripts = CommandFlags(rawValue: 1 << 24)
+    /// SUBSCRIBE, UNSUBSCRIBE and their kin: they answer with pushes.
+    public static let subscribes = CommandFlags(rawValue: 1 << 25)
+    /// ACL SETUSER and DELUSER: the handler has the partition of the stored users.
+    public static let managesUsers = CommandFlags(rawValue: 1 << 26)
+    /// Writes the elements of the keys that it reads under another name. With large keys the script thread runs it.
+    public static let copiesElements = CommandFlags(rawValue: 1 << 27)
+    /// The reply tells of keys that the call does not name, so the user must be allowed to read all keys.
+    public static let readsAllKeys = CommandFlags(rawValue: 1 << 30)
+
+    /// Whether a frame may come of it.
+    public var mayWrite: Bool { !isDisjoint(with: [.write, .mayReplicate]) }
+}
+
+/// Where keys stand among the arguments, and what is done with them: as COMMAND INFO tells it.
+public struct KeySpec: Sendable {
+    /// How the keys of a call are found.
+    public enum Search: Sendable {
+        /// From one argument to another.
+        case range
+        /// Behind their number, which stands in front of `first`.
+        case number
+        /// The key behind this word, which is looked for from `first` on; of several the last counts.
+        case word(StaticString)
+        /// Behind BY and GET: patterns that only the values fill in, so that any partition may have the keys.
+        case patterns
+        /// The first half of what stands behind STREAMS.
+        case streams
+    }
+
+    public let search: Search
+    /// Index of the first key; the command's name is 0.
+    public let first: Int
+    /// Index of the last key of a range; negative counts from the end: -1 is the last argument.
+    public let last: Int
+    public let step: Int
+    /// Redis' flags, such as "RW ACCESS UPDATE".
+    public let flags: StaticString
+    /// Nil where it depends on the call.
+    public let use: KeyUse?
+
+    private init(by search: Search, _ first: Int, _ last: Int, step: Int = 1, _ flags: StaticString) {
+        (self.search, self.first, self.last, self.step, self.flags) = (search, first, last, step, flags)
+        use = KeyUse(flags: flags)
+    }
+
+    public init(_ first: Int, _ last: Int, step: Int = 1, _ flags: StaticString) {
+        self.init(by: .range, first, last, step: step, flags)
+    }
+
+    /// Keys behind their number, which stands at `index`.
+    public init(countedAt index: Int, _ flags: StaticString) { self.init(by: .number, index + 1, 0, flags) }
+
+    /// The key behind a word.
+    public init(behind word: StaticString, from index: Int, _ flags: StaticString) {
+        self.init(by: .word(word), index, 0, flags)
+    }
+
+    public init(streamsFrom index: Int, _ flags: StaticString) { self.init(by: .streams, index, -1, flags) }
+
+    /// Keys of patterns, from an argument on.
+    public init(patternsFrom index: Int, _ flags: StaticString) { self.init(by: .patterns, index, 0, flags) }
+
+    /// Where the keys of a call stand. Where their number is none, or more than there are, no argument is a key: the handler
+    /// refuses the call.
+    @inline(__always)
+    func places(in arguments: Arguments) -> Range<Int> {
+        if case .range = search {
+            let end = last < 0 ? arguments.count + last + 1 : min(last + 1, arguments.count)
+            return first..<max(first, end)
+        }
+        return searchedPlaces(in: arguments)
+    }
+
+    @inline(never)
+    private func searchedPlaces(in arguments: Arguments) -> Range<Int> {
+        switch search {
+        case .range, .patterns: return first..<first
+        case .streams: return arguments.streamKeys
+        case .number: return first..<countedEnd(in: arguments)
+        case .word(let word):
+            var found = first
+            var index = first
+            while index < arguments.count - 1 {
+                if arguments[index].equalsIgnoringCase(word) { found = index + 1 }
+                // A key or a pattern may be called "store".
+                index += Self.wordsBeforeNames.contains { arguments.isWord(index, $0) } ? 2 : 1
+            }
+            return found..<(found > first ? found + 1 : found)
+        }
+    }
+
+    private static let wordsBeforeNames: [StaticString] = ["store", "storedist", "by", "get"]
+
+    fileprivate func firstPattern(in arguments: Arguments) -> Int? {
+        guard case .patterns = search else { return nil }
+        var index = first
+        while index < arguments.count - 1 {
+            if arguments.isWord(index, "by") || arguments.isWord(index, "get"),
+                arguments[index + 1].firstIndex(of: UInt8(ascii: "*")) != nil
+            {
+                return index + 1
+            }
+            index += 1
+        }
+        return nil
+    }
+
+    private func countedEnd(in arguments: Arguments) -> Int {
+        guard first <= arguments.count, let count = arguments[first - 1].canonicalInteger, count > 0,
+            count <= arguments.count - first
+        else { return first }
+        return first + Int(count)
+    }
+
+    public static func one(_ flags: StaticString, at index: Int = 1) -> KeySpec { KeySpec(index, index, flags) }
+}
+
+public struct CommandSpec: Sendable {
+    public typealias Reference = UnsafePointer<CommandSpec>
+
+    /// The number of arguments, the name included; negative means "at least".
+    public let arity: Int
+    public let flags: CommandFlags
+    public let hasKeys: Bool
+    /// One key, at one place: the common case, executed without any bookkeeping. Stored, because another module copies
+    /// the whole row to call a getter.
+    public let hasSingleKey: Bool
+    /// The keys as one range, over all specs; 0 where only a call can tell.
+    public let firstKey: Int
+    public let lastKey: Int
+    public let keyStep: Int
+    /// Position in the flat list of all rows, subcommands included; indexes statistics.
+    public internal(set) var index = 0
+
+    /// In capitals; a subcommand's without its parent's.
+    public let name: StaticString
+    public let keys: [KeySpec]
+    /// Redis' notation: `key value [NX | XX] [EX seconds | KEEPTTL]`.
+    public let arguments: StaticString
+    public let summary: StaticString
+    public let since: StaticString
+    public let group: StaticString
+    public let complexity: StaticString
+    /// How concurrent uses in two regions come out.
+    public let conflict: StaticString
+    /// ACL categories beyond those that follow from flags and group, such as "@dangerous".
+    public let categories: StaticString
+    /// Redis' hints for clients, such as "nondeterministic_output".
+    public let tips: StaticString
+    public internal(set) var subcommands: [CommandSpec]
+    /// The same rows where they can be pointed at; set when the table is made.
+    private var settledSubcommands = SubcommandRows()
+    /// The name of the command this is a subcommand of.
+    public internal(set) var parent: StaticString?
+
+    private struct SubcommandRows: @unchecked Sendable {
+        var rows = UnsafeMutableBufferPointer<CommandSpec>(start: nil, count: 0)
+    }
+
+    public init(
+        name: StaticString, arity: Int, flags: CommandFlags, keys: [KeySpec], arguments: StaticString,
+        summary: StaticString, since: StaticString, group: StaticString, complexity: StaticString,
+        conflict: StaticString, categories: StaticString, tips: StaticString,
+        subcommands: [CommandSpec]
+    ) {
+        self.name = name
+        self.arity = arity
+        self.flags = flags
+        self.keys = keys
+        hasKeys = !keys.isEmpty
+        let fixed = keys.filter { if case .range = $0.search { true } else { false } }
+        firstKey = fixed.first?.first ?? 0
+        lastKey = fixed.last?.last ?? 0
+        keyStep = fixed.last?.step ?? 0
+        hasSingleKey = firstKey > 0 && firstKey == lastKey && flags.isDisjoint(with: [.movableKeys, .copiesElements])
+        self.arguments = arguments
+        self.summary = summary
+        self.since = since
+        self.group = group
+        self.complexity = complexity
+        self.conflict = conflict
+        self.categories = categories
+        self.tips = tips
+        self.subcommands = subcommands
+    }
+
+    /// Called once, when the table is made; the rows live as long as the process.
+    mutating func settleSubcommands() {
+        let rows = UnsafeMutableBufferPointer<CommandSpec>.allocate(capacity: subcommands.count)
+        _ = rows.initialize(from: subcommands)
+        settledSubcommands.rows = rows
+    }
+
+    public func subcommand(named name: ByteView) -> Reference? {
+        for index in settledSubcommands.rows.indices
+        where name.equalsIgnoringCase(ByteView(settledSubcommands.rows[index].name)) {
+            guard let start = settledSubcommands.rows.baseAddress else { return nil }
+            return Reference(start + index)
+        }
+        return nil
+    }
+
+    @inline(__always)
+    public func accepts(argumentCount: Int) -> Bool {
+        arity >= 0 ? argumentCount == arity : argumentCount >= -arity
+    }
+
+    /// In lower case, as error texts and statistics spell it.
+    public var fullName: String {
+        let own = name.description.lowercased()
+        guard let parent else { return own }
+        return "\(parent.description.lowercased())|\(own)"
+    }
+
+    /// Called through its subcommands.
+    public var isContainer: Bool { !subcommands.isEmpty }
+
+    /// Shows where the keys of a call stand among its arguments, in order: what is locked, what COMMAND GETKEYS tells.
+    @inline(__always)
+    public func forEachKey(_ arguments: Arguments, _ body: (Int, KeySpec) -> Void) {
+        for spec in keys {
+            let places = spec.places(in: arguments)
+            var index = places.lowerBound
+            while index < places.upperBound {
+                body(index, spec)
+                index += spec.step
+            }
+        }
+    }
+
+    /// Where a call has a pattern that values fill in, so that it may read every key.
+    func firstPattern(in arguments: Arguments) -> Int? {
+        flags.contains(.movableKeys) ? keys.lazy.compactMap { $0.firstPattern(in: arguments) }.first : nil
+    }
+
+    /// The partitions that a call looks at.
+    public func partitions(of arguments: Arguments) -> PartitionSet {
+        if !flags.isDisjoint(with: [.managesScripts, .managesUsers]) { return PartitionSet(StoredCode.partition) }
+        if firstPattern(in: arguments) != nil { return .all }
+        var named = PartitionSet()
+        forEachKey(arguments) { index, _ in named.insert(Slots.partition(of: arguments[index])) }
+        return named
+    }
+}

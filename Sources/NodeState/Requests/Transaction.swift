@@ -1,0 +1,122 @@
+/// The commands queued between MULTI and EXEC, their bytes kept in one buffer.
+import Base
+import Engine
+import RESP
+
+public final class Transaction {
+    public struct Queued {
+        public let command: CommandSpec.Reference
+        let firstRange: Int
+        let count: Int
+    }
+
+    public private(set) var queue: [Queued] = []
+    /// A command was refused while queueing: EXEC will abort.
+    public private(set) var isBroken = false
+    /// Of all commands queued.
+    public private(set) var flags: CommandFlags = []
+    /// Partitions of every key named so far; all of them once a queued command walks.
+    public private(set) var partitions = PartitionSet()
+    private var ranges: [ArgumentRange] = []
+    private var bytes = ByteBuffer(capacity: 256)
+    private var blocks: [CountedBlock] = []
+    private var blockBytes = 0
+
+    public init() {}
+
+    /// One command that outlives its request.
+    public convenience init(keeping command: CommandSpec.Reference, _ arguments: Arguments) {
+        self.init()
+        append(command, arguments)
+    }
+
+    /// One command that the node spells itself.
+    public convenience init(_ command: CommandSpec.Reference, words: [[UInt8]]) {
+        self.init()
+        for word in words { word.withView { keep($0) } }
+        queue = [Queued(command: command, firstRange: 0, count: words.count)]
+        flags = command.pointee.flags
+        forEach { partitions = $0.pointee.partitions(of: $1) }
+    }
+
+    deinit { releaseBlocks() }
+
+    private func releaseBlocks() {
+        for block in blocks { block.release() }
+        blocks = []
+        blockBytes = 0
+    }
+
+    /// What is queued will never run, and what comes is not kept.
+    public func breakOff() {
+        isBroken = true
+        queue = []
+        ranges = []
+        bytes = ByteBuffer(capacity: 16)
+        releaseBlocks()
+    }
+
+    public func append(_ command: CommandSpec.Reference, _ arguments: Arguments) {
+        if isBroken { return }
+        flags.formUnion(command.pointee.flags)
+        let first = ranges.count
+        for index in 0..<arguments.count {
+            switch arguments.value(index) {
+            case .bytes(let view): keep(view)
+            case .block(let block): keep(block)
+            }
+        }
+        queue.append(Queued(command: command, firstRange: first, count: arguments.count))
+        if command.pointee.flags.contains(.walks) { partitions = .all }
+        partitions.formUnion(command.pointee.partitions(of: arguments))
+    }
+
+    /// Makes it as new, for the next MULTI of the same client.
+    func startOver() {
+        queue.removeAll(keepingCapacity: true)
+        ranges.removeAll(keepingCapacity: true)
+        bytes.removeAll()
+        if !blocks.isEmpty { releaseBlocks() }
+        isBroken = false
+        flags = []
+        partitions = PartitionSet()
+    }
+
+    /// Few clients should keep much for a MULTI that may never come.
+    var isWorthKeeping: Bool { bytes.capacity <= 1024 && queue.capacity <= 32 && blocks.isEmpty }
+
+    @inline(__always)
+    private func keep(_ view: ByteView) {
+        guard bytes.count + view.count <= Int(Int32.max) else { return keep(.copying(view)) }
+        ranges.append(ArgumentRange(offset: Int32(bytes.count), count: view.count))
+        bytes.append(view)
+    }
+
+    private func keep(_ block: CountedBlock) {
+        ranges.append(ArgumentRange(offset: 0, count: block.count, block: Int32(blocks.count)))
+        blocks.append(block)
+        blockBytes += block.footprintBytes
+    }
+
+    public var hasWrites: Bool { flags.mayWrite }
+
+    public var queuedBytes: Int { bytes.count + blockBytes + ranges.count * 16 + queue.count * 32 }
+
+    /// Lends the arguments of each queued command in turn.
+    public func forEach(_ body: (CommandSpec.Reference, Arguments) -> Void) {
+        ranges.withUnsafeBufferPointer { ranges in
+            blocks.withUnsafeBufferPointer { blocks in
+                withUnsafeTemporaryAllocation(of: CountedBlock.self, capacity: 1) { none in
+                    guard let rangeStart = ranges.baseAddress, let noBlocks = none.baseAddress else { return }
+                    for queued in queue {
+                        body(
+                            queued.command,
+                            Arguments(
+                                ranges: rangeStart + queued.firstRange, count: queued.count, buffer: bytes.view.start,
+                                side: bytes.view.start, blocks: blocks.baseAddress ?? UnsafePointer(noBlocks)))
+                    }
+                }
+            }
+        }
+    }
+}

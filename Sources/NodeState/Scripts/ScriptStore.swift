@@ -1,0 +1,109 @@
+/// What all threads of a node share of scripts: the texts that EVAL has brought, and the script that runs for long.
+import Base
+import Engine
+import Synchronization
+
+/// Where SCRIPT LOAD and FUNCTION LOAD keep their texts: two hashes in a system database, in one partition. So log,
+/// snapshots, peers and repair treat them as any hash: of two texts under one name the later stays.
+public enum StoredCode {
+    /// SHA-1 → text.
+    case scripts
+    /// Name in lower case → text.
+    case libraries
+
+    public static let database = Limits.databasesMax
+    public static let partition = Slots.partition(of: scripts.key)
+
+    public var key: ByteView { self == .scripts ? ByteView("{a2}scripts") : ByteView("{a2}libraries") }
+}
+
+public enum ScriptKind: Sendable {
+    case script, function
+
+    /// For a client that waits too long for one.
+    public var busy: CommandError {
+        self == .script
+            ? .fixed("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
+            : .fixed("BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.")
+    }
+}
+
+/// The script on the script thread.
+public struct LongScript: Sendable {
+    public let kind: ScriptKind
+    public let words: [[UInt8]]
+    fileprivate let user: [UInt8]
+    public let startMilliseconds: Int64
+
+    public init(_ kind: ScriptKind, _ arguments: Arguments, by user: User, startMilliseconds: Int64) {
+        self.user = user.name
+        self.kind = kind
+        words = arguments.words
+        self.startMilliseconds = startMilliseconds
+    }
+}
+
+public final class ScriptStore: Sendable {
+    private struct Texts {
+        var scripts: [ScriptHash: Script] = [:]
+        var oldestFirst: ArraySlice<ScriptHash> = []
+        var bytes = 0
+    }
+
+    private let texts = Guarded(Texts())
+    private let changes = Atomic<UInt64>(1)
+    public let libraries = LibraryCatalog()
+    /// Of the Lua states of all threads.
+    public let memoryBytes = Atomic<Int>(0)
+    public let long = Guarded<LongScript?>(nil)
+    /// SCRIPT KILL sets it, and the script thread clears it before its next script.
+    public let isKilled = Atomic<Bool>(false)
+    /// The process ends, and no script is to hold it up.
+    public let isClosed = Atomic<Bool>(false)
+
+    private static let bytesMax = 16 << 20
+    private static let bytesPerScript = 200
+
+    public init() {}
+
+    /// While it stays the same, a thread may run what it has compiled without a look at the stored texts.
+    public var generation: UInt64 { changes.load(ordering: .relaxed) }
+
+    /// After a change of the stored texts, the caller must still hold `StoredCode.partition`.
+    public func noteChange() { changes.add(1, ordering: .relaxed) }
+
+    public func find(_ hash: ScriptHash) -> Script? { texts.withLock { $0.scripts[hash] } }
+
+    public var evaluated: (count: Int, bytes: Int) { texts.withLock { ($0.scripts.count, $0.bytes) } }
+
+    /// Of EVAL: so that EVALSHA finds it for some time.
+    public func remember(_ script: Script) {
+        texts.withLock { texts in
+            guard texts.scripts.updateValue(script, forKey: script.hash) == nil else { return }
+            while texts.bytes > Self.bytesMax, let oldest = texts.oldestFirst.popFirst() {
+                texts.bytes -= (texts.scripts.removeValue(forKey: oldest)?.text.count ?? 0) + Self.bytesPerScript
+            }
+            texts.oldestFirst.append(script.hash)
+            texts.bytes += script.text.count + Self.bytesPerScript
+        }
+    }
+
+    public func removeAll() {
+        texts.withLock { $0 = Texts() }
+        noteChange()
+    }
+
+    /// A user's script must not keep the operator from revoking that user.
+    public func kill(ofUsers names: ArraySlice<[UInt8]>) {
+        long.withLock { if let user = $0?.user, names.contains(user) { isKilled.store(true, ordering: .relaxed) } }
+    }
+
+    /// SCRIPT KILL and FUNCTION KILL.
+    public func kill(_ kind: ScriptKind) throws(CommandError) {
+        try long.withLock { (long) throws(CommandError) in
+            guard let running = long?.kind else { throw .fixed("NOTBUSY No scripts in execution right now.") }
+            guard running == kind else { throw running.busy }
+            isKilled.store(true, ordering: .relaxed)
+        }
+    }
+}

@@ -1,0 +1,67 @@
+/// The last hour of a node's figures, one sample every ten seconds: a console that is opened after an alarm shows them.
+import Base
+
+public final class FigureHistory: Sendable {
+    public struct Sample: Sendable {
+        /// When its period ended.
+        public var unixMilliseconds: Int64 = 0
+        public var lengthMilliseconds: Int64 = 0
+        public var commands: UInt64 = 0
+        public var peerFrames: UInt64 = 0
+        public var usedBytes = 0
+        public var clients = 0
+        /// By peer, the worst of the period: its lag, or its silence while there was no link.
+        public var behind: [(node: UInt8, milliseconds: Int32)] = []
+    }
+
+    private struct State {
+        /// Oldest first.
+        var samples: [Sample] = []
+        var open = Sample()
+        /// The time and the counters when the open sample began.
+        var start: (milliseconds: Int64, commands: UInt64, peerFrames: UInt64)?
+    }
+
+    private static let periodMilliseconds: Int64 = 10_000
+    private static let samplesMax = 360
+
+    /// The first loop writes it.
+    private let state = Guarded(State())
+
+    /// Ten times a second. `commands` counts from the start of the node.
+    func tick(_ node: Node, commands: UInt64, nowMilliseconds now: Int64) {
+        let (peers, frames) = node.cluster.withLock { ($0.peers, $0.framesApplied) }
+        let ended = state.withLock { state -> Sample? in
+            for peer in peers where peer.isPresent { state.open.note(peer) }
+            let start = state.start
+            if let start, 0..<Self.periodMilliseconds ~= now - start.milliseconds { return nil }
+            var sample = state.open
+            (state.start, state.open) = ((now, commands, frames), Sample())
+            // A period in which the clock stepped back has no length.
+            guard let start, now > start.milliseconds else { return nil }
+            (sample.unixMilliseconds, sample.lengthMilliseconds) = (now, now - start.milliseconds)
+            // CONFIG RESETSTAT lets the count begin again.
+            sample.commands = commands >= start.commands ? commands - start.commands : commands
+            sample.peerFrames = frames - min(start.peerFrames, frames)
+            return sample
+        }
+        guard var sample = ended else { return }
+        (sample.usedBytes, sample.clients) = (node.memoryNow().used, node.process.readings().connectedClients)
+        state.withLock { state in
+            if state.samples.count == Self.samplesMax { state.samples.removeFirst() }
+            state.samples.append(sample)
+        }
+    }
+
+    public var samples: [Sample] { state.withLock { $0.samples } }
+}
+
+extension FigureHistory.Sample {
+    fileprivate mutating func note(_ peer: ClusterReport.Peer) {
+        guard let age = (peer.lagMilliseconds ?? peer.silentMilliseconds).map({ Int32(clamping: $0) }) else { return }
+        guard let index = behind.firstIndex(where: { $0.node == peer.replica.node }) else {
+            return behind.append((peer.replica.node, age))
+        }
+        behind[index].milliseconds = max(behind[index].milliseconds, age)
+    }
+}

@@ -1,0 +1,167 @@
+/// The keys that commands have named most in the last seconds, estimated from samples. No eviction policy is involved.
+import Base
+import Engine
+
+/// Chooses the commands of one thread that are sampled: all of them while there are few, and about a thousand a second
+/// however many there are.
+public struct SamplePace {
+    private var commandsLeft = 1
+    /// How many commands the next sample stands for.
+    private var weight = 1
+    private var gapMax = 1
+    private var samplesInTick = 0
+    /// Gaps are random, because a fixed one would always meet the same command of a client that repeats itself.
+    private var random = SeededRandom(seed: 1)
+
+    fileprivate static let samplesPerTickMax = 128
+
+    public init() {}
+
+    @inline(__always)
+    public mutating func isDue() -> Bool {
+        commandsLeft &-= 1
+        return commandsLeft == 0
+    }
+
+    /// The weight of the sample that is due, and a number to choose among its keys.
+    fileprivate mutating func take() -> (weight: Int, lot: Int) {
+        samplesInTick += 1
+        if samplesInTick.isMultiple(of: Self.samplesPerTickMax) { gapMax = min(gapMax * 2, 1 << 14) }
+        defer { drawGap() }
+        return (weight, Int(random.next() >> 1))
+    }
+
+    /// Ten times a second.
+    public mutating func tick() {
+        if samplesInTick < Self.samplesPerTickMax / 4, gapMax > 1 {
+            gapMax /= 2
+            drawGap()
+        }
+        samplesInTick = 0
+    }
+
+    private mutating func drawGap() {
+        weight = 1 + Int(random.next() >> 1) % gapMax
+        commandsLeft = weight
+    }
+}
+
+public final class HotKeys: Sendable {
+    public struct Key {
+        public let database: Int
+        /// At most `nameBytesMax` of it.
+        public let name: [UInt8]
+        public var uses: Int
+        public var writes: Int
+        var samples: Int
+    }
+
+    private struct Slot {
+        var hash: UInt64 = 0
+        var database = 0
+        var nameBytes = 0
+        var uses = 0
+        var writes = 0
+        var samples = 1
+        /// Uses, less those of other keys that wanted the slot. The key leaves at zero.
+        var lead = 0
+    }
+
+    /// The samples of one period. It has a fixed size, so that a sample allocates nothing.
+    private struct Tally {
+        var slots = [Slot](repeating: Slot(), count: slotCount)
+        var names = [UInt8](repeating: 0, count: slotCount * nameBytesMax)
+        var uses = 0
+        var startMilliseconds: Int64?
+
+        mutating func add(_ name: ByteView, _ sample: Slot) {
+            uses += sample.uses
+            let first = Int(sample.hash >> 32) % (slotCount / choices) * choices
+            var weakest = first
+            for index in first..<first + choices {
+                if slots[index].hash == sample.hash, slots[index].database == sample.database {
+                    slots[index].uses += sample.uses
+                    slots[index].writes += sample.writes
+                    slots[index].samples += 1
+                    slots[index].lead += sample.uses
+                    return
+                }
+                if slots[index].lead < slots[weakest].lead { weakest = index }
+            }
+            slots[weakest].lead -= sample.uses
+            if slots[weakest].lead > 0 { return }
+            slots[weakest] = sample
+            for offset in 0..<sample.nameBytes { names[weakest * nameBytesMax + offset] = name[offset] }
+        }
+    }
+
+    private static let slotCount = 256
+    /// One sample can stand for thousands of commands. Of a key with fewer samples than this, the rate is chance.
+    private static let samplesMin = 3
+    private static let choices = 4
+    private static let nameBytesMax = 200
+    private static let periodMilliseconds: Int64 = 5000
+
+    /// Every loop adds to the current one; the first loop exchanges them.
+    private let tallies = Guarded<(current: Tally, former: Tally)>((Tally(), Tally()))
+
+    @inline(never)
+    public func sample(
+        _ command: CommandSpec.Reference, _ arguments: Arguments, database: Int, _ partitions: PartitionArray,
+        _ pace: inout SamplePace
+    ) {
+        let (weight, lot) = pace.take()
+        // MEMORY USAGE, OBJECT and A2.META only look at a key, and a script's commands are sampled themselves.
+        guard command.pointee.parent == nil, command.pointee.flags.isDisjoint(with: [.admin, .runsScript]) else {
+            return
+        }
+        var (keyCount, passed, place) = (0, 0, 0)
+        command.pointee.forEachKey(arguments) { _, _ in keyCount += 1 }
+        guard keyCount > 0 else { return }
+        command.pointee.forEachKey(arguments) { index, _ in
+            if passed == lot % keyCount { place = index }
+            passed += 1
+        }
+        let (name, uses) = (arguments[place], weight * keyCount)
+        let sample = Slot(
+            hash: partitions[0].pointee.hash(of: name), database: database,
+            nameBytes: min(name.count, Self.nameBytesMax), uses: uses,
+            writes: command.pointee.flags.contains(.write) ? uses : 0, lead: uses)
+        tallies.withLock { $0.current.add(name, sample) }
+    }
+
+    /// Forgets what is older than two periods.
+    func tick(nowMilliseconds now: Int64) {
+        tallies.withLock { tallies in
+            if let start = tallies.current.startMilliseconds {
+                if 0..<Self.periodMilliseconds ~= now - start { return }
+                swap(&tallies.current, &tallies.former)
+                for index in 0..<Self.slotCount { tallies.current.slots[index] = Slot() }
+                tallies.current.uses = 0
+            }
+            tallies.current.startMilliseconds = now
+        }
+    }
+
+    /// The most used first, the uses of all keys, and the time in which they were counted.
+    public func hottest(nowMilliseconds now: Int64) -> (keys: [Key], uses: Int, milliseconds: Int64) {
+        let (current, former) = tallies.withLock { $0 }
+        var keys: [UInt64: Key] = [:]
+        for tally in [current, former] {
+            for (index, slot) in tally.slots.enumerated() where slot.uses > 0 {
+                let identity = slot.hash &+ UInt64(slot.database)
+                keys[identity] = Key(
+                    database: slot.database,
+                    name: Array(tally.names[(index * Self.nameBytesMax)...].prefix(slot.nameBytes)),
+                    uses: slot.uses + (keys[identity]?.uses ?? 0), writes: slot.writes + (keys[identity]?.writes ?? 0),
+                    samples: slot.samples + (keys[identity]?.samples ?? 0))
+            }
+        }
+        let start = former.startMilliseconds ?? current.startMilliseconds ?? now
+        let uses = current.uses + former.uses
+        // A quiet node samples every command.
+        if uses > SamplePace.samplesPerTickMax { keys = keys.filter { $0.value.samples >= Self.samplesMin } }
+        let sorted = keys.sorted { ($0.value.uses, $0.key) > ($1.value.uses, $1.key) }
+        return (sorted.map(\.value), uses, max(now - start, 1))
+    }
+}

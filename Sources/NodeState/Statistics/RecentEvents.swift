@@ -1,0 +1,34 @@
+/// The last thousand notices, warnings and errors of the log, for an operator who has a connection and no shell.
+import Base
+
+public final class RecentEvents: Sendable {
+    public struct Event: Sendable {
+        public let number: Int
+        public let unixMilliseconds: Int64
+        public let level: String
+        public let text: String
+    }
+
+    private static let eventsMax = 1000
+    /// A script can log texts of every length.
+    private static let textBytesMax = 512
+
+    /// Every thread that logs writes it.
+    private let events = Guarded<[Event]>([])
+
+    public init() {}
+
+    public func add(_ text: String, level: String, unixMilliseconds: Int64) {
+        let text = String(decoding: text.utf8.prefix(Self.textBytesMax), as: UTF8.self)
+        events.withLock { events in
+            if events.count == Self.eventsMax { events.removeFirst() }
+            events.append(
+                Event(
+                    number: (events.last?.number ?? 0) + 1, unixMilliseconds: unixMilliseconds, level: level, text: text
+                ))
+        }
+    }
+
+    /// Oldest first.
+    public var all: [Event] { events.withLock { $0 } }
+}

@@ -1,0 +1,273 @@
+/// Collections as Redis' RDB format writes them: one string for each part, or many of them packed into a blob.
+///
+/// DUMP, RESTORE and the import of dump files read and write them here. What comes from outside is believed only as far as its own
+/// bytes bear it out.
+import Base
+import CRDT
+
+public struct RDBCollectionForm: Sendable {
+    private enum Layout {
+        /// Each part is a string of its own.
+        case strings
+        /// Of a sorted set: the scores behind the members are text, or eight bytes.
+        case textScores, binaryScores
+        case packed(PackedReader.Format)
+        /// Of a hash whose fields have deadlines: a number in front of each field says how much later than the earliest. Or all
+        /// in a blob, deadlines behind the values.
+        case expiringFields, packedExpiringFields
+        /// The same as Valkey has it: eight bytes behind each value.
+        case valkeyExpiringFields
+        /// Of a list: blobs in a row.
+        case ziplists
+        /// The same; a number says of each whether it is a blob or a long element.
+        case listpacks
+        /// With its type byte.
+        case stream(UInt8)
+    }
+
+    public let type: ValueType
+    private let layout: Layout
+
+    /// How many parts an element has: a field with a deadline has three.
+    public var partsPerElement: Int {
+        switch layout {
+        case .expiringFields, .packedExpiringFields, .valkeyExpiringFields: 3
+        default: type.hasPairs ? 2 : 1
+        }
+    }
+
+    private static let list: UInt8 = 1
+    private static let set: UInt8 = 2
+    public static let hash: UInt8 = 4
+    /// Only in a DUMP, which only a2 restores: a `QuotaImage`, laid out as a hash.
+    public static let quota: UInt8 = 0xA2
+    private static let sortedSet: UInt8 = 5
+    private static let expiringHash: UInt8 = 24
+
+    /// Of the type byte in front of a value; nil for any other type.
+    public init?(_ typeByte: UInt8, isValkey: Bool = false) {
+        switch typeByte {
+        case 22 where isValkey: (type, layout) = (.hash, .valkeyExpiringFields)
+        case Self.expiringHash where !isValkey: (type, layout) = (.hash, .expiringFields)
+        case 25 where !isValkey: (type, layout) = (.hash, .packedExpiringFields)
+        case Self.list: (type, layout) = (.list, .strings)
+        case 10: (type, layout) = (.list, .packed(.ziplist))
+        case 14: (type, layout) = (.list, .ziplists)
+        case 18: (type, layout) = (.list, .listpacks)
+        case Self.set: (type, layout) = (.set, .strings)
+        case 11: (type, layout) = (.set, .packed(.integerSet))
+        case 20: (type, layout) = (.set, .packed(.listpack))
+        case 3: (type, layout) = (.sortedSet, .textScores)
+        case Self.sortedSet: (type, layout) = (.sortedSet, .binaryScores)
+        case 12: (type, layout) = (.sortedSet, .packed(.ziplist))
+        case 17: (type, layout) = (.sortedSet, .packed(.listpack))
+        case Self.hash: (type, layout) = (.hash, .strings)
+        case 9: (type, layout) = (.hash, .packed(.zipmap))
+        case 13: (type, layout) = (.hash, .packed(.ziplist))
+        case 16: (type, layout) = (.hash, .packed(.listpack))
+        case 15, 19, 21: (type, layout) = (.stream, .stream(typeByte))
+        default: return nil
+        }
+    }
+
+    /// Appends elements, or the parts of each in turns, to `parts`: the deadline of a field is the third, "0" for none. `length`,
+    /// `string` and `bytes` read the next of each from the input. False where it is damaged.
+    public func read<Failure: Error>(
+        into parts: inout NameList, length: () throws(Failure) -> Int,
+        string: (inout ByteBuffer) throws(Failure) -> Void,
+        bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
+    ) throws(Failure) -> Bool {
+        guard case .stream(let typeByte) = layout else { return try readElements(&parts, length, string, bytes) }
+        return try withoutActuallyEscaping(string) { (string) throws(Failure) in
+            try withoutActuallyEscaping(bytes) { (bytes) throws(Failure) in
+                var reader = RDBStreamReader(type: typeByte, string: string, bytes: bytes)
+                return try reader.read(into: &parts)
+            }
+        }
+    }
+
+    private func readElements<Failure: Error>(
+        _ parts: inout NameList, _ length: () throws(Failure) -> Int,
+        _ string: (inout ByteBuffer) throws(Failure) -> Void,
+        _ bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
+    ) throws(Failure) -> Bool {
+        var part = ByteBuffer(capacity: 256)
+        if case .packed(let format) = layout {
+            try string(&part)
+            return unpack(part.view, format, into: &parts)
+        }
+        var earliest: Int64 = 0
+        switch layout {
+        case .expiringFields, .packedExpiringFields:
+            try bytes(8, &part)
+            earliest = Int64(bitPattern: part.view.word64(at: 0))
+            part.removeAll()
+        default: break
+        }
+        if case .packedExpiringFields = layout {
+            try string(&part)
+            return unpack(part.view, .listpack, into: &parts)
+        }
+        // The count comes from outside: each round reads at least a byte, so the input's end bounds it.
+        let count = try length()
+        for _ in 0..<count {
+            if case .expiringFields = layout {
+                guard try readField(after: earliest, &parts, length: length, string: string) else { return false }
+                continue
+            }
+            let isPlain: Bool
+            if case .listpacks = layout { isPlain = try length() == 1 } else { isPlain = false }
+            part.removeAll()
+            try string(&part)
+            switch layout {
+            case .ziplists: guard unpack(part.view, .ziplist, into: &parts) else { return false }
+            case .listpacks where !isPlain: guard unpack(part.view, .listpack, into: &parts) else { return false }
+            default: parts.append(part.view)
+            }
+            switch layout {
+            case .strings where type == .hash:
+                part.removeAll()
+                try string(&part)
+                parts.append(part.view)
+            case .valkeyExpiringFields:
+                part.removeAll()
+                try string(&part)
+                parts.append(part.view)
+                part.removeAll()
+                try bytes(8, &part)
+                append(deadline: Int64(bitPattern: part.view.word64(at: 0)), to: &parts, &part)
+            case .textScores, .binaryScores:
+                guard let score = try score(&part, bytes) else { return false }
+                part.removeAll()
+                part.append(double: score)
+                parts.append(part.view)
+            default: break
+            }
+        }
+        return true
+    }
+
+    private func readField<Failure: Error>(
+        after earliest: Int64, _ parts: inout NameList, length: () throws(Failure) -> Int,
+        string: (inout ByteBuffer) throws(Failure) -> Void
+    ) throws(Failure) -> Bool {
+        let distance = try length()
+        let (deadline, overflow) = earliest.addingReportingOverflow(Int64(distance) - 1)
+        if overflow || deadline < 0 && distance > 0 { return false }
+        var part = ByteBuffer(capacity: 64)
+        for _ in 0..<2 {
+            part.removeAll()
+            try string(&part)
+            parts.append(part.view)
+        }
+        append(deadline: distance == 0 ? 0 : deadline, to: &parts, &part)
+        return true
+    }
+
+    /// Valkey has later deadlines than HEXPIRE takes, and no record can hold the largest integer as one.
+    private func append(deadline: Int64, to parts: inout NameList, _ text: inout ByteBuffer) {
+        text.removeAll()
+        text.append(decimal: min(max(deadline, 0), Limits.fieldDeadlineMillisecondsMax))
+        parts.append(text.view)
+    }
+
+    /// Nil for what is no number.
+    private func score<Failure: Error>(
+        _ part: inout ByteBuffer, _ bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
+    ) throws(Failure) -> Double? {
+        part.removeAll()
+        if case .binaryScores = layout {
+            try bytes(8, &part)
+            let score = Double(bitPattern: part.view.word64(at: 0))
+            return score.isNaN ? nil : score
+        }
+        try bytes(1, &part)
+        let length = part.view[0]
+        if length >= 253 { return length == 253 ? nil : length == 254 ? .infinity : -.infinity }
+        part.removeAll()
+        try bytes(Int(length), &part)
+        return Double(text: part.view)
+    }
+
+    private func unpack(_ blob: ByteView, _ format: PackedReader.Format, into parts: inout NameList) -> Bool {
+        guard var reader = PackedReader(blob, format) else { return false }
+        var part = ByteBuffer(capacity: 64)
+        var place = 0
+        while true {
+            part.removeAll()
+            switch reader.next(into: &part) {
+            case .element:
+                if place == 1, type == .sortedSet, Double(text: part.view) == nil { return false }
+                if place == 2 {
+                    guard let deadline = part.view.canonicalInteger, deadline >= 0 else { return false }
+                    append(deadline: deadline, to: &parts, &part)
+                } else {
+                    parts.append(part.view)
+                }
+                place = place + 1 == partsPerElement ? 0 : place + 1
+            case .end: return place == 0
+            case .damaged: return false
+            }
+        }
+    }
+
+    /// Appends the type byte and the value. `parts`: how many there are, and a walk over them, the second half of each pair behind
+    /// the first.
+    public static func append(
+        _ type: ValueType, parts count: Int, version: Int = Int(DumpPayload.versionWritten),
+        to output: inout ByteBuffer, _ parts: ((ByteView) -> Void) -> Void
+    ) {
+        switch type {
+        case .list: output.append(list)
+        case .set, .string: output.append(set)
+        case .hash: output.append(hash)
+        case .quota: output.append(quota)
+        case .sortedSet: output.append(sortedSet)
+        case .stream:
+            var cells = NameList()
+            parts { cells.append($0) }
+            return RDBStreamWriter(cells: cells.view).append(version: version, to: &output)
+        }
+        RDBString.append(length: type.hasPairs ? count / 2 : count, to: &output)
+        var isScore = false
+        parts { part in
+            if isScore {
+                output.append(littleEndian: (Double(text: part) ?? 0).bitPattern)
+            } else {
+                RDBString.append(part, to: &output)
+            }
+            isScore = type == .sortedSet && !isScore
+        }
+    }
+}
+
+extension RDBCollectionForm {
+    /// Appends a hash in which some fields have deadlines, from fields and values in turns. Redis reads this since 7.4.
+    public static func append(
+        fields parts: [[UInt8]], _ deadlines: [[UInt8]: Int64], to output: inout ByteBuffer
+    ) {
+        let earliest = deadlines.values.min() ?? .max
+        beginFields(parts.count / 2, earliest, to: &output)
+        for index in stride(from: 0, to: parts.count, by: 2) {
+            parts[index].withView { name in
+                parts[index + 1].withView {
+                    append(name, $0, deadlines[parts[index]], after: earliest, to: &output)
+                }
+            }
+        }
+    }
+
+    public static func beginFields(_ count: Int, _ earliest: Int64, to output: inout ByteBuffer) {
+        output.append(expiringHash)
+        output.append(littleEndian: earliest)
+        RDBString.append(length: count, to: &output)
+    }
+
+    public static func append(
+        _ name: ByteView, _ value: ByteView, _ deadline: Int64?, after earliest: Int64, to output: inout ByteBuffer
+    ) {
+        RDBString.append(length: deadline.map { Int($0 - earliest) + 1 } ?? 0, to: &output)
+        RDBString.append(name, to: &output)
+        RDBString.append(value, to: &output)
+    }
+}
