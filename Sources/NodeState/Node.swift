@@ -65,8 +65,7 @@ public final class Node: Sendable {
     public let cluster = Guarded<ClusterReport>(ClusterReport())
     /// The keys that the script thread copies in parts. A loop reads them when that thread tells it of a reservation.
     public let copiedKeys = Guarded<Set<[UInt8]>>([])
-    private let gate = Guarded<WriteGate?>(nil)
-    private let disk = Guarded<WriteGate?>(nil)
+    private let gates = Guarded(WriteGates())
     /// What the log and the snapshots last said of themselves.
     public let persistence = Guarded<PersistenceReport>(PersistenceReport())
     private let loading = Atomic<Bool>(false)
@@ -121,26 +120,20 @@ public final class Node: Sendable {
     /// The node could not be sure of its past. Every partition has been told, and nothing has been written since.
     public func goOn(as replica: Replica) { replicaNumber.store(replica.rawValue, ordering: .relaxed) }
 
-    /// Why clients may not write; nil while they may.
-    public var writeGate: WriteGate? {
-        get { gate.withLock { $0 } }
+    /// The error for writes that one reason causes; nil while the reason does not hold.
+    public subscript(gate reason: WriteGate.Reason) -> WriteGate? {
+        get { gates.withLock { $0[reason] } }
         set {
-            gate.withLock { $0 = newValue }
+            gates.withLock { $0[reason] = newValue }
             refreshCare()
         }
     }
 
-    /// What a client that writes is told; nil while it may.
-    public var shutGate: WriteGate? { writeGate ?? diskGate }
-
-    /// Why the disk lets clients write nothing; nil while it does.
-    public var diskGate: WriteGate? {
-        get { disk.withLock { $0 } }
-        set {
-            disk.withLock { $0 = newValue }
-            refreshCare()
-        }
-    }
+    /// The error that a client's write gets; nil while clients may write.
+    public var shutGate: WriteGate? { gates.withLock { $0.first?.gate } }
+    /// The same without the disk's reason, which is the last.
+    public var writeGate: WriteGate? { gates.withLock { $0.first?.reason == .disk ? nil : $0.first?.gate } }
+    public var diskGate: WriteGate? { self[gate: .disk] }
 
     /// Whether everything before this position of the backlog would survive a crash.
     public func isOnDisk(_ position: UInt64) -> Bool {
@@ -166,7 +159,7 @@ public final class Node: Sendable {
     }
 
     private func refreshCare() {
-        let isShut = gate.withLock { $0 != nil } || disk.withLock { $0 != nil }
+        let isShut = shutGate != nil
         let isLimited = memoryLimitBytes.load(ordering: .relaxed) > 0
         care.store(
             isLoading || !audience.events.isDisjoint(with: [.new, .miss])

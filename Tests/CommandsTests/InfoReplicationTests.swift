@@ -117,23 +117,39 @@ struct InfoReplicationTests {
 
     @Test("The write gate's text is told, and keeps writes out")
     func gate() {
-        harness.node.writeGate = WriteGate("LOADING a2 is asking its peers")
+        harness.node[gate: .barred] = WriteGate("LOADING a2 is asking its peers")
         expect(["a2_write_gate:LOADING a2 is asking its peers"], in: "a2")
         #expect(harness("SET", "k", "w") == "-LOADING a2 is asking its peers")
         #expect(harness("GET", "k") == "$1 v")
-        harness.node.writeGate = nil
-        harness.node.diskGate = WriteGate("MISCONF Errors writing to the AOF file: No space left on device")
+        harness.node[gate: .barred] = nil
+        harness.node[gate: .disk] = WriteGate("MISCONF Errors writing to the AOF file: No space left on device")
         expect(["a2_write_gate:MISCONF Errors writing to the AOF file: No space left on device"], in: "a2")
-        harness.node.diskGate = nil
+        harness.node[gate: .disk] = nil
         _ = harness("MULTI")
         #expect(harness("SET", "k", "w") == "+QUEUED")
-        harness.node.writeGate = WriteGate("READONLY this node has left")
+        harness.node[gate: .barred] = WriteGate("READONLY this node has left")
         #expect(harness("EXEC") == "-EXECABORT Transaction discarded because of: READONLY this node has left")
         _ = harness("MULTI")
         #expect(harness("GET", "k") == "+QUEUED")
         #expect(harness("EXEC") == "*1 $1 v")
-        harness.node.writeGate = nil
+        harness.node[gate: .barred] = nil
         expect(["a2_write_gate:"], in: "a2")
+    }
+
+    @Test("Clients see the first reason of the write gate, and clearing one leaves the others")
+    func gateReasons() {
+        harness.node[gate: .disk] = WriteGate("MISCONF disk")
+        harness.node[gate: .membershipInDoubt] = WriteGate("READONLY doubt")
+        harness.node[gate: .recovery] = WriteGate("LOADING recovery")
+        #expect(harness("SET", "k", "w") == "-READONLY doubt")
+        harness.node[gate: .clock] = nil
+        #expect(harness("SET", "k", "w") == "-READONLY doubt")
+        harness.node[gate: .membershipInDoubt] = nil
+        #expect(harness("SET", "k", "w") == "-LOADING recovery")
+        harness.node[gate: .recovery] = nil
+        #expect(harness("SET", "k", "w") == "-MISCONF disk" && harness.node.writeGate == nil)
+        harness.node[gate: .disk] = nil
+        #expect(harness("SET", "k", "w") == "+OK")
     }
 
     @Test("INFO crdt has Redis Enterprise's names, and only when it is asked for")

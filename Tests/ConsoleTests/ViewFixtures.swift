@@ -69,10 +69,10 @@ enum ViewFixtures {
         var cluster = cut
         cluster.nodes[0].peers[1] = peer(3, lag: nil, frames: 4, "down")
         cluster.nodes[0].peers[1].silentMilliseconds = 13_000
-        cluster.nodes[0].peers[1].reason = "a peer refuses this node: links with node 1 are kept down"
+        cluster.nodes[0].peers[1].reason = "a peer refused the link: A2.LINK has disabled the links with node 1"
         cluster.nodes[2].peers[0] = peer(1, lag: nil, "down")
         cluster.nodes[2].peers[0].silentMilliseconds = 13_000
-        for index in 0..<2 { cluster.nodes[2].peers[index].reason = "A2.LINK keeps the link down" }
+        for index in 0..<2 { cluster.nodes[2].peers[index].reason = "A2.LINK has disabled the link" }
         cluster.markCutOff()
         return cluster
     }

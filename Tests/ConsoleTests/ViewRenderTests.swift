@@ -402,7 +402,7 @@ import Testing
             #"""
 
             a2 top · 3 nodes · 16:00:00Z                                                   1 cut off, 1 diverged
-            ! node-3 is cut off from node-1 and node-2 for 12.3 s: A2.LINK keeps the link down; to end it:
+            ! node-3 is cut off from node-1 and node-2 for 12.3 s: A2.LINK has disabled the link; to end it:
               @node-3 A2.LINK 1 UP, @node-3 A2.LINK 2 UP
             ! cart:17 differs on node-3 after the same writes; the next comparison repairs it, or r now
 
@@ -440,7 +440,7 @@ import Testing
         #expect(pair.nodes.allSatisfy { !$0.isCutOff })
         #expect(
             pair.cuts.map { $0.line(pair).cells[0].text } == [
-                "node-1 has no link with node-3 for 13.0 s: A2.LINK keeps the link down"
+                "node-1 has no link with node-3 for 13.0 s: A2.LINK has disabled the link"
             ])
     }
 

@@ -87,7 +87,7 @@ extension EndToEnd {
             #expect(try mesh.info(1, "a2_keys_repaired") == 0, "\(mesh.log(1))")
             try mesh.waitUntilWritable(1)
             #expect(try mesh.connect(1).call("CONFIG", "GET", "node-id").isError == false)
-            #expect(!mesh.log(1).contains("goes on as"))
+            #expect(!mesh.log(1).contains("no timestamp is used twice"))
         }
 
         @Test("A peer that was down is served by a node that has been restarted itself since")

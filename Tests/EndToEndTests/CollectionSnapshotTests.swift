@@ -32,7 +32,7 @@ extension EndToEnd {
                 try poll(forSeconds: 40) {
                     guard case .array(let peers) = try first.call("A2.PEERS"), case .array(let fields)? = peers.first
                     else { return false }
-                    return fields.contains { $0.string == "A2.LINK keeps the link down" }
+                    return fields.contains { $0.string == "A2.LINK has disabled the link" }
                 })
             _ = try first.call("SADD", "both", "a")
             _ = try second.call("SET", "both", "b")

@@ -22,7 +22,7 @@ extension EndToEnd {
             var reply = ""
             let isTold = poll(forSeconds: 30) {
                 reply = (try? RESPClient(port: port).call("SET", "copied", "yes"))?.string ?? ""
-                return reply.hasPrefix("READONLY a peer refuses this node: ")
+                return reply.hasPrefix("READONLY a peer refused the link: ")
             }
             #expect(isTold && reply.contains("runs on a copy of the data directory of"), "\(reply)\n\(copy.output)")
             #expect(try mesh.connect(1).call("INCR", "count") == .integer(2))
@@ -33,7 +33,7 @@ extension EndToEnd {
             let isTaken = poll(forSeconds: 40) {
                 (try? RESPClient(port: port).call("SET", "copied", "yes")) == .ok
             }
-            #expect(isTaken && !copy.output.contains("goes on as"), "\(copy.output)")
+            #expect(isTaken && !copy.output.contains("no timestamp is used twice"), "\(copy.output)")
             // What its original wrote after the copy was made is its own past.
             let counted = try RESPClient(port: port).call("INCR", "count")
             #expect(counted == .integer(3), "\(copy.output)\n\(mesh.log(0))")
@@ -56,13 +56,13 @@ extension EndToEnd {
             defer { copy.signal(SIGKILL) }
             try mesh.start(1)
             try mesh.waitUntilWritable(1)
-            #expect(!mesh.log(1).contains("goes on as"), "\(mesh.log(1))")
+            #expect(!mesh.log(1).contains("no timestamp is used twice"), "\(mesh.log(1))")
             // Also when it is started again.
             for _ in 0..<2 {
                 var reply = ""
                 let isTold = poll(forSeconds: 40) {
                     reply = (try? RESPClient(port: port).call("SET", "copied", "yes"))?.string ?? ""
-                    return reply.hasPrefix("READONLY the data directory of this node is a copy, or was restored")
+                    return reply.hasPrefix("READONLY the data directory of this node is a copy or was restored")
                 }
                 #expect(isTold && reply.hasSuffix("node 1 (node-1)"), "\(reply)\n\(copy.output)")
                 #expect(copy.output.contains("this data directory is a copy or was restored"), "\(copy.output)")
@@ -75,7 +75,7 @@ extension EndToEnd {
             let isTaken = poll(forSeconds: 40) {
                 (try? RESPClient(port: port).call("SET", "copied", "yes")) == .ok
             }
-            #expect(isTaken && copy.output.contains("node 2 goes on as 2.1"), "\(copy.output)")
+            #expect(isTaken && copy.output.contains("node 2 continues as 2.1"), "\(copy.output)")
         }
     }
 }

@@ -61,7 +61,7 @@ extension EndToEnd {
                 return try first.call("WAIT", "1", "100") == .integer(0)
             }
             #expect(stands)
-            try pair.first.waitForLog("dropping the link")
+            try pair.first.waitForLog("closing the link to reconnect")
             #expect(try first.call("SET", "k", "after") == .ok)
             pair.second.process.signal(SIGCONT)
             #expect(try first.call("WAIT", "1", "20000") == .integer(1))

@@ -16,9 +16,9 @@ private func identity(
 private func dialler(
     _ identity: PeerIdentity, isUnsure: Bool = false, protocols: ClosedRange<UInt8> = 1...1
 ) -> Handshake {
-    var standing = HandshakeStanding()
-    standing.isUnsure = isUnsure
-    return Handshake(.dialler, identity: identity, nonce: 11, standing: standing, protocols: protocols)
+    var claims = HandshakeClaims()
+    claims.isUnsure = isUnsure
+    return Handshake(.dialler, identity: identity, nonce: 11, claims: claims, protocols: protocols)
 }
 
 private func acceptor(_ identity: PeerIdentity, protocols: ClosedRange<UInt8> = 1...1) -> Handshake {
@@ -198,17 +198,17 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
 
     // MARK: Who is who
 
-    private func ending(_ standing: HandshakeStanding, _ facts: HandshakeFacts = HandshakeFacts()) throws -> Ending {
-        var dialling = Handshake(.dialler, identity: try identity(1), nonce: 1, standing: standing)
+    private func ending(_ claims: HandshakeClaims, _ facts: HandshakeFacts = HandshakeFacts()) throws -> Ending {
+        var dialling = Handshake(.dialler, identity: try identity(1), nonce: 1, claims: claims)
         var accepting = Handshake(
             .acceptor, identity: try identity(2), nonce: 2,
-            standing: HandshakeStanding(clusterID: ClusterID(rawValue: 1)))
+            claims: HandshakeClaims(clusterID: ClusterID(rawValue: 1)))
         return run(&dialling, &accepting, acceptorFacts: facts)
     }
 
     @Test("Nodes with different cluster ids do not link", arguments: [0, 1, 2])
     func clusterIDs(_ id: Int) throws {
-        let ending = try ending(HandshakeStanding(clusterID: ClusterID(rawValue: UInt128(id))))
+        let ending = try ending(HandshakeClaims(clusterID: ClusterID(rawValue: UInt128(id))))
         #expect((ending.acceptor == .unrelated) == (id != 1) && ending.refusal == nil)
     }
 
@@ -216,18 +216,18 @@ private func answer(_ handshake: inout Handshake, _ message: LinkMessage) throws
     func groups(companion: UInt8) throws {
         var facts = HandshakeFacts()
         for member: UInt8 in [2, 3] { facts.table.admit(try identity(member)) }
-        var standing = HandshakeStanding(clusterID: ClusterID(rawValue: 1))
-        standing.companions = [try identity(companion).incarnation]
-        #expect(try ending(standing, facts).refusal?.code == (companion == 3 ? nil : .otherHistory))
+        var claims = HandshakeClaims(clusterID: ClusterID(rawValue: 1))
+        claims.companions = [try identity(companion).incarnation]
+        #expect(try ending(claims, facts).refusal?.code == (companion == 3 ? nil : .otherHistory))
     }
 
     @Test("A joiner is refused whose assigned id is promised to another name", arguments: ["n1", "other"])
     func promisedID(holder: String) throws {
         var facts = HandshakeFacts()
         facts.holders = [NodeIDHolder(1, name: holder, .promised)]
-        var standing = HandshakeStanding(clusterID: ClusterID(rawValue: 1))
-        (standing.isJoining, standing.hasAssignedID) = (true, true)
-        #expect(try ending(standing, facts).refusal?.code == (holder == "n1" ? nil : .idTaken))
+        var claims = HandshakeClaims(clusterID: ClusterID(rawValue: 1))
+        (claims.isJoining, claims.hasAssignedID) = (true, true)
+        #expect(try ending(claims, facts).refusal?.code == (holder == "n1" ? nil : .idTaken))
     }
 
     @Test("A node that dials itself finds out, and a copy of it does not pass for it")

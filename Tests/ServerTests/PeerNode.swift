@@ -22,7 +22,7 @@ final class PeerNode {
     private let clientPort: UInt16
     private var hasEnded = false
 
-    init(bufferBytes: Int = 1 << 20, strangersMax: Int = 512, servesClients: Bool = false) throws {
+    init(bufferBytes: Int = 1 << 20, unauthenticatedMax: Int = 512, servesClients: Bool = false) throws {
         directory = try TemporaryDirectory()
         let logger = try Logger(level: .error, path: directory.file("log"))
         var settings = RuntimeSettings()
@@ -33,7 +33,7 @@ final class PeerNode {
         port = Socket.localPort(listener)
         var options = PeerOptions()
         options.bufferBytes = bufferBytes
-        options.strangersMax = strangersMax
+        options.unauthenticatedMax = unauthenticatedMax
         let (shared, script) = (shared, script)
         let resolver = try Resolver(answeringTo: shared.peers)
         thread = try Thread.start(name: "test-peers") { [options] in

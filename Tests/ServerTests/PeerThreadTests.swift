@@ -30,14 +30,14 @@ import Testing
     }
 
     @Test("Strangers that say nothing push each other out, the oldest first, and never a member")
-    func strangers() throws {
-        let node = try PeerNode(strangersMax: 4)
+    func unauthenticated() throws {
+        let node = try PeerNode(unauthenticatedMax: 4)
         let (member, link) = try node.connect()
         member.send(text("member"))
         #expect(poll(forSeconds: 40) { node.script.with { $0.provedLinks } == [link] })
-        let strangers = try (0..<12).map { _ in try node.connect() }
-        #expect(node.script.with { $0.openLinks } == [link] + strangers.suffix(4).map(\.link))
-        #expect(strangers[0].peer.read().bytes.isEmpty)
+        let unauthenticated = try (0..<12).map { _ in try node.connect() }
+        #expect(node.script.with { $0.openLinks } == [link] + unauthenticated.suffix(4).map(\.link))
+        #expect(unauthenticated[0].peer.read().bytes.isEmpty)
         // Another member finds room, and keeps it.
         let (second, secondLink) = try node.connect()
         second.send(text("member"))
@@ -48,18 +48,18 @@ import Testing
 
     @Test("Of strangers the host goes first that has most of them")
     func fairStrangers() {
-        var strangers = Strangers()
-        strangers.add(1, from: "10.0.0.1:5")
-        for link in 2...4 { strangers.add(link, from: "[fe80::1]:\(link)") }
-        #expect(strangers.count == 4 && strangers.oldestOfMost == 2)
-        let removed = (0..<2).map { _ in strangers.remove(3, from: "[fe80::1]:3") }
+        var unauthenticated = UnauthenticatedLinks()
+        unauthenticated.add(1, from: "10.0.0.1:5")
+        for link in 2...4 { unauthenticated.add(link, from: "[fe80::1]:\(link)") }
+        #expect(unauthenticated.count == 4 && unauthenticated.oldestOfMost == 2)
+        let removed = (0..<2).map { _ in unauthenticated.remove(3, from: "[fe80::1]:3") }
         #expect(removed == [true, false])
-        strangers.remove(2, from: "[fe80::1]:2")
+        unauthenticated.remove(2, from: "[fe80::1]:2")
         // Of two that have as many, the one that has been there longer.
-        #expect(strangers.oldestOfMost == 1)
-        strangers.remove(1, from: "10.0.0.1:5")
-        strangers.remove(4, from: "[fe80::1]:4")
-        #expect(strangers.count == 0 && strangers.oldestOfMost == nil)
+        #expect(unauthenticated.oldestOfMost == 1)
+        unauthenticated.remove(1, from: "10.0.0.1:5")
+        unauthenticated.remove(4, from: "[fe80::1]:4")
+        #expect(unauthenticated.count == 0 && unauthenticated.oldestOfMost == nil)
     }
 
     @Test("A link that is reset says so")
@@ -84,7 +84,7 @@ import Testing
         node.waitFor("dialled 2")
         let free = try ServerProcess.freePort()
         node.script.want(.dial(target: 3, address: try PeerAddress(host: "127.0.0.1", port: free)))
-        node.waitFor("failed 3: cannot connect to 127.0.0.1:\(free): Connection refused")
+        node.waitFor("failed 3: Connection refused")
         node.script.want(.dial(target: 4, address: try PeerAddress(host: "no-such-host.invalid", port: 1)))
         node.waitFor("failed 4: cannot resolve no-such-host.invalid: ")
         node.script.want(.dial(target: 5, address: try PeerAddress(host: "192.0.2.1", port: 1)))
@@ -107,7 +107,7 @@ import Testing
         }
         let taken = try secondsTaken {
             node.script.want(.dial(target: 1, address: try PeerAddress(host: "127.0.0.1", port: Int(port))))
-            node.waitFor("failed 1: cannot connect to 127.0.0.1:\(port): no answer")
+            node.waitFor("failed 1: no answer from 127.0.0.1:\(port)")
         }
         #expect(taken > 4 && isTimely(taken < 10))
         #expect(!queued.isEmpty)

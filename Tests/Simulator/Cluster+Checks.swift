@@ -367,7 +367,7 @@ extension Cluster {
         history.keptStrings = 0
         // A remove of what a crash has lost everywhere is remembered: nobody can say that it will never come.
         // A node that has counted a peer, and stopped before its disk had that peer, keeps its history for the next one.
-        if !node.core.partition(0).pointee.isStandalone, !node.replicator.hasEverMet { return nil }
+        if !node.core.partition(0).pointee.isStandalone, !node.network.hasEverMet { return nil }
         if counts.crashes > 0 {
             history.deferredKeys = 0
             history.pendingClears = 0
@@ -384,7 +384,7 @@ extension Cluster {
         checkSessions()
         // Comparing all data finds nothing.
         for index in members {
-            slots[index].node?.replicator.request(.sync(node: nil), moment(index))
+            slots[index].node?.stack.request(.sync(node: nil), moment(index))
             planTurn(index, in: 0)
         }
         let turns = members.map { slots[$0].node?.turns ?? 0 }
@@ -407,7 +407,7 @@ extension Cluster {
 
     /// Whoever leaves has told all that it wrote: somebody who runs, or one who has gone down since and may have told
     /// the leaver just before that he has everything. The last of a cluster has nobody to tell.
-    func checkFarewell(_ index: Int, _ node: ClusterNode) {
+    func checkDeparture(_ index: Int, _ node: ClusterNode) {
         // Who is leaving as well hands it on, or stays.
         let others = slots.compactMap(\.node).filter { $0 !== node && (!$0.isOutside || $0.isHandingOver) }
         let present = node.report.peers.filter { ["member", "joining"].contains($0.membership) }

@@ -54,7 +54,7 @@ extension Cluster {
             hasQuotas: plan.hasQuotas)
         core.node.backlog.log?.isSynchronous.store(disk.sync == .always, ordering: .relaxed)
         core.setClock(wall)
-        var past = RecoveredPast()
+        var past = RecoveredState()
         do {
             (past.cut, past.settleCut) = try disk.replay(
                 into: core, shares: 1 + random.below(3), leaseMilliseconds: lease, nowMilliseconds: wall,
@@ -129,7 +129,7 @@ extension Cluster {
             noteName(index, node)
             return readOwnFrames(index, node)
         }
-        if slots[index].disk?.sync == .always, node.replicator.knowsOwnPast { slots[index].disk?.isWhole = true }
+        if slots[index].disk?.sync == .always, node.stack.hasAllOwnWrites { slots[index].disk?.isWhole = true }
         // A server renews it when a peer's stamp comes, and a gift may follow that at once.
         if plan.hasQuotas { renewLease(index) }
         let entries = node.core.takeEntries()
@@ -278,7 +278,7 @@ extension Cluster {
         disk.floor = disk.synced ?? []
         disk.moments = Self.watchedPartitions.map { node.core.partition($0).pointee.momentMilliseconds }
         if isClean { disk.batchesSynced = disk.batchesWritten }
-        if isClean { disk.isWhole = node.replicator.knowsOwnPast || plan.faultsOfDisk.contains(.stopsMakeWhole) }
+        if isClean { disk.isWhole = node.stack.hasAllOwnWrites || plan.faultsOfDisk.contains(.stopsMakeWhole) }
         let lost = disk.lose(random: &random)
         counts.batchesLost += lost
         if lost == 0 {
@@ -327,11 +327,9 @@ extension Cluster {
     /// A line that tells the operator what only a node that starts empty can mend.
     func obeyOperator(_ index: Int, _ node: ClusterNode, _ text: String) {
         guard plan.durablePercent > 0, !node.isOutside else { return }
-        let isOut = slots[index].disk != nil && text.contains("start it empty and it joins anew")
+        let isOut = slots[index].disk != nil && text.contains("rejects writes: restart it with an empty")
         let isRefused =
-            text.hasPrefix("a peer refuses this node")
-            && (text.contains("start it empty where it reaches all members")
-                || text.contains("start it with an empty data directory"))
+            text.hasPrefix("a peer refused the link") && text.contains("restart it with an empty data directory")
         guard isOut || isRefused else { return }
         node.isOutside = true
         node.isGivenUp = isRefused

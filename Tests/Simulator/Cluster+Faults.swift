@@ -134,7 +134,7 @@ extension Cluster {
         guard let node = slots[index].node else { return }
         note("node \(slots[index].number) ends in order")
         counts.restarts += 1
-        node.replicator.request(.goodbye, moment(index))
+        node.stack.request(.goodbye, moment(index))
         obey(index)
         drain(index)
         end(index, node, isSilent: false, isClean: true)
@@ -205,7 +205,7 @@ extension Cluster {
         guard let node = slots[index].node, node.takesWrites else { return }
         note("node \(slots[index].number) leaves")
         counts.departures += 1
-        node.replicator.request(.leave, moment(index))
+        node.stack.request(.leave, moment(index))
         node.isOutside = true
         obey(index)
         planTurn(index, in: 0)
@@ -221,7 +221,7 @@ extension Cluster {
         if slots[index].node != nil { crash(index, returns: false) }
         counts.departures += 1
         note("node \(slots[by].number) expels \(slots[index].number)")
-        slots[by].node?.replicator.request(.expel(node: slots[index].number, isForced: chance(50)), moment(by))
+        slots[by].node?.stack.request(.expel(node: slots[index].number, isForced: chance(50)), moment(by))
         slots[index].isGone = !slots[index].isToRestart
         if slots[index].isGone || chance(70) { wipe(index) }
         obey(by)
@@ -252,7 +252,7 @@ extension Cluster {
                 !slots[index].isToRestart
             else { continue }
             note("node \(slots[first].number) expels \(peer.replica) once more")
-            node.replicator.request(.expel(node: peer.replica.node, isForced: true), moment(first))
+            node.stack.request(.expel(node: peer.replica.node, isForced: true), moment(first))
             obey(first)
             planTurn(first, in: 0)
         }
@@ -261,7 +261,7 @@ extension Cluster {
     /// A line of the log that says of a node what an operator has to do about it.
     func noteRefusal(_ index: Int, _ node: ClusterNode, _ text: String) {
         let name = "node \(node.replica) (\(node.settings.name)) at"
-        if text.contains(name), text.contains("took writes under a name") { node.isRefused = true }
+        if text.contains(name), text.contains("accepted writes under a replica id") { node.isRefused = true }
     }
 
     /// A node that is refused for good is started empty, as its log says.
@@ -296,7 +296,7 @@ extension Cluster {
     func initialize(_ index: Int) {
         note("A2.INIT on place \(index)")
         mayHaveTwoClusters = true
-        slots[index].node?.replicator.request(.initialize, moment(index))
+        slots[index].node?.stack.request(.initialize, moment(index))
         obey(index)
         planTurn(index, in: 0)
     }

@@ -23,10 +23,10 @@ extension Cluster {
         }
         guard let to, let other = slots[to].node, !cuts[index][to], !cuts[to][index] else {
             let reason = to == nil ? "Connection timed out" : "Connection refused"
-            return node.replicator.dialFailed(target: target, reason: reason, moment(index))
+            return node.network.dialFailed(target: target, reason: reason, moment(index))
         }
         let link = openConnection(index, node, to, other)
-        node.replicator.dialled(target: target, link: link, moment(index))
+        node.network.dialled(target: target, link: link, moment(index))
     }
 
     /// A connection, accepted at its other end. Returns the dialler's number for it.
@@ -39,7 +39,7 @@ extension Cluster {
                 acceptor: SimConnection.End(node: to, life: other.life, link: theirs),
                 pipes: [makePipe(index, to), makePipe(to, index)]))
         note("connection \(connections.count - 1): \(slots[index].number) → \(slots[to].number)")
-        other.replicator.accepted(link: theirs, from: "\(slots[index].address)", moment(to))
+        other.network.accepted(link: theirs, from: "\(slots[index].address)", moment(to))
         obey(to)
         planTurn(to, in: Int64(random.below(3)))
         return link
@@ -61,7 +61,7 @@ extension Cluster {
     }
 
     func pump(_ node: ClusterNode, _ link: ClusterNode.Link) {
-        guard let output = node.replicator.output(link: link.number) else { return }
+        guard let output = node.network.output(link: link.number) else { return }
         let connection = connections[link.connection]
         let before = output.pointee.count
         while !output.pointee.isEmpty, connection.pipes[link.end].room > 0 {
@@ -71,7 +71,7 @@ extension Cluster {
         }
         if before > 0 {
             let now = moment(connection.ends[link.end].node)
-            node.replicator.noteSent(link: link.number, byteCount: before - output.pointee.count, now)
+            node.network.noteSent(link: link.number, byteCount: before - output.pointee.count, now)
         }
         planArrival(link.connection, link.end)
     }
@@ -127,7 +127,7 @@ extension Cluster {
         }
         if hasCome {
             renewLease(receiver.node)
-            node.replicator.receive(link: receiver.link, &input.pointee, moment(receiver.node))
+            node.network.receive(link: receiver.link, &input.pointee, moment(receiver.node))
             obey(receiver.node)
             drain(receiver.node)
             planTurn(receiver.node, in: Int64(random.below(4)))
@@ -154,7 +154,7 @@ extension Cluster {
         let number = node.links[at].connection
         let end = node.links[at].end
         // It is given a second for it; what is not through by then is not said.
-        if let output = node.replicator.output(link: link), !cuts[index][connections[number].ends[1 - end].node] {
+        if let output = node.network.output(link: link), !cuts[index][connections[number].ends[1 - end].node] {
             while !output.pointee.isEmpty { send(output, min(output.pointee.count, 1 << 16), number, end) }
         }
         connections[number].pipes[end].isFinished = true
@@ -176,7 +176,7 @@ extension Cluster {
         guard let node = running(here.node, here.life) else { return }
         note("\(slots[here.node].number) loses connection \(number): \(reason)")
         node.removeLink(here.link)
-        node.replicator.closed(link: here.link, reason: reason, moment(here.node))
+        node.network.closed(link: here.link, reason: reason, moment(here.node))
         obey(here.node)
         planTurn(here.node, in: 0)
     }

@@ -286,10 +286,10 @@ public final class Cluster {
         note("node \(slots[index].number) starts, life \(node.life), seeds \(seeds.map { slots[$0].number })")
         #if DEBUG
             if !plan.mergeFaults.isEmpty { node.core.leaveOut(plan.mergeFaults) }
-            node.replicator.leaveOut(ofQuotas: plan.faultsOfQuotas)
-            node.replicator.leaveOut(plan.faultsOfReplication.union(prefersFreedNames ? .prefersFreedNames : []))
+            node.stack.leaveOut(ofQuotas: plan.faultsOfQuotas)
+            node.stack.leaveOut(plan.faultsOfReplication.union(prefersFreedNames ? .prefersFreedNames : []))
         #endif
-        node.replicator.start(moment(index))
+        node.stack.start(moment(index))
         obey(index)
         planTurn(index, in: 0)
     }
@@ -334,7 +334,7 @@ public final class Cluster {
         for partition in Self.watchedPartitions where sweeps || node.core.partition(partition).pointee.hasAmendments {
             maintain(index, node, partition)
         }
-        let wanted = node.replicator.turn(moment)
+        let wanted = node.stack.turn(moment)
         obey(index)
         if wasShut, node.core.node.writeGate == nil { checkPast(index, node) }
         drain(index)
@@ -347,14 +347,14 @@ public final class Cluster {
         guard let node = slots[index].node else { return }
         noteName(index, node)
         while true {
-            let actions = node.replicator.takeActions()
+            let actions = node.network.takeActions()
             if actions.isEmpty { return }
             for action in actions {
                 switch action {
                 case .dial(let target, let address): dial(index, target, address)
                 case .close(let link): close(index, link)
                 case .readLog(let link, let read):
-                    node.replicator.logRead(link: link, readLog(index, read), moment(index))
+                    node.stack.logRead(link: link, readLog(index, read), moment(index))
                     planTurn(index, in: 1)
                 case .endLogRead: break
                 case .keepMembers(let entries):
@@ -375,9 +375,9 @@ public final class Cluster {
                 case .log(let severity, let text):
                     node.lines.append(ClusterNode.Line(severity: severity, text: text))
                     note("\(slots[index].number) \(severity): \(text)")
-                    if text.hasPrefix("every member in reach has what this node wrote") { checkFarewell(index, node) }
-                    if text.contains("its name is free") { counts.namesFreed += 1 }
-                    if text.contains("a name that is free again") { counts.namesTaken += 1 }
+                    if text.hasPrefix("every reachable member has") { checkDeparture(index, node) }
+                    if text.contains("replica id can be reused") { counts.namesFreed += 1 }
+                    if text.contains("a reused generation") { counts.namesTaken += 1 }
                     noteRefusal(index, node, text)
                     obeyOperator(index, node, text)
                     if severity == .error, !isExpected(text) { fail("node \(slots[index].number) says: \(text)") }
@@ -396,15 +396,15 @@ public final class Cluster {
     private func isExpected(_ text: String) -> Bool {
         let isOfPlan =
             switch plan.profile {
-            case .flips: text.hasPrefix("closing the link")
+            case .flips: text.hasPrefix("protocol error")
             case .clocks, .skewed, .everything, .diskEverything: text.contains("clock")
             default: false
             }
         let isOfOperator = plan.durablePercent > 0 && text.hasPrefix("this node has left")
         // All come back in the end, and then it writes.
-        if text.hasPrefix("all generations of node") { return true }
+        if text.contains("has no unused generation") { return true }
         return isOfPlan || isOfOperator || text.hasPrefix("this node was expelled")
-            || text.hasPrefix("this node was replaced") || text.contains("took writes under a name")
+            || text.hasPrefix("this node was replaced") || text.contains("accepted writes under a replica id")
     }
 
     /// A node has just begun to take writes, so no peer of its cluster may know more of its past. One case is allowed: the
@@ -456,7 +456,7 @@ public final class Cluster {
         counts.framesApplied += Int(report.framesApplied)
         counts.duplicates += Int(report.duplicates)
         counts.heldAhead += Int(report.framesAhead)
-        counts.jumps += node.lines.count { $0.text.contains("fell out of the backlog") }
+        counts.jumps += node.lines.count { $0.text.contains("starting a full resync") }
         for text in node.core.failures { fail(text) }
         if report.forks > 0 { fail("node \(slots[index].number) counted \(report.forks) forks") }
         if report.divergedKeys > 0 { fail("node \(slots[index].number) found \(report.divergedKeys) keys diverged") }

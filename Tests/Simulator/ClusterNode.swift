@@ -47,7 +47,7 @@ final class ClusterNode {
     }
 
     let core: SimNode
-    let replicator: Replicator<PlainLending>
+    let stack: PeerStack<PlainLending>
     let settings: ReplicationSettings
     let life: Int
     var links: [Link] = []
@@ -62,7 +62,7 @@ final class ClusterNode {
     /// clients have been sent elsewhere.
     var isGivenUp = false
     /// Asked to leave, and not gone before all it has is with somebody else.
-    var isHandingOver: Bool { core.node.writeGate?.text.hasPrefix("READONLY this node leaves") == true }
+    var isHandingOver: Bool { core.node.writeGate?.text.hasPrefix("READONLY this node is leaving") == true }
     /// A member refuses it for its name: the operator has to start it empty.
     var isRefused = false
     /// What it has last given to be kept.
@@ -82,7 +82,7 @@ final class ClusterNode {
 
     convenience init(
         settings: ReplicationSettings, life: Int, backlogBytes: Int, hasQuotas: Bool = false,
-        recovered: RecoveredPast = RecoveredPast(), random: inout SeededRandom
+        recovered: RecoveredState = RecoveredState(), random: inout SeededRandom
     ) {
         let core = SimNode(
             replica: settings.replica, counted: [settings.replica], seed: random.next(), backlogBytes: backlogBytes,
@@ -91,14 +91,14 @@ final class ClusterNode {
     }
 
     init(
-        settings: ReplicationSettings, life: Int, core: SimNode, recovered: RecoveredPast, random: inout SeededRandom
+        settings: ReplicationSettings, life: Int, core: SimNode, recovered: RecoveredState, random: inout SeededRandom
     ) {
         self.settings = settings
         self.life = life
         self.core = core
         formerReplica = core.node.replica
         (cluster, isUnsure) = (recovered.cluster, recovered.isUnsure)
-        replicator = Replicator(
+        stack = PeerStack(
             node: core.node, locking: PlainLending(), settings: settings,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
             random: SeededRandom(seed: random.next()), recovered: recovered)
@@ -106,6 +106,7 @@ final class ClusterNode {
 
     deinit { for link in links { Self.release(link) } }
 
+    var network: PeerNetwork { stack.network }
     var replica: Replica { core.node.replica }
     /// It has all data of its cluster.
     var isComplete: Bool { cluster.id != nil && !cluster.isLoading }

@@ -228,7 +228,7 @@ public struct ClusterPlan: Sendable {
         timing.heartbeatIdleMilliseconds = 500
         timing.gapMilliseconds = 400
         timing.antiEntropyMilliseconds = 3000
-        timing.ownPastMilliseconds = 2500
+        timing.recoveryMilliseconds = 2500
         timing.linkSilenceMilliseconds = 2000
         timing.detector.probeMilliseconds = 700
         timing.detector.suspectMilliseconds = 1500

@@ -49,11 +49,11 @@ public struct MessageMaker {
             address: try address(), clientPort: UInt16(truncatingIfNeeded: number()))
     }
 
-    mutating func standing() -> HandshakeStanding {
-        var standing = HandshakeStanding(clusterID: ClusterID(rawValue: wide()), horizon: stamp())
-        (standing.isUnsure, standing.isJoining, standing.hasAssignedID) = (flag(), flag(), flag())
-        standing.companions = list { $0.wide() }
-        return standing
+    mutating func claims() -> HandshakeClaims {
+        var claims = HandshakeClaims(clusterID: ClusterID(rawValue: wide()), horizon: stamp())
+        (claims.isUnsure, claims.isJoining, claims.hasAssignedID) = (flag(), flag(), flag())
+        claims.companions = list { $0.wide() }
+        return claims
     }
 
     mutating func introduction() throws -> Introduction {
@@ -137,10 +137,10 @@ public struct MessageMaker {
         let partition = random.below(256)
         let hello = Hello(
             lowestProtocol: UInt8(random.below(4)), highestProtocol: Handshake.lowestProtocol + UInt8(random.below(4)),
-            identity: try identity(), nonce: wide(), standing: standing())
+            identity: try identity(), nonce: wide(), claims: claims())
         let challenge = Challenge(
             protocolVersion: Handshake.lowestProtocol + UInt8(random.below(4)), identity: try identity(),
-            standing: standing())
+            claims: claims())
         let proof = LinkProof(place: LinkPlace(name: text(), socket: text()), code: bytes())
         let refusal = Refusal(RefusalCode.allCases[random.below(RefusalCode.allCases.count)], text())
         let entries = [try entry(), try entry()]

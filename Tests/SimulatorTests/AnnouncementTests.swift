@@ -30,9 +30,9 @@ import Testing
     @Test("Fences and the cut are on the disk before they are announced", arguments: faults.indices)
     func onDisk(index: Int) throws {
         let isFaulty = index > 0
-        let desk = try Desk(recovered: RecoveredPast())
+        let desk = try Desk(recovered: RecoveredState())
         #if DEBUG
-            desk.replicator.leaveOut(Self.faults[index])
+            desk.stack.leaveOut(Self.faults[index])
         #endif
         let (from, to) = try desk.becomeWritable()
         let core = desk.node.core

@@ -53,7 +53,7 @@ import Testing
     func fencesOfGone(isFaulty: Bool) throws {
         let desk = try Desk()
         #if DEBUG
-            if isFaulty { desk.replicator.leaveOut(.leavesFencesOfGone) }
+            if isFaulty { desk.stack.leaveOut(.leavesFencesOfGone) }
         #else
             if isFaulty { return }
         #endif

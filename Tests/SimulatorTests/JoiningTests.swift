@@ -177,7 +177,7 @@ import Testing
         startAll(scenario)
         scenario.runUntilTaken(2, "SET {a}k v")
         let id = scenario.node(2).replica.node
-        scenario.node(2).replicator.request(.leave, scenario.cluster.moment(2))
+        scenario.node(2).stack.request(.leave, scenario.cluster.moment(2))
         scenario.pass(12_000)
         scenario.cluster.end(2, scenario.node(2), isSilent: false, isClean: true)
         scenario.run(0, "DEL {a}k")
@@ -223,7 +223,7 @@ import Testing
         scenario.pass(1500)
         let cuts = [(0, 2), (1, 2), (0, 3), (1, 3)]
         for (left, right) in cuts { scenario.part(left, right) }
-        scenario.node(0).replicator.request(.expel(node: 3, isForced: false, isDead: false), scenario.cluster.moment(0))
+        scenario.node(0).stack.request(.expel(node: 3, isForced: false, isDead: false), scenario.cluster.moment(0))
         scenario.run(2, "SET unseen 1", later: 1000)
         scenario.cluster.start(3, seeds: [2])
         scenario.runUntilTaken(3, "SET own 1")

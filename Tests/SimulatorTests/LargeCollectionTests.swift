@@ -124,7 +124,7 @@ import NodeState
                 database: 0, key: ByteView("k"), &core.executor.context.pointee)
             #expect(scenario.shown("k").count == 2)
             let before = scenario.sum { $0.peers[0].bytesReceived }
-            scenario.node(0).replicator.request(.sync(node: nil), scenario.cluster.moment(0))
+            scenario.node(0).stack.request(.sync(node: nil), scenario.cluster.moment(0))
             for _ in 0..<3 {
                 scenario.pass(300)
                 // The simulator stops where a node logs an error.

@@ -45,13 +45,13 @@ import Testing
     @Test("Where A2.LINK keeps links down, both sides say so, until the links are up again")
     func keptDown() throws {
         let scenario = Scenario.mesh(2)
-        scenario.node(0).replicator.request(.link(node: 2, .down), scenario.cluster.moment(0))
+        scenario.node(0).stack.request(.link(node: 2, .down), scenario.cluster.moment(0))
         scenario.pass(5000)
         let (here, there) = (try peer(scenario, 1, of: 0), try peer(scenario, 0, of: 1))
         #expect(here.lagMilliseconds == nil && there.lagMilliseconds == nil)
-        #expect(here.reason == "A2.LINK keeps the link down")
-        #expect(there.reason == "a peer refuses this node: links with node 2 are kept down")
-        scenario.node(0).replicator.request(.link(node: 2, .up), scenario.cluster.moment(0))
+        #expect(here.reason == "A2.LINK has disabled the link")
+        #expect(there.reason == "a peer refused the link: A2.LINK has disabled the links with node 2")
+        scenario.node(0).stack.request(.link(node: 2, .up), scenario.cluster.moment(0))
         scenario.pass(30_000)
         for (index, observer) in [(1, 0), (0, 1)] {
             let peer = try peer(scenario, index, of: observer)

@@ -106,7 +106,7 @@ import Testing
         func messageFollowsData(hasRule: Bool) {
             let scenario = Scenario.mesh(2)
             let (sender, listener) = (SimulatedLoop(scenario, 0), SimulatedLoop(scenario, 1))
-            if !hasRule { scenario.node(1).replicator.leaveOut(.messagesPassFrames) }
+            if !hasRule { scenario.node(1).stack.leaveOut(.messagesPassFrames) }
             #expect(sender.call("PUBLISH", "changes", "unheard") == .integer(0))
             listener.subscribe("changes")
             scenario.pass(200)

@@ -134,8 +134,8 @@ import Testing
                 world.pass(100)
                 world.call(0, "DEL \(quota.name)")
                 // Node 3 is the first to write, and is cut off at that moment.
-                world.scenario.node(0).core.node.diskGate = WriteGate("held")
-                world.scenario.node(1).core.node.diskGate = WriteGate("held")
+                world.scenario.node(0).core.node[gate: .disk] = WriteGate("held")
+                world.scenario.node(1).core.node[gate: .disk] = WriteGate("held")
                 let frames = world.scenario.node(2).core.sent.count
                 for step in 0..<5000 where world.scenario.node(2).core.sent.count == frames {
                     for index in 0..<3 where step % 100 == 0 {
@@ -145,7 +145,7 @@ import Testing
                 }
                 world.isolate(2)
                 for index in 0..<3 {
-                    world.scenario.node(index).core.node.diskGate = nil
+                    world.scenario.node(index).core.node[gate: .disk] = nil
                     world.set(quota, on: index)
                     world.drain(quota, on: index)
                 }

@@ -57,7 +57,7 @@ import Testing
         world.take(1, stock, 3)
         world.crashAndStart(1)
         world.pass(6000)
-        world.scenario.node(2).replicator.request(.leave, world.cluster.moment(2))
+        world.scenario.node(2).stack.request(.leave, world.cluster.moment(2))
         world.drain(stock, on: 0, for: 3000)
         #expect(stock.admitted == 100 && world.violations == [])
         world.pass(6000)

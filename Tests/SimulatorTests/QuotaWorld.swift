@@ -176,7 +176,7 @@ final class QuotaWorld {
     }
 
     func expel(_ index: Int, by other: Int = 0, isDead: Bool = false) {
-        scenario.node(other).replicator.request(
+        scenario.node(other).stack.request(
             .expel(node: UInt8(index + 1), isForced: false, isDead: isDead), cluster.moment(other))
         cluster.planTurn(other, in: 0)
     }

@@ -13,14 +13,14 @@ import Testing
 @testable import Simulator
 
 @Suite struct RecoveredReplicatorTests {
-    private static func past(of desk: Desk) throws -> RecoveredPast {
+    private static func past(of desk: Desk) throws -> RecoveredState {
         var table = MemberTable()
         table.admit(desk.node.settings.identity)
         table.admit(
             PeerIdentity(
                 cluster: "c", replica: Replica(node: 3, generation: 0), incarnation: 33, name: "three", region: "",
                 address: try PeerAddress("three:1")))
-        return RecoveredPast(members: table.entries)
+        return RecoveredState(members: table.entries)
     }
 
     @Test(
@@ -28,14 +28,14 @@ import Testing
         arguments: [true, false])
     func endedWhileLoading(_ wasLoading: Bool) throws {
         let members = try Self.past(of: Desk()).members
-        let past = RecoveredPast(members: members, cluster: KeptCluster(isLoading: wasLoading))
+        let past = RecoveredState(members: members, cluster: KeptCluster(isLoading: wasLoading))
         let desk = try Desk(recovered: past, writing: ["SET some thing"], seeds: [])
         let core = desk.node.core
         desk.pass(60_000)
         #expect(core.node.isLoading == wasLoading)
         guard wasLoading else { return }
         #expect(core.run(["GET", "other"].map { Array($0.utf8) }) == .error(CommandError.loading.text))
-        for target in desk.dials { desk.replicator.dialFailed(target: target, reason: "away", desk.moment) }
+        for target in desk.dials { desk.network.dialFailed(target: target, reason: "away", desk.moment) }
         let from = try desk.linkFrom()
         desk.say(.versions(VersionsReport(applied: [], partitions: [])), from)
         for _ in 0..<3 {
@@ -60,7 +60,7 @@ import Testing
                 cluster: "c", replica: other, incarnation: 33, name: "three", region: "",
                 address: try PeerAddress("three:1")))
         table.leave(other)
-        let desk = try Desk(recovered: RecoveredPast(members: table.entries), seeds: [], gate: .asksForPast)
+        let desk = try Desk(recovered: RecoveredState(members: table.entries), seeds: [], gate: .recovering)
         #expect(desk.node.core.node.writeGate == nil)
     }
 
@@ -75,7 +75,7 @@ import Testing
         desk.say(.heartbeat(heartbeat), link)
         desk.pass(100)
         #expect(desk.node.core.node.writeGate != nil)
-        desk.pass(desk.node.settings.timing.ownPastMilliseconds)
+        desk.pass(desk.node.settings.timing.recoveryMilliseconds)
         desk.turn()
         #expect(desk.node.replica == Replica(node: 1, generation: 1))
         #expect(desk.node.core.node.writeGate == nil)
@@ -85,13 +85,13 @@ import Testing
     func whole() throws {
         var past = try Self.past(of: Desk())
         past.isWhole = true
-        let alone = try Desk(recovered: past, gate: .asksForPast)
+        let alone = try Desk(recovered: past, gate: .recovering)
         #expect(alone.node.core.node.writeGate != nil)
-        for target in alone.dials { alone.replicator.dialFailed(target: target, reason: "refused", alone.moment) }
+        for target in alone.dials { alone.network.dialFailed(target: target, reason: "refused", alone.moment) }
         alone.turn()
         #expect(alone.node.core.node.writeGate == nil && alone.node.replica == Replica(node: 1, generation: 0))
 
-        let slow = try Desk(recovered: past, gate: .asksForPast)
+        let slow = try Desk(recovered: past, gate: .recovering)
         slow.pass(400)
         #expect(slow.node.core.node.writeGate != nil)
         slow.pass(100)
@@ -103,11 +103,11 @@ import Testing
         arguments: [ReplicatorFaults(), .tellsUnsynced])
     func withheld(leftOut: ReplicatorFaults) throws {
         let value = String(repeating: "v", count: 100_000)
-        let desk = try Desk(recovered: RecoveredPast(), writing: ["SET k \(value)"])
+        let desk = try Desk(recovered: RecoveredState(), writing: ["SET k \(value)"])
         let partition = Array("k".utf8).withView { Slots.partition(of: $0) }
         let log = try #require(desk.node.core.node.backlog.log)
         log.isSynchronous.store(true, ordering: .relaxed)
-        desk.replicator.leaveOut(leftOut)
+        desk.stack.leaveOut(leftOut)
         let link = try desk.linkTo()
         let from = try desk.linkFrom()
         desk.say(.versions(VersionsReport(applied: [], partitions: [])), from)
@@ -135,7 +135,7 @@ import Testing
             var heartbeat = Heartbeat(unixMilliseconds: desk.now)
             heartbeat.counted = [desk.node.replica, desk.peer.replica]
             desk.say(.heartbeat(heartbeat), link)
-            desk.pass(desk.node.settings.timing.ownPastMilliseconds / 5)
+            desk.pass(desk.node.settings.timing.recoveryMilliseconds / 5)
         }
     }
 
@@ -162,7 +162,7 @@ import Testing
         table.admit(try Desk().node.settings.identity)
         table.admit(try Desk().peer)
         let seeds = [try PeerAddress("gone:1")]
-        let desk = try Desk(recovered: RecoveredPast(members: table.entries, isCopy: true), seeds: seeds)
+        let desk = try Desk(recovered: RecoveredState(members: table.entries, isCopy: true), seeds: seeds)
         let link = try desk.linkFrom()
         _ = try desk.linkTo()
         Self.tell(desk, link)
@@ -172,12 +172,12 @@ import Testing
 
     @Test("A copy that has never had anybody beside it takes writes at once")
     func copiedAlone() throws {
-        let desk = try Desk(recovered: RecoveredPast(isCopy: true), seeds: [], gate: .asksForPast)
+        let desk = try Desk(recovered: RecoveredState(isCopy: true), seeds: [], gate: .recovering)
         #expect(desk.node.core.node.writeGate == nil && desk.isAtHome)
     }
 
     /// All four names of node 1 are taken: one by this incarnation, the others by its former self.
-    private static func usedUp(closing: Replica?) throws -> RecoveredPast {
+    private static func usedUp(closing: Replica?) throws -> RecoveredState {
         var table = MemberTable()
         for generation in UInt8(1)..<4 {
             var former = try Desk().node.settings.identity
@@ -191,7 +191,7 @@ import Testing
             table.free(closing)
         }
         for entry in try past(of: Desk()).members { table.merge([entry]) }
-        return RecoveredPast(members: table.entries)
+        return RecoveredState(members: table.entries)
     }
 
     @Test("Where all names are used up, one that is free again is taken, but not before a peer has told all it has")
@@ -213,7 +213,7 @@ import Testing
             let isFree = closing != nil && isReached
             #expect((desk.node.replica == free) == isFree, "\(desk.node.replica)")
             #expect((desk.node.core.node.writeGate == nil) == isFree)
-            #expect(desk.lines.contains { $0.contains("are used up") } == !isFree)
+            #expect(desk.lines.contains { $0.contains("no unused generation") } == !isFree)
         }
     }
 
@@ -267,7 +267,7 @@ import Testing
         #expect(try !said(\.isFree), "nobody need have heard yet that it is closed")
         for _ in 0..<5 { beat(cut: desk.now(minus: 100), counted: both) }
         #expect(try said(\.isFree))
-        #expect(desk.lines.count { $0.contains("its name is free") } == 1)
+        #expect(desk.lines.count { $0.contains("replica id can be reused") } == 1)
     }
 
     @Test("Who took writes before all had answered says so after a restart as well, until all have")
@@ -276,10 +276,10 @@ import Testing
         past.isWhole = true
         past.isUnsure = true
         let desk = try Desk(recovered: past)
-        desk.pass(desk.node.settings.timing.ownPastMilliseconds + 100)
+        desk.pass(desk.node.settings.timing.recoveryMilliseconds + 100)
         #expect(desk.node.core.node.writeGate == nil)
         let said = try desk.heard(desk.dialled()) { message in
-            if case .hello(let hello) = message { hello.standing.isUnsure } else { nil }
+            if case .hello(let hello) = message { hello.claims.isUnsure } else { nil }
         }
         #expect(said == [true])
         #expect(desk.names.isEmpty)

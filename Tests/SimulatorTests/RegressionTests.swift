@@ -21,12 +21,12 @@ import NodeState
         @Test("A joiner does not name the members of an old table as its companions", arguments: [true, false])
         func oldMemberTable(hasFix: Bool) throws {
             let desk = try Desk()
-            if !hasFix { desk.replicator.leaveOut(.namesUnheardMembers) }
+            if !hasFix { desk.stack.leaveOut(.namesUnheardMembers) }
             // The cluster may have expelled node 3 since, and would refuse a joiner that names it.
             let expelled = try third()
             desk.say(.members(table(desk.peer, expelled)), try desk.linkFrom())
             let companions = try desk.heard(desk.dialled()) { message in
-                if case .hello(let hello) = message { hello.standing.companions } else { nil }
+                if case .hello(let hello) = message { hello.claims.companions } else { nil }
             }
             #expect(companions.map { $0.contains(expelled.incarnation) } == [!hasFix])
         }
@@ -34,18 +34,18 @@ import NodeState
         @Test("The late handshake of a dead process does not replace its successor", arguments: [true, false])
         func lateHandshake(hasFix: Bool) throws {
             let desk = try Desk()
-            if !hasFix { desk.replicator.leaveOut(.acceptsLateHandshake) }
+            if !hasFix { desk.stack.leaveOut(.acceptsLateHandshake) }
             _ = try desk.linkFrom(try third(), horizon: desk.now(minus: 0))
             let late = desk.accept()
             let hello = Hello(
                 lowestProtocol: Handshake.lowestProtocol, highestProtocol: Handshake.highestProtocol,
-                identity: desk.peer, nonce: 1, standing: HandshakeStanding(clusterID: Desk.clusterID))
+                identity: desk.peer, nonce: 1, claims: HandshakeClaims(clusterID: Desk.clusterID))
             desk.say(.hello(hello), late)
             var successor = desk.peer
             successor.incarnation = 0x5555 << 100
-            desk.replicator.closed(link: try desk.linkFrom(successor), reason: "reset", desk.moment)
+            desk.network.closed(link: try desk.linkFrom(successor), reason: "reset", desk.moment)
             desk.say(.consent, late)
-            let present = desk.replicator.members.current(successor.replica)
+            let present = desk.network.members.current(successor.replica)
             #expect((present?.incarnation == successor.incarnation) == hasFix)
         }
 
@@ -53,21 +53,21 @@ import NodeState
 
         @Test("A restored copy resumes no stream", arguments: [true, false])
         func restoredCopy(hasFix: Bool) throws {
-            let desk = try Desk(recovered: RecoveredPast(members: try tableOfPair(), isCopy: true))
-            if !hasFix { desk.replicator.leaveOut(.resumesFromCopy) }
+            let desk = try Desk(recovered: RecoveredState(members: try tableOfPair(), isCopy: true))
+            if !hasFix { desk.stack.leaveOut(.resumesFromCopy) }
             #expect(try resumes(desk, at: desk.node.core.node.backlog.end) != hasFix)
         }
 
         @Test("No stream resumes where its sender recovered its own writes from peers", arguments: [true, false])
         func recoveredWrites(hasFix: Bool) throws {
-            let desk = try Desk(recovered: RecoveredPast(members: try tableOfPair()))
-            if !hasFix { desk.replicator.leaveOut(.resumesPastRecoveredWrites) }
-            desk.replicator.past.noteComeBack()
+            let desk = try Desk(recovered: RecoveredState(members: try tableOfPair()))
+            if !hasFix { desk.stack.leaveOut(.resumesPastRecoveredWrites) }
+            desk.replicator.recovery.noteComeBack()
             let to = try desk.becomeWritable().to
             try #require(desk.node.takesWrites)
             let endAtOpening = desk.node.core.node.backlog.end
             // The link breaks before the peer has read the versions that announce those writes.
-            desk.replicator.closed(link: to, reason: "reset", desk.moment)
+            desk.network.closed(link: to, reason: "reset", desk.moment)
             desk.pass(6000)
             #expect(try resumes(desk, at: endAtOpening) != hasFix)
         }
@@ -119,7 +119,7 @@ import NodeState
         func cutOfFirstRepair() throws {
             // The crash came during the first repair: one partition had a peer's cut, the one with `k` had none.
             let cut = try Desk().now(minus: -1000)
-            let desk = try Desk(recovered: RecoveredPast(cut: cut, settleCut: cut), writing: ["SET k v"])
+            let desk = try Desk(recovered: RecoveredState(cut: cut, settleCut: cut), writing: ["SET k v"])
             #expect(desk.replicator.stability.cut < cut && desk.replicator.stability.settleCut < cut)
         }
 

@@ -270,7 +270,7 @@ import Testing
         scenario.run(2, "INCR {a}x")
         for _ in 0..<5 { scenario.run(2, "INCR {a}x", later: 0) }
         let leaver = scenario.node(2)
-        leaver.replicator.request(.leave, scenario.cluster.moment(2))
+        leaver.stack.request(.leave, scenario.cluster.moment(2))
         guard case .error = scenario.run(2, "INCR {a}x") else {
             Issue.record("a node that leaves takes writes")
             return

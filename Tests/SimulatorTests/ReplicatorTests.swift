@@ -35,7 +35,7 @@ final class Desk {
 
     /// With a log, and what was written before there was anybody to ask, where something is `recovered`.
     init(
-        recovered: RecoveredPast? = nil, writing commands: [String] = [], seeds: [PeerAddress]? = nil,
+        recovered: RecoveredState? = nil, writing commands: [String] = [], seeds: [PeerAddress]? = nil,
         gate: WriteGate? = nil
     ) throws {
         var random = SeededRandom(seed: 7)
@@ -46,7 +46,7 @@ final class Desk {
         peer = PeerIdentity(
             cluster: "c", replica: Replica(node: 2, generation: 0), incarnation: 22, name: "two", region: "",
             address: seed)
-        var past = recovered ?? RecoveredPast()
+        var past = recovered ?? RecoveredState()
         past.cluster.id = Self.clusterID
         if recovered != nil {
             let core = SimNode(
@@ -57,13 +57,15 @@ final class Desk {
         } else {
             node = ClusterNode(settings: settings, life: 1, backlogBytes: 1 << 16, recovered: past, random: &random)
         }
-        if let gate { node.core.node.writeGate = gate }
-        node.replicator.start(moment)
+        if let gate { node.core.node[gate: .starting] = gate }
+        node.stack.start(moment)
         turn()
     }
 
     var moment: Moment { Moment(unixMilliseconds: now, monotonicMilliseconds: monotonic) }
-    var replicator: Replicator<PlainLending> { node.replicator }
+    var replicator: Replicator<PlainLending> { stack.replicator }
+    var stack: PeerStack<PlainLending> { node.stack }
+    var network: PeerNetwork { node.network }
 
     func pass(_ milliseconds: Int64) {
         now += milliseconds
@@ -72,9 +74,9 @@ final class Desk {
     }
 
     func turn() {
-        _ = replicator.turn(moment)
+        _ = stack.turn(moment)
         while true {
-            let actions = replicator.takeActions()
+            let actions = network.takeActions()
             if actions.isEmpty { return }
             for action in actions {
                 switch action {
@@ -86,7 +88,7 @@ final class Desk {
                 case .keepCluster(let cluster): loading.append(cluster.isLoading)
                 case .noteResumePoints, .readLog, .endLogRead: break
                 case .log(_, let text): lines.append(text)
-                case .close(let link): replicator.closed(link: link, reason: "", moment)
+                case .close(let link): network.closed(link: link, reason: "", moment)
                 }
             }
         }
@@ -95,12 +97,12 @@ final class Desk {
     func say(_ message: LinkMessage, _ link: Int) {
         var bytes = ByteBuffer()
         bytes.append(message)
-        replicator.receive(link: link, &bytes, moment)
+        network.receive(link: link, &bytes, moment)
     }
 
     /// What the node has said on a link since it was looked at last.
     func heard<Found>(_ link: Int, _ look: (LinkMessage) -> Found?) throws -> [Found] {
-        guard let output = replicator.output(link: link) else { return [] }
+        guard let output = network.output(link: link) else { return [] }
         var found: [Found] = []
         while let (message, count, _) = try LinkMessage.decode(
             output.pointee.view, bytesMax: MessageEnvelope.bytesMax)
@@ -137,7 +139,7 @@ final class Desk {
 
     func accept() -> Int {
         links += 1
-        replicator.accepted(link: links, from: "", moment)
+        network.accepted(link: links, from: "", moment)
         return links
     }
 
@@ -147,7 +149,7 @@ final class Desk {
         let hello = Hello(
             lowestProtocol: Handshake.lowestProtocol, highestProtocol: Handshake.highestProtocol,
             identity: identity ?? peer, nonce: 1,
-            standing: HandshakeStanding(clusterID: Self.clusterID, horizon: horizon))
+            claims: HandshakeClaims(clusterID: Self.clusterID, horizon: horizon))
         say(.hello(hello), link)
         say(.consent, link)
         return link
@@ -166,13 +168,13 @@ final class Desk {
         .challenge(
             Challenge(
                 protocolVersion: Handshake.highestProtocol, identity: peer,
-                standing: HandshakeStanding(clusterID: Self.clusterID, horizon: horizon)))
+                claims: HandshakeClaims(clusterID: Self.clusterID, horizon: horizon)))
     }
 
     /// The link of a dial that somebody takes.
     func dialled() throws -> Int {
         links += 1
-        replicator.dialled(target: try takeDial(), link: links, moment)
+        network.dialled(target: try takeDial(), link: links, moment)
         return links
     }
 
@@ -223,7 +225,7 @@ final class Desk {
         #expect(desk.node.core.node.writeGate != nil)
         // Whoever refused is gone: the name is free.
         desk.pass(6000)
-        desk.replicator.dialFailed(target: try desk.takeDial(), reason: "gone", desk.moment)
+        desk.network.dialFailed(target: try desk.takeDial(), reason: "gone", desk.moment)
         desk.pass(6000)
         #expect(desk.node.core.node.writeGate == nil)
     }
@@ -292,7 +294,7 @@ final class Desk {
         desk.pass(11_000)
         desk.say(.versionsRequest, desk.accept())
         desk.turn()
-        #expect(desk.lines.last { $0.contains("refused") }?.contains("499 more") == true)
+        #expect(desk.lines.last { $0.contains("refused") }?.contains("499 similar") == true)
     }
 
     @Test("Whoever links with us is dialled at once, however long we had meant to wait")
@@ -300,12 +302,12 @@ final class Desk {
         let desk = try Desk()
         for _ in 0..<12 {
             if let target = desk.dials.popLast() {
-                desk.replicator.dialFailed(target: target, reason: "away", desk.moment)
+                desk.network.dialFailed(target: target, reason: "away", desk.moment)
             }
             desk.pass(5001)
         }
         if let target = desk.dials.popLast() {
-            desk.replicator.dialFailed(target: target, reason: "away", desk.moment)
+            desk.network.dialFailed(target: target, reason: "away", desk.moment)
         }
         desk.turn()
         #expect(desk.dials.isEmpty)
@@ -367,7 +369,7 @@ final class Desk {
         desk.say(.frames(position: 100, frames: frame.view), from)
         desk.pass(200)
         #expect(desk.node.report.framesHeldBytes > 0)
-        for link in [from, to] { desk.replicator.closed(link: link, reason: "it crashed", desk.moment) }
+        for link in [from, to] { desk.network.closed(link: link, reason: "it crashed", desk.moment) }
         desk.pass(3000)
         var next = desk.peer
         next.incarnation += 1
@@ -388,7 +390,7 @@ final class Desk {
         desk.say(.frames(position: 100, frames: frame.view), from)
         desk.pass(200)
         #expect(desk.node.report.framesHeldBytes > 0)
-        desk.replicator.closed(link: from, reason: "it crashed", desk.moment)
+        desk.network.closed(link: from, reason: "it crashed", desk.moment)
         desk.pass(3000)
         // The same directory, and so the same incarnation; what it had not synced is lost.
         let link = try desk.linkFrom()
@@ -419,7 +421,7 @@ final class Desk {
 
     @Test("A joiner writes later than every fence of the member that has let it in")
     func writesAboveFences() throws {
-        let desk = try Desk(recovered: RecoveredPast(cluster: KeptCluster(isLoading: true)))
+        let desk = try Desk(recovered: RecoveredState(cluster: KeptCluster(isLoading: true)))
         let fence = AppliedFence(desk.peer.replica, tick: desk.now(minus: -30_000).tick)
         desk.say(.versions(VersionsReport(applied: [fence], partitions: [])), try desk.linkFrom())
         #expect(desk.node.core.partition(0).pointee.momentMilliseconds >= desk.now + 30_000)
@@ -464,13 +466,13 @@ final class Desk {
         #expect(isShut(running))
 
         let stranger = try Desk()
-        stranger.replicator.dialled(target: try stranger.takeDial(), link: 70, stranger.moment)
+        stranger.network.dialled(target: try stranger.takeDial(), link: 70, stranger.moment)
         stranger.say(.refuse(refusal), 70)
         stranger.turn()
         #expect(!isShut(stranger))
 
         let dialling = try Desk()
-        dialling.replicator.dialled(target: try dialling.takeDial(), link: 70, dialling.moment)
+        dialling.network.dialled(target: try dialling.takeDial(), link: 70, dialling.moment)
         dialling.say(dialling.challenge(), 70)
         dialling.say(.refuse(refusal), 70)
         dialling.turn()

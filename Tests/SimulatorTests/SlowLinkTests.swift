@@ -47,7 +47,7 @@ import Testing
         #expect(millisecondsUntil("{b}small", has: 1, scenario) < ideal * 3 / 2)
         #expect(scenario.run(1, "STRLEN {a}large", later: 0) == .integer(Int64(size)))
         for index in 0..<2 {
-            #expect(!scenario.node(index).lines.contains { $0.text.contains("dropping the link") })
+            #expect(!scenario.node(index).lines.contains { $0.text.contains("closing the link to reconnect") })
         }
         #expect(scenario.rest() == [])
     }
@@ -69,7 +69,7 @@ import Testing
         let large = millisecondsUntil("{a}large", has: size, scenario)
         #expect(large < ideal * 3 / 2, "\(large) ms")
         for index in 0..<2 {
-            #expect(!scenario.node(index).lines.contains { $0.text.contains("dropping the link") })
+            #expect(!scenario.node(index).lines.contains { $0.text.contains("closing the link to reconnect") })
         }
         #expect(scenario.rest() == [])
     }
@@ -92,13 +92,13 @@ import Testing
         let node = scenario.node(0)
         #expect(abs(millisecondsToHandOver(scenario) - node.settings.timing.handOverMilliseconds) <= 10)
         scenario.cluster.restart(0)
-        #expect(node.lines.contains { $0.text.hasPrefix("this node ends before node 2") })
+        #expect(node.lines.contains { $0.text.hasPrefix("this node is stopping before node 2") })
     }
 
     private func millisecondsToHandOver(_ scenario: Scenario) -> Int64 {
         let (cluster, start) = (scenario.cluster, scenario.cluster.now)
-        scenario.node(0).replicator.request(.handOver, cluster.moment(0))
-        while !scenario.node(0).replicator.hasHandedOver(cluster.moment(0)) { scenario.pass(10) }
+        scenario.node(0).stack.request(.handOver, cluster.moment(0))
+        while !scenario.node(0).stack.hasHandedOver(cluster.moment(0)) { scenario.pass(10) }
         return cluster.now - start
     }
 }

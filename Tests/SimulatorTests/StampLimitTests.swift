@@ -84,7 +84,7 @@ import Testing
             body.append(littleEndian: UInt64(0))
             StateEntry.plain(entry(Self.far(2))).encode(to: &body)
             body.endMessage(mark)
-            desk.replicator.receive(link: from, &body, desk.moment)
+            desk.network.receive(link: from, &body, desk.moment)
             return try check(desk, to)
         }
         // The peer has something new, and is asked for it.
@@ -143,7 +143,7 @@ import Testing
             desk.pass(600)
         }
         let text = desk.node.core.node.writeGate?.text ?? ""
-        #expect(text.hasPrefix("MISCONF this node has used or reserved stamps"), "\(text)")
+        #expect(text.hasPrefix("MISCONF this node has used or reserved timestamps"), "\(text)")
         #expect(text.hasSuffix("see Clocks in a2-replication(7)"), "\(text)")
     }
 

@@ -58,7 +58,7 @@ extension ClusterReading {
         let reasons = [(node, other), (other, node)].compactMap { near, far in
             nodes[near].peers.first { $0.id == nodes[far].id }?.reason
         }
-        return reasons.first { !$0.hasPrefix("a peer refuses") } ?? reasons.first
+        return reasons.first { !$0.hasPrefix("a peer refused") } ?? reasons.first
     }
 }
 

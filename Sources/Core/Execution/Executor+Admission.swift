@@ -43,7 +43,7 @@ extension Executor {
         if !node.admitsPlainly(flags) {
             let gate = flags.contains(.write) ? node.shutGate : nil
             // What an operator has to mend is said before what passes by itself.
-            if let gate, gate != .asksForPast { return reject(.built(gate.text), command, reply, session) }
+            if let gate, gate != .recovering { return reject(.built(gate.text), command, reply, session) }
             if node.isLoading, !command.pointee.flags.contains(.loading) {
                 return reject(.loading, command, reply, session)
             }

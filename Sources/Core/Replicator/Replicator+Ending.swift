@@ -3,7 +3,6 @@
 /// A link takes only a part of the backlog at a time, and a peer fetches large values by asking. So the links keep
 /// working until each peer has acknowledged. A node without a disk would lose whatever it had not sent.
 import Base
-import Commands
 import NodeState
 import Replication
 
@@ -16,41 +15,42 @@ struct HandOver {
 extension Replicator {
     /// No client writes any more.
     func startHandOver(_ now: Moment) {
-        guard formation.isMember || formation.isJoining else { return }
-        bookMeters(now)
         // A node that still asks for its past has taken no write in this run.
         handOver = HandOver(
-            position: past.isAsking ? 0 : node.backlog.end,
+            position: recovery.isAsking ? 0 : node.backlog.end,
             deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.handOverMilliseconds)
         // Peers answer a heartbeat at once.
         beat(now)
     }
 
     /// Whether `goodbye` may follow: every linked peer has applied this node's writes, or the time for that is over.
-    public func hasHandedOver(_ now: Moment) -> Bool {
+    func hasHandedOver(_ now: Moment) -> Bool {
         guard let handOver else { return true }
         return now.monotonicMilliseconds >= handOver.deadlineMilliseconds
-            || !links.contains { $0.isEstablished && $0.isUpstream && $0.sending.acknowledged < handOver.position }
+            || !network.links.contains {
+                $0.isEstablished && $0.isUpstream && $0.sending.acknowledged < handOver.position
+            }
     }
 
     private func nameMembersBehind(_ position: UInt64) {
-        let fate = node.backlog.log == nil ? "it may get the rest only from other peers" : "it gets the rest later"
-        for member in members.present where member.replica.node != replica.node {
+        let fate =
+            node.backlog.log == nil
+            ? "this node has no log, so the rest is lost unless another peer has it"
+            : "the rest is sent after the next start"
+        for member in network.members.present where member.replica.node != replica.node {
             if node.acknowledgements.position(.applied, node: member.replica.node) ?? 0 >= position { continue }
-            log(.warning, "this node ends before \(member.label) has acknowledged all its writes: \(fate)")
+            log(.warning, "this node is stopping before \(member.label) has acknowledged all its writes: \(fate)")
         }
     }
 
-    /// Closes the links, after what still fits into them.
-    func goodbye(_ now: Moment) {
-        defer { for link in links { close(link, "the process ends", now) } }
-        guard formation.isMember || formation.isJoining else { return actions.append(.noteMetersBooked) }
-        if let handOver { nameMembersBehind(handOver.position) } else { bookMeters(now) }
+    /// Sends what still fits into the links, before they are closed.
+    func sendLast(_ now: Moment) {
+        if let handOver { nameMembersBehind(handOver.position) }
         beat(now)
-        for link in links where link.isEstablished && link.isUpstream {
-            _ = fill(link, now)
-            while sendPiece(of: .stream, link) {}
+        for link in network.upstreams {
+            _ = network.fill(link, now)
+            while network.sendPiece(of: .stream, link) {}
         }
-        keepLastResumePoints()
+        network.keepLastResumePoints()
     }
 }

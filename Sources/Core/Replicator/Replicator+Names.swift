@@ -1,7 +1,6 @@
 /// The four names a node has: which it takes when it cannot be sure of its past, and when one that was given up is free
 /// again.
 import Base
-import Commands
 import NodeState
 import Replication
 
@@ -11,11 +10,11 @@ extension Replicator {
     var nextName: Replica? {
         let names = (0..<4).map { Replica(node: replica.node, generation: UInt8($0)) }
         let unused = names.first { name in
-            members.current(name) == nil
+            network.members.current(name) == nil
                 && !(0..<Slots.partitionCount).contains { !executor.versions($0)[name].isZero }
         }
         let freed = names.first { name in
-            members.isFree(name) && targets.contains { hasTold($0) }
+            network.members.isFree(name) && network.targets.contains { hasTold($0) }
         }
         return faults.contains(.prefersFreedNames) ? freed ?? unused : unused ?? freed
     }
@@ -27,13 +26,13 @@ extension Replicator {
         executor.enter(.goesOn(as: name))
         for partition in 0..<Slots.partitionCount { executor.goOn(partition, as: name) }
         node.goOn(as: name)
-        detector = FailureDetector(
-            own: name, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
+        network.detector = FailureDetector(
+            own: name, timing: settings.timing.detector, random: SeededRandom(seed: network.random.next()))
     }
 
     /// The disk is to know it before anything is written.
     func keepName(_ name: Replica) {
-        actions.append(.keepReplica(name, incarnation: incarnation, isUnsure: past.isUnsure))
+        network.actions.append(.keepReplica(name, incarnation: network.incarnation, isUnsure: recovery.isUnsure))
     }
 
     /// Once no member counts a departed replica, every member has all its writes. When the settle cut has passed that
@@ -41,9 +40,9 @@ extension Replicator {
     /// closing too, every member has the table that says so, because a table goes before any fence. Then the name is
     /// free.
     func closeDepartures() {
-        for entry in members.currents where entry.status > .replaced && !entry.isFree {
+        for entry in network.members.currents where entry.status > .replaced && !entry.isFree {
             let gone = entry.replica
-            guard !members.isForcedOut(gone) else { continue }
+            guard !network.members.isForcedOut(gone) else { continue }
             if !entry.isClosed, isCounted(gone) {
                 departures.dropStep(of: gone)
                 continue
@@ -56,21 +55,23 @@ extension Replicator {
             }
             guard stability.settleCut.unixMilliseconds > due else { continue }
             if entry.isClosed {
-                members.free(gone)
-                log(.notice, "all that \(entry.label) wrote has settled everywhere: its name is free")
+                network.members.free(gone)
+                log(
+                    .notice,
+                    "finished removing \(entry.label): every member has its writes, and its replica id can be reused")
             } else if hasSettled(gone) {
-                members.close(gone)
+                network.members.close(gone)
             } else {
                 continue
             }
             departures.dropStep(of: gone)
-            tellTable()
+            network.tellTable()
         }
     }
 
     /// Whether a member may still lack writes of a departed replica.
     private func isCounted(_ gone: Replica) -> Bool {
-        let missing = members.missingAcknowledgements(
+        let missing = network.members.missingAcknowledgements(
             ofDeparture: gone, own: replica, counted: stability.counted, announced: announcements)
         return !missing.isEmpty
     }

@@ -1,6 +1,5 @@
 /// The downstream's side: a peer's frames and heartbeats in.
 import Base
-import Commands
 import Engine
 import NodeState
 import Replication
@@ -8,32 +7,35 @@ import Replication
 extension Replicator {
     /// The handshake is over: what comes next is the peer's stream.
     func startReceiving(_ link: PeerLink, resume: UInt64?) {
-        if let origin = link.peer?.replica {
-            node.interest.forget(origin.node)
-            // The new stream repeats them, and only then is their order complete: some may have been dropped for lack of room.
-            if held.hasGrouped(origin: origin) { held.removeAll(origin: origin) }
-        }
+        // The new stream repeats them, and only then is their order complete: some may have been dropped for lack of room.
+        if let origin = link.peer?.replica, held.hasGrouped(origin: origin) { held.removeAll(origin: origin) }
         link.receiving.isResumed = resume != nil
         link.receiving.receivedPosition = resume ?? 0
         link.receiving.appliedPosition = resume ?? 0
-        link.receiving.acknowledgedPosition = resume ?? 0
         link.receiving.awaitsVersions = true
     }
 
-    /// The peer's directory was set back, and its backlog with it: former positions would acknowledge new writes.
-    func forgetPositions(_ link: PeerLink) {
-        link.receiving.appliedPosition = 0
-        link.receiving.acknowledgedPosition = 0
-        link.receiving.durable = DurableProgress(0)
+    func receiveJump(_ link: PeerLink, to position: UInt64) {
         guard let peer = link.peer else { return }
-        change(peer.replica) { ($0.resumePosition, $0.resumeOnDisk) = (nil, nil) }
-        onDisk.resumePoints.removeAll { $0.replica == peer.replica }
+        link.receiving.isResumed = false
+        link.receiving.awaitsVersions = true
+        link.receiving.incomingFrame = IncomingFrame()
+        // Of a life that a crash has ended, perhaps, and lost with it; the versions that follow say what there is.
+        held.removeAll(origin: peer.replica)
+        link.receiving.receivedPosition = position
+        guard position < link.receiving.appliedPosition else { return }
+        // The peer's directory was set back, and its backlog with it: former positions would acknowledge new writes.
+        link.receiving.appliedPosition = 0
+        link.receiving.durable = DurableProgress(0)
+        network.forgetResumePoint(of: peer.replica)
     }
 
     func receiveFrames(_ link: PeerLink, position: UInt64, _ bytes: ByteView, _ now: Moment) {
         guard link.receiving.incomingFrame.receive(bytes, { acceptWholeFrames($0, link, now) }) else { return }
         executor.writeStreamReceipts()
-        guard position >= link.receiving.receivedPosition else { return fail(link, "a backlog that runs backwards") }
+        guard position >= link.receiving.receivedPosition else {
+            return network.fail(link, "a backlog position lower than the previous one")
+        }
         link.receiving.receivedPosition = position
         link.receiving.owesAcknowledgement = true
         noteProgress(link, now)
@@ -49,7 +51,7 @@ extension Replicator {
                 rest = rest.dropFirst(frame.byteCount)
             } catch {
                 guard error == .incomplete else {
-                    fail(link, "a frame that cannot be read: \(error)")
+                    network.fail(link, "a malformed frame: \(error)")
                     return nil
                 }
                 // The stream is making progress, so the frame need not be fetched from another peer: see `isCatchingUp`.
@@ -64,14 +66,14 @@ extension Replicator {
     private func accept(
         _ header: FrameHeader, _ records: ByteView, _ bytes: ByteView, _ link: PeerLink, _ now: Moment
     ) -> Bool {
-        counters.framesReceived &+= 1
+        network.counters.framesReceived &+= 1
         link.receiving.framesReceived &+= 1
         guard header.origin == link.peer?.replica else {
-            fail(link, "a frame of replica \(header.origin), which it is not")
+            network.fail(link, "a frame of another replica, \(header.origin)")
             return false
         }
-        if isTooFarAhead(header.stamp, now) {
-            counters.heldAhead &+= 1
+        if network.isTooFarAhead(header.stamp, now) {
+            network.counters.framesAhead &+= 1
             hold(header, bytes, link, now)
             return true
         }
@@ -91,16 +93,16 @@ extension Replicator {
         if faults.contains(.ignoresPrevious) { header.prev = executor.versions(header.partition)[header.origin] }
         switch executor.receive(header, records: records, bytes: bytes) {
         case .applied:
-            counters.framesApplied &+= 1
+            network.counters.framesApplied &+= 1
             link.receiving.framesApplied &+= 1
             link.receiving.appliedMilliseconds = now.monotonicMilliseconds
             if !held.isEmpty { retry(header.partition, now) }
         case .duplicate:
-            counters.duplicates &+= 1
+            network.counters.duplicates &+= 1
             link.receiving.framesApplied &+= 1
             link.receiving.appliedMilliseconds = now.monotonicMilliseconds
         case .gap:
-            counters.gaps &+= 1
+            network.counters.gaps &+= 1
             hold(header, bytes, link, now)
             if !held.isBehindBarrier(partition: header.partition, origin: header.origin) {
                 need(header.partition, link, renews: false, now)
@@ -108,29 +110,29 @@ extension Replicator {
         case .waitsForCut:
             hold(header, bytes, link, now)
         case .fork:
-            counters.forks &+= 1
+            network.counters.forks &+= 1
             log(
                 .error,
                 "partition \(header.partition): a frame of replica \(header.origin) from \(header.prev) to "
-                    + "\(header.stamp) overlaps what is here (\(executor.versions(header.partition)[header.origin])): "
-                    + "two nodes write under one name, or one lost its past. Restart that node empty")
+                    + "\(header.stamp) overlaps applied writes (\(executor.versions(header.partition)[header.origin])): "
+                    + "two nodes write as this replica, or it has lost writes. Its link is closed; restart that node with "
+                    + "an empty data directory")
             link.send(
                 .refuse(
                     Refusal(
                         .otherHistory,
-                        "two nodes write as replica \(header.origin), or it has lost its past: this node takes no writes; "
-                            + "start it empty and it joins anew")))
-            close(link, "a fork of replica \(header.origin)", now)
+                        "two nodes write as replica \(header.origin), or it has lost writes. It rejects writes: restart it "
+                            + "with an empty data directory to rejoin")))
+            network.close(link)
             return false
         case .malformed:
-            fail(link, "a frame whose records cannot be read")
+            network.fail(link, "a frame with malformed records")
             return false
         }
         return true
     }
 
     private func hold(_ header: FrameHeader, _ bytes: ByteView, _ link: PeerLink, _ now: Moment) {
-        counters.framesHeld &+= 1
         if !held.insert(bytes, header) {
             // Let go: the state asked for from here on includes it.
             need(header.partition, link, renews: true, now)
@@ -143,7 +145,7 @@ extension Replicator {
         offerHeldFrames(partition, now)
         while let released = held.advanceBarrier() {
             offerHeldFrames(released, now)
-            askForWhatIsHeldFor(released, answeredBy: nil, now)
+            requestGaps(released, answeredBy: nil, now)
         }
     }
 
@@ -154,11 +156,11 @@ extension Replicator {
             bytes.withView { bytes in
                 guard let frame = try? FrameCodec.decode(bytes) else { return true }
                 if executor.versions(partition).covers(frame.header.stamp) { return true }
-                if isTooFarAhead(frame.header.stamp, now) { return false }
+                if network.isTooFarAhead(frame.header.stamp, now) { return false }
                 if barriers.stop(frame.header, records: frame.records) { return false }
                 switch executor.receive(frame.header, records: frame.records, bytes: bytes) {
                 case .applied:
-                    counters.framesApplied &+= 1
+                    network.counters.framesApplied &+= 1
                     return true
                 case .duplicate: return true
                 // Its origin's state says what comes of it.
@@ -170,8 +172,7 @@ extension Replicator {
             }
         }
         for origin in dropped {
-            let source = links.first { $0.isEstablished && !$0.isUpstream && $0.peer?.replica == origin }
-            if let source { need(partition, source, renews: true, now) }
+            if let source = network.downstream(from: origin) { need(partition, source, renews: true, now) }
         }
     }
 
@@ -185,25 +186,23 @@ extension Replicator {
     /// After anything that may have closed the last hole of a link.
     func noteProgress(_ link: PeerLink, _ now: Moment) {
         guard !hasHoles(link) else { return }
-        deliverMessages(link)
+        network.notify(.streamApplied(link))
         link.receiving.appliedPosition = link.receiving.receivedPosition
         link.receiving.framesApplied = link.receiving.framesReceived
-        if let peer = link.peer { change(peer.replica) { $0.resumePosition = link.receiving.appliedPosition } }
+        if let peer = link.peer { network.change(peer.replica) { $0.resumePosition = link.receiving.appliedPosition } }
         guard let heartbeat = link.receiving.heartbeat else { return }
         link.receiving.heartbeat = nil
         take(heartbeat, link, now)
     }
 
     func receive(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
-        guard let peer = link.peer else { return }
         link.receiving.echoUnixMilliseconds = heartbeat.unixMilliseconds
         link.receiving.owesAcknowledgement = true
         link.receiving.announcedCounted = heartbeat.counted
-        link.receiving.isShutOut = heartbeat.isShutOut
         recount()
         keepFormerPromise(heartbeat)
-        observe(heartbeat, of: peer, now)
-        noteDelay(heartbeat, of: peer.replica, now)
+        network.observe(heartbeat, link, now)
+        network.notify(.heartbeatReceived(heartbeat, link))
         // The latest says all that the one before it did, unless it promises nothing.
         if hasHoles(link), !faults.contains(.heartbeatInSpiteOfHoles) {
             if heartbeat.fenceTick > 0 || link.receiving.heartbeat == nil { link.receiving.heartbeat = heartbeat }
@@ -217,7 +216,6 @@ extension Replicator {
         guard link.receiving.owesAcknowledgement else { return }
         link.receiving.owesAcknowledgement = false
         let applied = link.receiving.appliedPosition
-        link.receiving.acknowledgedPosition = applied
         link.receiving.acknowledgedDurable = durablePosition(link, applied)
         link.send(
             .acknowledgement(
@@ -239,16 +237,16 @@ extension Replicator {
     private func advanceDurable(_ link: PeerLink, to position: UInt64) {
         link.receiving.durable.advance(to: position)
         let latest = link.receiving.durable.latest
-        if latest > 0, let peer = link.peer { change(peer.replica) { $0.resumeOnDisk = latest } }
+        if latest > 0, let peer = link.peer { network.change(peer.replica) { $0.resumeOnDisk = latest } }
     }
 
     /// The disk has caught up with what a peer's backlog brought: it is told, because a client of it may wait.
-    func acknowledgeWhatIsDurable() {
+    func acknowledgeDurable() {
         guard let log = node.backlog.log else { return }
         let durable = log.durablePosition
         guard durable != onDisk.acknowledgedPosition else { return }
         onDisk.acknowledgedPosition = durable
-        for link in links where link.isEstablished && !link.isUpstream {
+        for link in network.downstreams {
             advanceDurable(link, to: durable)
             if link.receiving.durable.latest > link.receiving.acknowledgedDurable {
                 link.receiving.owesAcknowledgement = true

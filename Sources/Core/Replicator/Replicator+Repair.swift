@@ -4,7 +4,6 @@
 /// when we ask. Where they lead ours we ask for the partition's state, naming our own versions; of what may still
 /// come by itself we ask only after a while.
 import Base
-import Commands
 import Engine
 import NodeState
 import Replication
@@ -29,7 +28,7 @@ extension Replicator {
                     if link.receiving.isResumed { continue }
                     isOfOrigin = true
                     mayCome = false
-                } else if !isStreaming(stamp.replica) {
+                } else if network.downstream(from: stamp.replica) == nil {
                     mayCome = false
                 }
                 leads = true
@@ -49,24 +48,18 @@ extension Replicator {
 
     /// A peer has a write that this node takes for applied: no repair would bring it, and no digest show it.
     private func complainOfFence(_ stamp: Stamp, _ here: VersionVector, _ partition: Int) {
-        guard stamp.replica != replica, complaints.brokenFences.insert(stamp.replica).inserted else { return }
+        guard stamp.replica != replica, brokenFences.insert(stamp.replica).inserted else { return }
         log(
             .error,
-            "partition \(partition): this node was told that it has all that replica \(stamp.replica) wrote up to "
-                + "\(fences[stamp.replica]), a peer has \(stamp), and here is \(here[stamp.replica]): restart this node "
-                + "empty, and please report this")
-    }
-
-    /// Whether a replica's own stream comes in at the moment.
-    private func isStreaming(_ replica: Replica) -> Bool {
-        links.contains { $0.isEstablished && !$0.isUpstream && $0.peer?.replica == replica }
+            "partition \(partition) lacks writes of replica \(stamp.replica) that count as applied (fence "
+                + "\(fences[stamp.replica]), peer at \(stamp), this node at \(here[stamp.replica])). Restart this node "
+                + "with an empty data directory, and please report this bug")
     }
 
     /// Whether a replica's own stream is far behind, and coming: what another peer leads in of it need not be fetched.
     func isCatchingUp(_ replica: Replica, _ now: Moment) -> Bool {
         let gap = settings.timing.gapMilliseconds
-        guard let number = peer(replica)?.downstream, let link = link(number), link.isEstablished, !hasHoles(link)
-        else { return false }
+        guard let link = network.downstream(from: replica), !hasHoles(link) else { return false }
         return link.receiving.appliedMilliseconds > now.monotonicMilliseconds - gap
             && fences[replica].unixMilliseconds < now.unixMilliseconds - gap
     }
@@ -92,19 +85,19 @@ extension Replicator {
     /// Sends the requests that are due.
     func askForStates(_ now: Moment) {
         guard !repair.isEmpty else { return }
-        let catchingUp = past.isAsking ? [] : peers.map(\.identity.replica).filter { isCatchingUp($0, now) }
+        let catchingUp = recovery.isAsking ? [] : network.peers.map(\.identity.replica).filter { isCatchingUp($0, now) }
         let due = repair.takeDue(
-            nowMilliseconds: now.monotonicMilliseconds, isOpen: { self.link($0)?.isEstablished == true },
+            nowMilliseconds: now.monotonicMilliseconds, isOpen: { self.network.link($0)?.isEstablished == true },
             isCovered: { self.executor.versions($0.partition).covers($0.wanted) },
-            isAhead: { $0.wanted.stamps.contains { self.isTooFarAhead($0, now) } },
+            isAhead: { $0.wanted.stamps.contains { self.network.isTooFarAhead($0, now) } },
             isComing: { self.isComing($0, from: catchingUp) })
         for (need, request) in due {
-            guard let link = link(need.link) else { continue }
+            guard let link = network.link(need.link) else { continue }
             var body = ByteBuffer(capacity: 256)
             executor.stateRequest(need.partition).encode(to: &body)
             link.send(.stateRequest(request: request, partition: need.partition, body: body.view))
         }
-        for link in links where link.isEstablished && !link.isUpstream {
+        for link in network.downstreams {
             finishComparison(link, now)
             noteProgress(link, now)
         }
@@ -114,7 +107,7 @@ extension Replicator {
         _ link: PeerLink, request: UInt64, partition: Int, isLast: Bool, _ body: ByteView, _ now: Moment
     ) {
         guard repair.partition(request: request, link: link.number) == partition else {
-            return fail(link, "a state that this node did not ask for")
+            return network.fail(link, "a state that was not requested")
         }
         // The answers of a link come one behind the other, each whole.
         if link.receiving.stateRequest != request {
@@ -125,24 +118,26 @@ extension Replicator {
         guard isLast else { return }
         let ownBefore = executor.versions(partition)[replica]
         let outcome = executor.join(
-            partition, state: link.state.pointee.view, limit: latestFollowed(now), adoptsOwnPast: past.isAsking)
+            partition, state: link.state.pointee.view, limit: network.latestFollowed(now),
+            adoptsOwnPast: recovery.isAsking)
         switch outcome {
         case .ahead:
             // It is as good as a frame that is held: asked for again until its time has come.
-            counters.heldAhead &+= 1
+            network.counters.framesAhead &+= 1
             repair.postpone(
                 request: request, link: link.number, until: now.monotonicMilliseconds + settings.timing.gapMilliseconds)
             link.state.pointee.removeAll()
             link.receiving.stateRequest = nil
             return
         case .joined(let keysChanged):
-            if executor.versions(partition)[replica] > ownBefore { past.noteComeBack() }
-            counters.statesJoined &+= 1
-            counters.keysRepaired &+= UInt64(keysChanged)
-            if let peer = link.peer { change(peer.replica) { $0.keysRepaired &+= UInt64(keysChanged) } }
-        case .malformed: return fail(link, "a state that cannot be read")
+            if executor.versions(partition)[replica] > ownBefore { recovery.noteComeBack() }
+            network.counters.statesJoined &+= 1
+            network.counters.keysRepaired &+= UInt64(keysChanged)
+            if let peer = link.peer { network.change(peer.replica) { $0.keysRepaired &+= UInt64(keysChanged) } }
+        case .malformed: return network.fail(link, "a malformed state")
         case .unknownVersion(let version):
-            return fail(link, "a state of format version \(version), where this build reads \(StateExport.version)")
+            return network.fail(
+                link, "a state of format version \(version), where this build reads \(StateExport.version)")
         }
         #if DEBUG
             if faults.contains(.stateCountsForAll) { claimAll(link) }
@@ -152,21 +147,20 @@ extension Replicator {
         link.receiving.stateRequest = nil
         _ = repair.finish(request: request, link: link.number)
         retry(partition, now)
-        askForWhatIsHeldFor(partition, answeredBy: link, now)
+        requestGaps(partition, answeredBy: link, now)
         finishComparison(link, now)
-        for other in links where other.isEstablished && !other.isUpstream { noteProgress(other, now) }
+        for other in network.downstreams { noteProgress(other, now) }
     }
 
     /// What is still held after a state has been joined: where the frame before it is missing, its origin has that.
-    func askForWhatIsHeldFor(_ partition: Int, answeredBy link: PeerLink?, _ now: Moment) {
+    func requestGaps(_ partition: Int, answeredBy link: PeerLink?, _ now: Moment) {
         for head in held.heads(partition: partition)
         where !held.isBehindBarrier(partition: partition, origin: head.origin) {
             let isGap = head.bytes.withView { bytes in
                 guard let header = try? FrameCodec.decode(bytes).header else { return false }
                 return executor.versions(partition)[header.origin] < header.prev
             }
-            let source = links.first { $0.isEstablished && !$0.isUpstream && $0.peer?.replica == head.origin }
-            guard isGap, let source else { continue }
+            guard isGap, let source = network.downstream(from: head.origin) else { continue }
             // Where its own state did not help, what it lacks is on its way.
             let delay = source === link ? settings.timing.gapMilliseconds : 0
             need(partition, source, renews: true, now, inMilliseconds: delay)
@@ -193,7 +187,7 @@ extension Replicator {
         guard now.monotonicMilliseconds >= link.receiving.nextLeadMilliseconds else { return }
         let late = UInt64(settings.timing.gapMilliseconds) << Stamp.counterBits
         let leads = applied.stamps.contains {
-            $0.replica != replica && members.current($0.replica)?.status.isGone != true
+            $0.replica != replica && network.members.current($0.replica)?.status.isGone != true
                 && $0.tick > fences[$0.replica].tick &+ late && !isCatchingUp($0.replica, now)
         }
         guard leads, link.receiving.comparison == nil, !link.receiving.awaitsVersions else { return }

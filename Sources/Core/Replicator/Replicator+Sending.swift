@@ -1,70 +1,70 @@
 /// The upstream's side: our backlog's frames and heartbeats out to a peer, and the states it asks for.
 import Base
-import Commands
 import Engine
 import NodeState
 import Replication
 import Synchronization
 
 private let framesMessageBytesMax = 64 * 1024
-/// Of a link's output, where the bound is not lower: more would only wait here instead of in the backlog.
-private let outputBytesWanted = 1024 * 1024
-/// The same while pieces of large messages are sent: what is small waits behind no more than this.
-private let outputBytesBesidePieces = 16 * 1024
 
 extension Replicator {
     /// The handshake is over: the stream begins where the peer's knowledge of our backlog ends, or now.
     func startSending(_ link: PeerLink, resume: UInt64?, _ now: Moment) {
         // Another run on the same copy may have used the same positions for other entries.
-        let isCopy = past.isCopy && !faults.contains(.resumesFromCopy)
-        if let resume, !isCopy, resume >= past.resumableFrom, goOn(link, from: resume, now) {
+        let isCopy = recovery.isCopy && !faults.contains(.resumesFromCopy)
+        if let resume, !isCopy, resume >= recovery.resumableFrom, goOn(link, from: resume, now) {
             link.sending.acknowledged = resume
         } else {
             link.sending.cursor = node.backlog.end
             link.send(.jumped(position: link.sending.cursor))
         }
-        link.tell(members)
-        tell(node.interest.everything(), link)
-        if let entrance = settings.entrance { link.send(.entrance(entrance)) }
+        network.notify(.streamStarted(link))
         sendVersions(link)
     }
 
-    /// Fills a link's output. Returns whether more could be sent at once.
-    func fill(_ link: PeerLink, _ now: Moment) -> Bool {
-        while link.unsentByteCount < outputBytesMax(link) {
-            sendHeartbeat(link, now)
-            let hasFrames = link.stream.isEmpty ? sendNextFrames(link, now) : sendPiece(of: .stream, link)
-            let hasState = link.bulk.isEmpty ? serveState(link) : sendPiece(of: .bulk, link)
-            let hasQuotaMessages = sendQuotaMessages(link)
-            if !sendMessages(link), !hasQuotaMessages, !hasFrames, !hasState { return false }
+    /// Lets the stream go on from a position of our backlog, also where that is only in the log. False where neither has
+    /// it, or the state of what has changed is cheaper.
+    private func goOn(_ link: PeerLink, from position: UInt64, _ now: Moment) -> Bool {
+        let choice = CatchUp.choose(
+            position: position, windowRange: node.backlog.readableRange, places: node.backlog.log?.placesNow,
+            dataBytes: UInt64(max(node.usedBytes(), 0)))
+        switch choice {
+        case .backlog:
+            link.sending.cursor = position
+            return true
+        case .log(let place):
+            link.sending.cursor = position
+            link.sending.fromLog = LogCatchUp(network, from: place.log, now)
+            if let peer = link.peer {
+                log(.notice, "\(peer.logName) is behind the backlog: starting a partial resync from the log")
+            }
+            return true
+        case .state(let reason):
+            if reason != .placeUnknown, reason != .noLog, let peer = link.peer {
+                log(.notice, "\(peer.logName) needs a full resync: \(reason)")
+            }
+            return false
         }
-        return true
     }
 
-    private func outputBytesMax(_ link: PeerLink) -> Int {
-        min(link.hasPieces ? outputBytesBesidePieces : outputBytesWanted, settings.bounds.linkOutputBytesMax)
+    /// The shell has read a part of the log for a link, or could not.
+    func logRead(link number: Int, _ outcome: LogReadOutcome) {
+        guard let link = network.link(number), let catchUp = link.sending.fromLog else { return }
+        if !catchUp.finishRead(outcome, link) { jump(link) }
     }
 
-    private func sendPieces(_ link: PeerLink) -> Bool {
-        let hasStream = sendPiece(of: .stream, link)
-        return sendPiece(of: .bulk, link) || hasStream
-    }
-
-    func sendPiece(of lane: LinkLane, _ link: PeerLink) -> Bool {
-        link.sendPiece(of: lane, tellableEnd: faults.contains(.tellsUnsynced) ? .max : tellableEnd)
-    }
-
-    /// The downstream's side of `fill`: its answers may be large as well.
-    func fillWithPieces(_ link: PeerLink) -> Bool {
-        while link.unsentByteCount < outputBytesMax(link) {
-            if !sendPieces(link) { return false }
-        }
-        return link.hasPieces
+    /// Frames and states take turns, so that neither starves the other.
+    func send(on link: PeerLink, _ now: Moment) -> Bool {
+        guard link.isUpstream else { return false }
+        sendHeartbeat(link, now)
+        let hasFrames = link.stream.isEmpty ? sendNextFrames(link, now) : network.sendPiece(of: .stream, link)
+        let hasState = link.bulk.isEmpty ? serveState(link) : network.sendPiece(of: .bulk, link)
+        return hasFrames || hasState
     }
 
     private func sendNextFrames(_ link: PeerLink, _ now: Moment) -> Bool {
         guard var frame = link.sending.largeFrame.take() else {
-            return link.sending.fromLog == nil ? sendFrames(link, now) : sendFromLog(link, now)
+            return link.sending.fromLog.map { $0.send(on: link, now) } ?? sendFrames(link, now)
         }
         let piece = frame.takePiece()
         if frame.isSent { link.sending.cursor = frame.next } else { link.sending.largeFrame = frame }
@@ -75,10 +75,10 @@ extension Replicator {
     /// Frees the large frames that no link needs any more.
     func releaseLargeFrames() {
         guard node.backlog.largeFrameBytes > 0 else { return }
-        let linked = links.filter { $0.isEstablished && $0.isUpstream }
+        let linked = Array(network.upstreams)
         node.backlog.releaseLargeFrames(
             acknowledged: linked.map(\.sending.acknowledged).min() ?? node.backlog.end,
-            isPeerAway: members.present.count { $0.replica.node != replica.node } > linked.count)
+            isPeerAway: network.members.present.count { $0.replica.node != replica.node } > linked.count)
     }
 
     /// The heartbeat that waits goes out behind all that was written before it, and behind the states that were.
@@ -93,25 +93,29 @@ extension Replicator {
         link.sending.unechoed = link.sending.unechoed.suffix(63) + [now]
     }
 
+    /// For a peer whose heartbeats wait behind what is read, or behind a large value: the members' health, and the
+    /// replicas that this node counts. No fence, and nothing of what has been applied here: that is told behind
+    /// everything that was written before.
+    func sendSign(of heartbeat: Heartbeat, _ link: PeerLink) {
+        guard link.sending.fromLog != nil || link.sending.heartbeat != nil,
+            link.unsentByteCount < LogCatchUp.chunkBytes
+        else { return }
+        var sign = heartbeat.sign
+        sign.position = link.sending.cursor
+        link.send(.heartbeat(sign))
+    }
+
     private func isHeartbeatNext(_ link: PeerLink) -> Bool {
         guard let heartbeat = link.sending.heartbeat else { return false }
         return link.sending.cursor >= heartbeat.position && link.stream.isEmpty
             && link.bulk.sentEnd >= link.sending.heartbeatBulkEnd
     }
 
-    /// How far peers may be told of the backlog, in whatever form: with `fsync always` as far as it would survive a crash.
-    private var tellableEnd: UInt64 {
-        guard let log = node.backlog.log, log.tellsOnlyDurable else {
-            return node.backlog.end
-        }
-        return min(log.durablePosition, node.backlog.end)
-    }
-
     /// One message of frames, none from behind a heartbeat that waits for frames. Returns whether there was anything.
     private func sendFrames(_ link: PeerLink, _ now: Moment) -> Bool {
         let heartbeatPosition = link.sending.heartbeat?.position ?? .max
-        let limit = min(heartbeatPosition > link.sending.cursor ? heartbeatPosition : .max, tellableEnd)
-        passOnNews()
+        let limit = min(heartbeatPosition > link.sending.cursor ? heartbeatPosition : .max, network.tellableEnd)
+        network.notify(.framesDue)
         guard link.sending.cursor < limit || link.sending.owesPosition else { return false }
         let mark = link.output.pointee.beginFrames()
         let framesStart = link.output.pointee.count
@@ -153,7 +157,7 @@ extension Replicator {
     /// for its acknowledgement: once a millisecond, or ahead of a heartbeat.
     private func maySayPosition(_ link: PeerLink) -> Bool {
         // What comes back of our past is none of the stream: no peer is to go on from behind it unless told of it.
-        if past.isAsking, !past.isWhole {
+        if recovery.isAsking, !recovery.isWhole {
             link.sending.owesPosition = false
             return false
         }
@@ -167,14 +171,17 @@ extension Replicator {
 
     /// The peer is too slow for the backlog: it goes on from the backlog's end and repairs what lies between.
     func jump(_ link: PeerLink) {
-        endLogService(link)
+        link.sending.fromLog?.end(link)
         link.sending.largeFrame = nil
         link.sending.cursor = node.backlog.end
         link.sending.heartbeat = nil
         link.send(.jumped(position: link.sending.cursor))
         sendVersions(link)
         if let peer = link.peer {
-            log(.warning, "\(describe(peer)) fell out of the backlog and repairs from state")
+            log(
+                .warning,
+                "\(peer.logName) is behind the backlog: starting a full resync. If this repeats, check the link's "
+                    + "bandwidth or raise --window-bytes")
         }
     }
 
@@ -197,21 +204,21 @@ extension Replicator {
             }
         }
         let mark = link.output.pointee.count
-        let isComplete = formation.isMember && !standing.isOut
+        let isComplete = network.formation.isMember && !network.membership.isOut
         link.output.pointee.append(
             .versions(VersionsReport(applied: applied, partitions: partitions, isComplete: isComplete)))
         link.stream.tellsUpTo = node.backlog.end
-        link.keepInOrder(from: mark, hasToWait: link.stream.tellsUpTo > tellableEnd)
+        link.keepInOrder(from: mark, hasToWait: link.stream.tellsUpTo > network.tellableEnd)
     }
 
     // MARK: states
 
     func receiveStateRequest(_ link: PeerLink, request: UInt64, partition: Int, body: ByteView) {
         guard let wanted = StateRequest.decode(body) else {
-            return fail(link, "a request for state that is none")
+            return network.fail(link, "a malformed state request")
         }
         guard link.sending.exports.count < PeerLink.Sending.exportsMax else {
-            return fail(link, "requests for more states than a node joins at a time")
+            return network.fail(link, "too many state requests")
         }
         link.sending.exports.append(
             PeerLink.Export(request: request, partition: partition, export: StateExport(wanted)))
@@ -233,7 +240,7 @@ extension Replicator {
         link.bulk.tellsUpTo = node.backlog.end
         if isDone {
             link.sending.exports.removeFirst()
-            counters.statesServed &+= 1
+            network.counters.statesServed &+= 1
         }
         return true
     }
@@ -242,7 +249,7 @@ extension Replicator {
 
     func receive(_ acknowledgement: Acknowledgement, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer, acknowledgement.appliedPosition <= node.backlog.end else {
-            return fail(link, "an acknowledgement of what was never written")
+            return network.fail(link, "an acknowledgement beyond the end of the backlog")
         }
         link.sending.acknowledged = max(link.sending.acknowledged, acknowledgement.appliedPosition)
         link.sending.framesAcknowledged = acknowledgement.frameCount
@@ -253,14 +260,13 @@ extension Replicator {
         if let place = link.sending.unechoed.firstIndex(where: {
             $0.unixMilliseconds == acknowledgement.echoedUnixMilliseconds
         }) {
-            notePromise(of: peer.replica, since: link.sending.unechoed[place], now)
+            network.notify(.heartbeatAcknowledged(by: peer.replica, sent: link.sending.unechoed[place]))
             link.sending.unechoed.removeFirst(place + 1)
         }
         if acknowledgement.echoedUnixMilliseconds > 0 {
             let trip = max(now.unixMilliseconds - acknowledgement.echoedUnixMilliseconds, 0)
-            link.sending.roundTripMilliseconds = trip
-            detector.measured(roundTripMilliseconds: trip, with: peer.replica)
-            change(peer.replica) { $0.roundTripMilliseconds = trip }
+            network.detector.measured(roundTripMilliseconds: trip, with: peer.replica)
+            network.change(peer.replica) { $0.roundTripMilliseconds = trip }
         }
     }
 }

@@ -1,10 +1,8 @@
 /// Fences, heartbeats and the cuts that follow from them.
 import Base
-import Commands
 import Engine
 import NodeState
 import Replication
-import Synchronization
 
 extension Replicator {
     /// From the first peer on, what only this node has is not stable.
@@ -17,8 +15,8 @@ extension Replicator {
     /// Promises to write nothing more up to now, in any partition, and tells every peer, behind everything that
     /// was written before.
     func beat(_ now: Moment) {
-        pace.beat(position: node.backlog.end, framesApplied: counters.framesApplied, settings, now)
-        reviewShares(now)
+        pace.beat(position: node.backlog.end, framesApplied: network.counters.framesApplied, settings, now)
+        network.notify(.heartbeatDue)
         guard isCounting else { return }
         raiseFences(now)
         clock.latestMomentMilliseconds = executor.latestMomentMilliseconds()
@@ -31,28 +29,24 @@ extension Replicator {
         onDisk.fences.note(fences, at: position)
         onDisk.cut.note(stability.cut, at: position)
         // Members that a former run met are in the table and counted: nothing is stable without them.
-        guard hasEverMet || formation.hasFounded else { return }
+        guard network.hasEverMet || network.formation.hasFounded else { return }
         let announced = announcedFences
         stability.note(applied: announced, cut: announcedCut, by: replica)
         adoptsCuts = true
         var heartbeat = Heartbeat(unixMilliseconds: now.unixMilliseconds)
-        heartbeat.fenceTick = past.isAsking ? 0 : fences[replica].tick
+        heartbeat.fenceTick = recovery.isAsking ? 0 : fences[replica].tick
         heartbeat.position = position
         heartbeat.applied = announced.stamps.map { AppliedFence($0.replica, tick: $0.tick) }
         heartbeat.cut = announcedCut
         heartbeat.counted = ownCounted
-        heartbeat.shares = shareReport(now)
-        heartbeat.isShutOut = !standing.farewells.isEmpty
-        heartbeat.detectorIncarnation = detector.incarnation
-        heartbeat.reports = detector.reports(now)
-        heartbeat.memoryLimitBytes = UInt64(node.memoryLimitBytes.load(ordering: .relaxed))
+        network.annotate(&heartbeat, now)
         #if DEBUG
             if faults.contains(.heartbeatOutOfBand) {
-                for link in links where link.isEstablished && !link.isUpstream { link.send(.heartbeat(heartbeat)) }
+                for link in network.downstreams { link.send(.heartbeat(heartbeat)) }
                 return
             }
         #endif
-        for link in links where link.isEstablished && link.isUpstream {
+        for link in network.upstreams {
             sendSign(of: heartbeat, link)
             // One that still waits is nearer to being sent than this one.
             guard link.sending.heartbeat == nil else { continue }
@@ -79,12 +73,12 @@ extension Replicator {
     /// A node that does not know its own past cannot promise that nothing of it is still to come: no fence then, 0.
     private func raiseFences(_ now: Moment) {
         // A fence drives the clocks of all partitions to it: not to a time that our own clock is wrong about.
-        if past.isAsking || clock.isRefused { return }
+        if recovery.isAsking || clock.isRefused { return }
         let sinceEpoch = UInt64(max(now.unixMilliseconds - Stamp.epochMilliseconds, 0))
         let tick = max(min(sinceEpoch << Stamp.counterBits, reservedTick), fences[replica].tick)
         for partition in 0..<Slots.partitionCount { executor.raiseFence(partition, tick: tick) }
         fences.advance(to: Stamp(tick: tick, replica: replica))
-        standing.noteFence(fences[replica])
+        network.membership.noteFence(fences[replica])
     }
 
     /// A departed replica that no member counts sends nothing more, so its fence follows the lowest fence of those counted.
@@ -96,8 +90,8 @@ extension Replicator {
         guard let lowest = counted.map({ fences[$0].tick }).min(), lowest > 0,
             !faults.contains(.leavesFencesOfGone)
         else { return }
-        for gone in members.replicas where members.current(gone)?.status.isGone == true {
-            if counted.contains(gone) || members.isForcedOut(gone) { continue }
+        for gone in network.members.replicas where network.members.current(gone)?.status.isGone == true {
+            if counted.contains(gone) || network.members.isForcedOut(gone) { continue }
             fences.advance(to: Stamp(tick: lowest, replica: gone))
         }
     }
@@ -114,7 +108,7 @@ extension Replicator {
     /// and what we write is to be later than that, too.
     func keepFormerPromise(_ heartbeat: Heartbeat) {
         keepFormerPromise(in: heartbeat.applied)
-        guard heartbeat.cut.tick > max(fences[replica].tick, past.promisedTick) else { return }
+        guard heartbeat.cut.tick > max(fences[replica].tick, recovery.promisedTick) else { return }
         writeLater(than: max(heartbeat.cut.tick, heartbeat.fenceTick))
     }
 
@@ -122,13 +116,13 @@ extension Replicator {
     /// been used before.
     func keepFormerPromise(in applied: [AppliedFence]) {
         // Members that do not count a joiner yet may settle up to any fence of the peer that has let it in.
-        let isNew = past.isAsking && (formation.isJoining || !past.hadPeers)
+        let isNew = recovery.isAsking && (network.formation.isJoining || !recovery.hadPeers)
         let former = applied.filter { isNew || $0.replica.node == replica.node }.map(\.tick).max() ?? 0
-        if former > max(fences[replica].tick, past.promisedTick) { writeLater(than: former) }
+        if former > max(fences[replica].tick, recovery.promisedTick) { writeLater(than: former) }
     }
 
     private func writeLater(than tick: UInt64) {
-        past.promise(tick)
+        recovery.promise(tick)
         node.backlog.log?.reserve(Stamp(tick: tick, replica: replica))
         for partition in 0..<Slots.partitionCount { executor.raiseFence(partition, tick: tick) }
     }
@@ -150,8 +144,7 @@ extension Replicator {
             now.unixMilliseconds - (behind.isZero ? heartbeat.unixMilliseconds : behind.unixMilliseconds), 0)
         link.receiving.lagMilliseconds = lag
         askAboutLeads(applied, link, now)
-        if !heartbeat.shares.nodes.isEmpty { link.receiving.shareReport = heartbeat.shares }
-        reviewSharesIfHindered(now)
+        network.notify(.heartbeatApplied(heartbeat, link))
     }
 
     /// What is announced is on the disk, and so are the fences themselves: others settle by them, and after a crash this
@@ -191,7 +184,8 @@ extension Replicator {
         guard adoptsCuts else { return }
         adoptsCuts = false
         enterSettleCut()
-        let shared = stability.shared(by: replica, with: links.compactMap { $0.isEstablished ? $0.peer?.replica : nil })
+        let shared = stability.shared(
+            by: replica, with: network.links.compactMap { $0.isEstablished ? $0.peer?.replica : nil })
         let progress = stability.progress
         for partition in 0..<Slots.partitionCount {
             executor.adopt(

@@ -1,34 +1,21 @@
-/// One node's replication: what it sends its peers, what it takes in from them, and how it mends what is missing.
+/// The replication protocol: streams this node's frames to its peers, applies theirs, and repairs what is missing.
 ///
-/// A state machine without sockets, clocks or threads. The shell (Server's peer thread, or the simulator) opens
-/// connections when told to, moves bytes in and out, and calls `turn` when time has passed or frames were
-/// written; what it is to do comes back as actions. Links stand in `Replicator+Links`, the two directions in
-/// `+Sending` and `+Receiving`, peers behind the backlog in `+LogService`, fences and cuts in `+Stability`, state
-/// transfer in `+Repair`, the member table in `+Members`, and whether we are in it in `+Standing`. These
-/// extensions send, log and lock; the values in `States` own the phases and their transitions.
+/// The two directions are in `+Sending` and `+Receiving`, fences and cuts in `+Stability`, state transfer in `+Repair`,
+/// the first load in `+Loading`, and the recovery of the node's own writes in `+Recovery`. The values in `States` own the
+/// phases and their transitions.
 import Base
-import CRDT
-import Commands
 import Engine
 import NodeState
 import Replication
-import Synchronization
 
-public final class Replicator<Locking: PartitionLocking> {
-    let settings: ReplicationSettings
-    let node: Node
+final class Replicator<Locking: PartitionLocking>: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = [
+        .frames, .jumped, .heartbeat, .acknowledgement, .versionsRequest, .versions, .stateRequest, .state,
+    ]
+    /// The peer thread's only executor. The protocols that build on replication use it too.
     var executor: Executor<Locking>
-    var random: SeededRandom
-    var actions: [PeerAction] = []
 
-    /// Ascending by number.
-    var links: [PeerLink] = []
-    var targets: [DialTarget] = []
-    /// Ascending by replica: every peer that we have ever shaken hands with.
-    var peers: [Peer] = []
-
-    var members = MemberTable()
-    var detector: FailureDetector
     var stability = Stability()
     /// For each replica the fence behind which everything of it has been applied here, in all partitions.
     var fences = VersionVector()
@@ -36,233 +23,180 @@ public final class Replicator<Locking: PartitionLocking> {
     var isCounting = false
     /// Cuts or fences have moved, and the partitions have not heard of it.
     var adoptsCuts = false
+    /// Replicas whose fences the log has called wrong.
+    var brokenFences: Set<Replica> = []
 
-    var formation: ClusterFormation
-    var nodeIDs: NodeIDAssignment
-    var standing = Standing()
     var departures = Departures()
-    var past: OwnPast
+    var recovery: WriteRecovery
     var loading = Loading()
     var clock = ClockWatch()
-    var health = HealthWatch()
     var pace = HeartbeatPace()
     var onDisk = OnDisk()
+    var held: HeldFrames
+    var repair = RepairPlan()
     /// Set when the process is about to end.
     var handOver: HandOver?
 
-    #if DEBUG
-        var faults: ReplicatorFaults = []
-    #else
-        var faults: ReplicatorFaults { [] }
-    #endif
-
-    var held: HeldFrames
-    var repair = RepairPlan()
-    var surveys = SurveyScheduler()
-    var eviction = EvictionWatch()
-    /// The one of our directory under which we are known.
-    var incarnation: UInt128
-    var counters = ReplicationCounters()
-    var nextReportMilliseconds: Int64 = 0
-    var complaints = Complaints()
-    var policies = LinkPolicies()
-    var shares: Shares
-    var gifts = Gifts()
-
-    public init(
-        node: Node, locking: Locking, settings: ReplicationSettings, statistics: LoopStatistics, random: SeededRandom,
-        recovered: RecoveredPast = RecoveredPast()
-    ) {
-        self.settings = settings
-        self.node = node
-        incarnation = recovered.incarnation ?? settings.incarnation
-        var random = random
-        executor = Executor(
-            node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: random.next()))
+    init(_ network: PeerNetwork, executor: consuming Executor<Locking>, recovered: RecoveredState) {
+        self.network = network
         executor.context.pointee.streamReceipts = StreamReceipts()
-        detector = FailureDetector(
-            own: node.replica, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
-        held = HeldFrames(bytesMax: settings.bounds.heldFrameBytesMax)
-        past = OwnPast(recovered)
-        shares = Shares(roster: QuotaRoster(alone: node.replica.node, isAdmitted: false), meters: recovered.meters)
-        formation = ClusterFormation(.waiting, settings, ticket: random.next())
-        nodeIDs = NodeIDAssignment(promises: recovered.cluster.promises)
-        self.random = random
+        self.executor = executor
+        held = HeldFrames(bytesMax: network.settings.bounds.heldFrameBytesMax)
+        recovery = WriteRecovery(recovered)
+        network.describeData = { [unowned self] in describeData(&$0) }
+        network.hasData = { [unowned self] in !self.executor.isUnused }
+        network.latestStamp = { [unowned self] replica in
+            (0..<Slots.partitionCount).reduce(.zero) { max($0, self.executor.versions($1)[replica]) }
+        }
         resume(recovered)
     }
 
-    /// The replica this node writes as: the next generation once it could not be sure of its past.
-    var replica: Replica { node.replica }
+    private func resume(_ recovered: RecoveredState) {
+        guard let id = recovered.cluster.id else { return loading.hasStaleData = recovered.cluster.isLoading }
+        let hasLostData = recovered.meters == .lostWithLog && !recovered.isCopy && executor.isUnused
+        network.resume(recovered, in: id, hasLostData: hasLostData)
+        // A crash during the first repair leaves partitions that have heard nothing beside those with a peer's cut.
+        let reached = executor.lowestCut()
+        stability.resume(cut: min(recovered.cut, reached), settleCut: min(recovered.settleCut, reached))
+        recovery.hadPeers = network.hasEverMet
+        if network.formation.isJoining { recovery.doubtDisk() }
+    }
 
-    public var hasEverMet: Bool { members.replicas.contains { $0.node != replica.node } }
-
-    /// To be called once, before anything else.
-    public func start(_ now: Moment) {
-        setClock(now)
+    func start(_ now: Moment) {
         startClockGuard(now)
-        for address in settings.seeds { addTarget(address) }
-        if formation.isWaiting { startWaiting(now) } else { resumeMembership(now) }
+        if network.formation.isWaiting { startWaiting(now) } else { resumeMembership(now) }
         pace.start(now)
-        publishReport(now)
     }
 
     /// The disk has a cluster.
     private func resumeMembership(_ now: Moment) {
         // A restored directory has no member table.
-        let wasStandalone = !members.replicas.isEmpty && !past.isCopy && !past.isUnsure && executor.isStandalone
-        members.admit(identity)
+        let wasStandalone =
+            !network.members.replicas.isEmpty && !recovery.isCopy && !recovery.isUnsure && executor.isStandalone
+        network.members.admit(network.identity)
         // The process may have ended between taking a name and giving up the one before.
-        for former in members.present where isOurs(former) && former.replica != replica {
-            members.leave(former.replica)
+        for former in network.members.present where network.isOurs(former) && former.replica != replica {
+            network.members.leave(former.replica)
         }
         recount()
-        for entry in members.present where entry.replica.node != replica.node { addTarget(entry.address) }
-        let asks = formation.isJoining || !targets.isEmpty && (hasEverMet || !wasStandalone)
-        if asks || hasEverMet { startCountingPartitions() }
+        for entry in network.members.present where entry.replica.node != replica.node {
+            network.addTarget(entry.address)
+        }
+        let asks = network.formation.isJoining || !network.targets.isEmpty && (network.hasEverMet || !wasStandalone)
+        if asks || network.hasEverMet { startCountingPartitions() }
         resumeDepartures()
-        node.isLoading = !formation.isMember
-        if formation.isDeparted {
-            barWrites("this node has left the cluster: it joins anew when a member answers")
-        } else if asks, formation.isJoining || !faults.contains(.noGate) {
-            startAskingForPast(now)
+        node.isLoading = !network.formation.isMember
+        if network.formation.isDeparted {
+            network.barWrites("this node has left the cluster: it rejoins when a member answers")
+        } else if asks, network.formation.isJoining || !faults.contains(.noGate) {
+            startRecovery(now)
         } else {
             settleHome()
-            if node.writeGate == .asksForPast { node.writeGate = nil }
         }
-        if !formation.isDeparted { noteOwnEntry(now) }
-        startShares(now)
+        if !network.formation.isDeparted { network.noteOwnEntry(now) }
+        network.notify(.enteredCluster)
     }
 
-    /// Time has passed, or frames were written: does what is due and fills the links' outputs. Returns when it wants
-    /// to be called again at the latest, in monotonic milliseconds.
-    public func turn(_ now: Moment) -> Int64 {
-        setClock(now)
-        advanceFormation(now)
-        dialWhatIsDue(now)
-        dropSilent(now)
-        if formation.isWaiting || formation.isDeparted {
-            if now.monotonicMilliseconds >= nextReportMilliseconds { publishReport(now) }
-            return max(min(nextDialMilliseconds, nextReportMilliseconds), now.monotonicMilliseconds)
-        }
-        runDetector(now)
-        if isClockSetBack(now) { reviewShares(now) }
+    func tick(_ now: Moment) {
         // Before any fence: what a wrong clock has promised cannot be taken back.
         checkClock(now)
         if now.monotonicMilliseconds >= pace.nextMilliseconds { beat(now) }
         settle()
-        compareWhatIsDue(now)
-        advanceSurveys(now)
         askForStates(now)
         checkLoading(now)
-        checkPast(now)
-        checkStanding(now)
-        leaveWhenTold()
-        acknowledgeWhatIsDurable()
-        shareQuotas(now)
-        passOnNews()
-        var hasMore = false
-        for link in links where link.isEstablished {
-            if !link.isUpstream { acknowledge(link) }
-            hasMore = (link.isUpstream ? fill(link, now) : fillWithPieces(link)) || hasMore
-        }
-        releaseLargeFrames()
-        keepMembers()
-        keepResumePoints(now)
-        if now.monotonicMilliseconds >= nextReportMilliseconds { publishReport(now) }
-        // Filling one link may have brought messages for another.
-        hasMore =
-            hasMore
-            || links.contains {
-                $0.isUpstream && $0.stream.isEmpty
-                    && $0.messages.messages.first?.position ?? .max <= $0.sending.cursor
-            }
-        return hasMore ? now.monotonicMilliseconds : nextDeadline(now)
+        advanceRecovery(now)
+        leaveWhenAcknowledged()
+        acknowledgeDurable()
+        for link in network.downstreams { acknowledge(link) }
     }
 
-    /// What there is to be sent on a link; nil for one that is gone.
-    public func output(link number: Int) -> UnsafeMutablePointer<ByteBuffer>? { link(number)?.outgoing }
-
-    public func takeActions() -> [PeerAction] {
-        defer { actions.removeAll(keepingCapacity: true) }
-        return actions
-    }
-
-    private var nextDialMilliseconds: Int64 {
-        targets.lazy.filter { $0.state == .waiting && self.isWorthDialling($0) }.map(\.nextDialMilliseconds).min()
-            ?? .max
-    }
-
-    private func nextDeadline(_ now: Moment) -> Int64 {
-        if past.phase == .opening { return now.monotonicMilliseconds }
-        var next = min(pace.nextMilliseconds, nextReportMilliseconds, nextDialMilliseconds)
-        if node.quotas.isUsed.load(ordering: .relaxed) { next = min(next, gifts.nextTickMilliseconds) }
-        if links.contains(where: { $0.sending.owesPosition && $0.stream.isEmpty }) {
+    func nextTickMilliseconds(_ now: Moment) -> Int64 {
+        if recovery.phase == .opening { return now.monotonicMilliseconds }
+        var next = min(pace.nextMilliseconds, repair.nextDueMilliseconds(after: now.monotonicMilliseconds) ?? .max)
+        if network.links.contains(where: { $0.sending.owesPosition && $0.stream.isEmpty }) {
             next = min(next, now.monotonicMilliseconds + 1)
         }
-        if let due = repair.nextDueMilliseconds(after: now.monotonicMilliseconds) { next = min(next, due) }
-        if let due = surveys.nextMilliseconds(now) { next = min(next, due) }
-        return max(next, now.monotonicMilliseconds)
+        return next
     }
 
-    func setClock(_ now: Moment) {
-        executor.context.pointee.nowMilliseconds = now.unixMilliseconds
-        executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now.unixMilliseconds / 1000)
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        switch (message, link.isUpstream) {
+        case (.frames(let position, let frames), false): receiveFrames(link, position: position, frames, now)
+        case (.jumped(let position), false): receiveJump(link, to: position)
+        case (.heartbeat(let heartbeat), false): receive(heartbeat, link, now)
+        case (.versions(let report), false): receive(report, link, now)
+        case (.state(let request, let partition, let isLast, let body), false):
+            receiveState(link, request: request, partition: partition, isLast: isLast, body, now)
+        case (.acknowledgement(let acknowledgement), true): receive(acknowledgement, link, now)
+        case (.versionsRequest, true): sendVersions(link)
+        case (.stateRequest(let request, let partition, let body), true):
+            receiveStateRequest(link, request: request, partition: partition, body: body)
+        case (.heartbeat(let heartbeat), true) where faults.contains(.heartbeatOutOfBand):
+            if let peer = link.peer, let other = network.downstream(from: peer.replica) {
+                receive(heartbeat, other, now)
+            }
+        default: network.reject(message, link)
+        }
     }
 
-    /// Shuts the gate for good: neither peers' answers nor a clock that is right again open it.
-    func barWrites(_ reason: String) {
-        past.giveUp()
-        clock.yieldGate()
-        node.writeGate = WriteGate("READONLY \(reason)")
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .clockSet:
+            executor.context.pointee.nowMilliseconds = now.unixMilliseconds
+            executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now.unixMilliseconds / 1000)
+        case .peerMet: startCountingPartitions()
+        case .peerReplaced(let peer):
+            // What the former lost will not come, and what is held behind it must not be applied by chance: the new one
+            // is asked what it knows of its past.
+            held.removeAll(origin: peer)
+            node.acknowledgements.forget(node: peer.node)
+        case .peerDied:
+            // The dead peer sends no more: other peers may have more of its writes.
+            for link in network.downstreams { link.send(.versionsRequest) }
+        case .linkEstablished(let link, let resume):
+            if link.isUpstream { startSending(link, resume: resume, now) } else { startReceiving(link, resume: resume) }
+        case .linkClosed(let link, let wasCurrent): forget(link, addsCounts: wasCurrent)
+        case .membersChanged: recount()
+        case .membersDeparted(let gone): startDepartures(gone)
+        case .mustStartOver(let reason): giveUpCluster(because: reason, now)
+        case .writesBarred:
+            recovery.giveUp()
+            stopRefusingClock()
+        case .duplicateDetected: noteDuplicate()
+        case .duplicateGone: askAgain(now)
+        default: break
+        }
     }
 
-    func link(_ number: Int) -> PeerLink? { links.first { $0.number == number } }
-
-    func log(_ severity: LogSeverity, _ text: String) { actions.append(.log(severity, text)) }
-
-    /// Logs a refusal, unless one of its kind was logged a moment ago.
-    func logRefusal(_ text: String, _ limiter: inout LogLimiter, _ now: Moment) {
-        guard let withheld = limiter.note(nowMilliseconds: now.monotonicMilliseconds) else { return }
-        log(.warning, withheld > 0 ? "\(text) (\(withheld) more were refused before)" : text)
+    private func forget(_ link: PeerLink, addsCounts: Bool) {
+        repair.removeAll(link: link.number)
+        link.sending.fromLog?.end(link)
+        guard let identity = link.peer else { return }
+        if addsCounts {
+            network.change(identity.replica) {
+                $0.framesSent &+= link.sending.framesSent
+                $0.framesReceived &+= link.receiving.framesApplied
+            }
+        }
+        recount()
     }
-}
 
-/// What has been counted since the start, for INFO and A2.PEERS.
-struct ReplicationCounters {
-    var framesReceived: UInt64 = 0
-    var framesApplied: UInt64 = 0
-    var duplicates: UInt64 = 0
-    var framesHeld: UInt64 = 0
-    var gaps: UInt64 = 0
-    var forks: UInt64 = 0
-    var statesJoined: UInt64 = 0
-    var keysRepaired: UInt64 = 0
-    var statesServed: UInt64 = 0
-    var framesServedFromLog: UInt64 = 0
-    var bytesServedFromLog: UInt64 = 0
-    /// Keys that differed although both sides had applied the same.
-    var divergedKeys: UInt64 = 0
-    var refusals: UInt64 = 0
-    var clusterConflicts: UInt64 = 0
-    var heldAhead: UInt64 = 0
-}
+    private func describeData(_ state: inout HandshakeClaims) {
+        state.horizon = horizon
+        state.isUnsure = recovery.isUnsure
+        // A node that has left hands out its old member table, and no data.
+        if fences.stamps.contains(where: { $0.replica.node != replica.node }) || faults.contains(.namesUnheardMembers) {
+            state.companions += network.members.present.map(\.incarnation)
+        }
+    }
 
-/// A node that we have shaken hands with.
-struct Peer {
-    var identity: PeerIdentity
-    /// What of its backlog has been applied here, for going on where a link broke off.
-    var resumePosition: UInt64?
-    /// The same, as far as it is on the disk.
-    var resumeOnDisk: UInt64?
-    /// Link numbers; we to it, and it to us.
-    var upstream: Int?
-    var downstream: Int?
-    var roundTripMilliseconds: Int64?
-    /// Its maxmemory, 0 for none; nil while it has not said.
-    var memoryLimitBytes: UInt64?
-    var framesReceived: UInt64 = 0
-    var framesSent: UInt64 = 0
-    var bytesReceived: UInt64 = 0
-    var bytesSent: UInt64 = 0
-    var keysRepaired: UInt64 = 0
+    /// No member's cut is later than this. Zero for a node that has never had a peer.
+    var horizon: Stamp {
+        guard network.hasEverMet else { return .zero }
+        let latest = fences.stamps.map(\.tick).max() ?? 0
+        // A clock that is refused has promised nothing.
+        let trusted = clock.isRefused ? 0 : executor.context.pointee.nowMilliseconds
+        let now = UInt64(max(trusted - Stamp.epochMilliseconds, 0))
+        return Stamp(tick: max(latest, stability.cut.tick, now << Stamp.counterBits), replica: replica).asCut
+    }
 }

@@ -57,20 +57,6 @@ public struct ReplicatorFaults: OptionSet, Sendable {
 
 extension Replicator {
     #if DEBUG
-        public func leaveOut(_ rules: ReplicatorFaults) {
-            faults = rules
-            formation.ignoresSilentNodes = rules.contains(.foundsWithoutSilentNodes)
-            formation.skipsPromises = rules.contains(.skipsPromises)
-        }
-
-        /// A heartbeat on a connection where the peer is downstream.
-        func takeOutOfBand(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
-            guard let identity = link.peer, let number = peer(identity.replica)?.downstream,
-                let other = self.link(number)
-            else { return }
-            receive(heartbeat, other, now)
-        }
-
         /// Takes all for applied that a link's peer led in.
         func claimAll(_ link: PeerLink) {
             for need in repair.needs where need.link == link.number {

@@ -89,11 +89,3 @@ public struct ClusterReport: Sendable {
 
     public init() {}
 }
-
-/// Why no client may write at the moment; the node may still be read.
-public struct WriteGate: Sendable, Equatable {
-    /// The error reply, code first.
-    public var text: String
-
-    public init(_ text: String) { self.text = text }
-}

@@ -19,7 +19,7 @@ public enum CatchUp: Equatable, Sendable {
 
         public var description: String {
             switch self {
-            case .placeUnknown: "where it stands is not known"
+            case .placeUnknown: "its position in the log is unknown"
             case .noLog: "this node keeps no log"
             case .logBeginsLater: "the log does not reach back that far"
             case .logIsDearer(let logBytes, let dataBytes):

@@ -51,7 +51,7 @@ public struct Handshake: Sendable {
 
     public let role: HandshakeRole
     private let own: PeerIdentity
-    private let standing: HandshakeStanding
+    private let claims: HandshakeClaims
     /// New for each handshake.
     public let nonce: UInt128
     private let protocols: ClosedRange<UInt8>
@@ -59,13 +59,13 @@ public struct Handshake: Sendable {
 
     public init(
         _ role: HandshakeRole, identity: PeerIdentity, nonce: UInt128,
-        standing: HandshakeStanding = HandshakeStanding(),
+        claims: HandshakeClaims = HandshakeClaims(),
         protocols: ClosedRange<UInt8> = Handshake.lowestProtocol...Handshake.highestProtocol
     ) {
         self.role = role
         own = identity
         self.nonce = nonce
-        self.standing = standing
+        self.claims = claims
         self.protocols = protocols
     }
 
@@ -87,7 +87,7 @@ public struct Handshake: Sendable {
         guard role == .dialler, case .start = state else { return nil }
         let hello = Hello(
             lowestProtocol: protocols.lowerBound, highestProtocol: protocols.upperBound, identity: own, nonce: nonce,
-            standing: standing)
+            claims: claims)
         state = .challengeAwaited
         return .hello(hello)
     }
@@ -116,10 +116,10 @@ public struct Handshake: Sendable {
             case (_, _, .greeting):
                 throw Refusal(
                     .secretMissing,
-                    "the node that is dialled has no peer secret, and the one that dials has one: start both with the "
+                    "the accepting node has no peer secret, but the connecting node has one: start both with the "
                         + "same --peer-secret-file")
             default:
-                throw Refusal(.unexpectedMessage, "a \(message.kind) message came out of turn in the handshake")
+                throw Refusal(.unexpectedMessage, "unexpected \(message.kind) message in the handshake")
             }
         } catch {
             return refuse(error)
@@ -129,7 +129,9 @@ public struct Handshake: Sendable {
     /// What came was no message at all.
     public mutating func receive(_ failure: MessageFailure) -> HandshakeStep {
         refuse(
-            Refusal(.malformedMessage, "what came is not a2's peer protocol (\(failure)): is this the peer port of a2?")
+            Refusal(
+                .malformedMessage,
+                "invalid peer handshake (\(failure)): check that the address is the peer port of an a2 node")
         )
     }
 
@@ -154,9 +156,9 @@ public struct Handshake: Sendable {
     private mutating func answer(_ hello: Hello, _ facts: HandshakeFacts) throws(Refusal) -> HandshakeStep {
         try check(hello.lowestProtocol...hello.highestProtocol, of: hello.identity)
         try HandshakeFacts.checkOneself(hello.identity, own)
-        guard facts.linksWithPeers, hello.standing.clusterID == standing.clusterID else { return .unrelated }
+        guard facts.linksWithPeers, hello.claims.clusterID == claims.clusterID else { return .unrelated }
         let version = min(hello.highestProtocol, protocols.upperBound)
-        let challenge = Challenge(protocolVersion: version, identity: own, standing: standing)
+        let challenge = Challenge(protocolVersion: version, identity: own, claims: claims)
         state = .consentAwaited(hello, challenge)
         return .send(.challenge(challenge))
     }
@@ -166,13 +168,13 @@ public struct Handshake: Sendable {
     ) throws(Refusal) -> HandshakeStep {
         let theirs = hello.identity
         try HandshakeFacts.checkDuplicate(theirs, own)
-        try facts.check(theirs, hello.standing)
-        if !standing.isJoining { try facts.checkHistory(theirs, hello.standing, own) }
+        try facts.check(theirs, hello.claims)
+        if !claims.isJoining { try facts.checkHistory(theirs, hello.claims, own) }
         state = .over
         let resume = facts.resumePoint(of: theirs)
         let peer = EstablishedPeer(
             identity: theirs, protocolVersion: challenge.protocolVersion, resume: resume,
-            horizon: hello.standing.horizon)
+            horizon: hello.claims.horizon)
         return .established(peer, send: .welcome(resume: resume))
     }
 
@@ -190,12 +192,12 @@ public struct Handshake: Sendable {
         }
         try HandshakeFacts.checkCluster(theirs, own)
         try HandshakeFacts.checkOneself(theirs, own)
-        guard challenge.standing.clusterID == standing.clusterID else {
+        guard challenge.claims.clusterID == claims.clusterID else {
             throw Refusal(.unexpectedMessage, "\(theirs.label) has answered for another cluster")
         }
         // Which of two that claim one name must go the acceptor says, once we have said that this is the one we mean.
-        try facts.check(theirs, challenge.standing)
-        state = .welcomeAwaited(theirs, version: challenge.protocolVersion, horizon: challenge.standing.horizon)
+        try facts.check(theirs, challenge.claims)
+        state = .welcomeAwaited(theirs, version: challenge.protocolVersion, horizon: challenge.claims.horizon)
         return .consent
     }
 

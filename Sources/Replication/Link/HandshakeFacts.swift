@@ -37,12 +37,12 @@ public struct HandshakeFacts: Sendable {
     }
 
     /// Everything that is checked once the other has proved that it belongs to the cluster.
-    func check(_ theirs: PeerIdentity, _ standing: HandshakeStanding) throws(Refusal) {
+    func check(_ theirs: PeerIdentity, _ claims: HandshakeClaims) throws(Refusal) {
         try checkGone(theirs)
-        if standing.isJoining, standing.hasAssignedID { try checkHolder(theirs) }
+        if claims.isJoining, claims.hasAssignedID { try checkHolder(theirs) }
         for other in connected { try Self.checkDuplicate(theirs, other) }
-        try checkPast(theirs, isUnsure: standing.isUnsure)
-        try checkCompanions(standing.companions, of: theirs)
+        try checkPast(theirs, isUnsure: claims.isUnsure)
+        try checkCompanions(claims.companions, of: theirs)
     }
 
     /// Every member may have forgotten its promise since the joiner collected it.
@@ -50,7 +50,8 @@ public struct HandshakeFacts: Sendable {
         guard !knows(theirs), let holder = holders.first(where: { $0.nodeID == theirs.replica.node }),
             holder.name != theirs.name, holder.claim != .former
         else { return }
-        throw Refusal(.idTaken, "the node id of \(theirs.label) belongs to \(holder.name): the node asks for another")
+        throw Refusal(
+            .idTaken, "the node id of \(theirs.label) belongs to \(holder.name): the node will request another id")
     }
 
     /// A node that only an expelled node has let in holds writes that the cut here has passed without them. If a member has
@@ -75,8 +76,8 @@ public struct HandshakeFacts: Sendable {
         else { return }
         throw Refusal(
             .nameUsed,
-            "\(theirs.label) took writes under a name that it had used before it lost its data: start it empty "
-                + "where it reaches all members")
+            "\(theirs.label) accepted writes under a replica id that it had used before it lost its data: "
+                + "restart it with an empty data directory while all members are reachable")
     }
 
     /// Whether it is in the table, or its former self is: it may have gone on as its next generation where no member
@@ -90,17 +91,17 @@ public struct HandshakeFacts: Sendable {
 
     /// Two groups that were restored from one backup have the same cluster id. Once each has settled writes without the
     /// other, they cannot merge.
-    func checkHistory(_ theirs: PeerIdentity, _ standing: HandshakeStanding, _ own: PeerIdentity) throws(Refusal) {
-        guard !standing.isJoining, !standing.companions.isEmpty, !knows(theirs),
+    func checkHistory(_ theirs: PeerIdentity, _ claims: HandshakeClaims, _ own: PeerIdentity) throws(Refusal) {
+        guard !claims.isJoining, !claims.companions.isEmpty, !knows(theirs),
             table.replicas.contains(where: { $0.node != own.replica.node }),
             !table.entries.contains(where: { entry in
-                standing.companions.contains { Incarnation.isOfOneDirectory($0, entry.incarnation) }
+                claims.companions.contains { Incarnation.isOfOneDirectory($0, entry.incarnation) }
             })
         else { return }
         throw Refusal(
             .otherHistory,
             "\(theirs.label) and \(own.label) have one cluster id and no member in common, as after two restores of one "
-                + "backup: keep one group, and start the nodes of the other empty")
+                + "backup: keep one group, and restart the nodes of the other with empty data directories")
     }
 
     private func checkGone(_ theirs: PeerIdentity) throws(Refusal) {
@@ -112,7 +113,7 @@ public struct HandshakeFacts: Sendable {
         guard let entry = expelled ?? table.entry(of: theirs.replica, incarnation: theirs.incarnation),
             entry.status.isGone
         else { return }
-        let remedy = "start it with an empty data directory and it joins anew"
+        let remedy = "restart it with an empty data directory to rejoin"
         switch entry.status {
         case .expelled: throw Refusal(.expelled, "\(theirs.label) was expelled from the cluster: \(remedy)")
         case .left: throw Refusal(.expelled, "\(theirs.label) has left the cluster: \(remedy)")

@@ -105,17 +105,17 @@ public struct Hello: Equatable, Sendable {
     public var identity: PeerIdentity
     /// New for each handshake: by it a node knows that it has dialled itself.
     public var nonce: UInt128
-    public var standing: HandshakeStanding
+    public var claims: HandshakeClaims
 
     public init(
         lowestProtocol: UInt8, highestProtocol: UInt8, identity: PeerIdentity, nonce: UInt128,
-        standing: HandshakeStanding = HandshakeStanding()
+        claims: HandshakeClaims = HandshakeClaims()
     ) {
         self.lowestProtocol = lowestProtocol
         self.highestProtocol = highestProtocol
         self.identity = identity
         self.nonce = nonce
-        self.standing = standing
+        self.claims = claims
     }
 }
 
@@ -123,17 +123,17 @@ public struct Challenge: Equatable, Sendable {
     /// The version both will speak from here on.
     public var protocolVersion: UInt8
     public var identity: PeerIdentity
-    public var standing: HandshakeStanding
+    public var claims: HandshakeClaims
 
-    public init(protocolVersion: UInt8, identity: PeerIdentity, standing: HandshakeStanding = HandshakeStanding()) {
+    public init(protocolVersion: UInt8, identity: PeerIdentity, claims: HandshakeClaims = HandshakeClaims()) {
         self.protocolVersion = protocolVersion
         self.identity = identity
-        self.standing = standing
+        self.claims = claims
     }
 }
 
 /// A node's place in its cluster, as both ends of a handshake state it.
-public struct HandshakeStanding: Equatable, Sendable {
+public struct HandshakeClaims: Equatable, Sendable {
     public var clusterID: ClusterID?
     /// No cut in the cluster is later than this; zero for a node that has never had a peer.
     public var horizon: Stamp

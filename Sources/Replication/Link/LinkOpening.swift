@@ -110,10 +110,10 @@ public struct LinkOpening: Sendable {
             case (.acceptor, .start, .hello), (.acceptor, .start, .introduction):
                 throw Refusal(
                     .secretMissing,
-                    "the node that dials has no peer secret, and the one that is dialled has one: start both with the "
+                    "the connecting node has no peer secret, but the accepting node has one: start both with the "
                         + "same --peer-secret-file")
             default:
-                throw Refusal(.unexpectedMessage, "a \(message.kind) message came before the proofs of the secret")
+                throw Refusal(.unexpectedMessage, "unexpected \(message.kind) message before authentication")
             }
         } catch {
             return refuse(error)
@@ -123,7 +123,9 @@ public struct LinkOpening: Sendable {
     /// What came was no message at all.
     public mutating func receive(_ failure: MessageFailure) -> Step {
         refuse(
-            Refusal(.malformedMessage, "what came is not a2's peer protocol (\(failure)): is this the peer port of a2?")
+            Refusal(
+                .malformedMessage,
+                "invalid peer handshake (\(failure)): check that the address is the peer port of an a2 node")
         )
     }
 
@@ -141,8 +143,8 @@ public struct LinkOpening: Sendable {
         guard proof.place.isThat(of: place) else {
             throw Refusal(
                 .elsewhere,
-                "\(proof.place.name) was dialled and \(place.name) has answered: give the node there --advertise with the "
-                    + "address that the others dial, or find out who passes links on")
+                "\(proof.place.name) was dialled, but \(place.name) answered: set that node's --advertise to the "
+                    + "address that its peers use, or check for a proxy between them")
         }
         let places = [proof.place, place]
         state = .over
@@ -153,10 +155,11 @@ public struct LinkOpening: Sendable {
     private func check(_ version: UInt8) throws(Refusal) {
         if demandsEncryption, binding.isEmpty {
             throw Refusal(
-                .protocolVersion, "the node that dials does not encrypt its links: start it without --peer-plaintext")
+                .protocolVersion, "the connecting node does not encrypt its links: start it without --peer-plaintext")
         }
         guard version != Self.version else { return }
-        throw Refusal(.protocolVersion, "the two nodes open links in different ways: upgrade the older one")
+        throw Refusal(
+            .protocolVersion, "the two nodes use different versions of peer authentication: upgrade the older one")
     }
 
     private func check(_ proof: LinkProof, _ expected: [UInt8]) throws(Refusal) {
@@ -165,7 +168,7 @@ public struct LinkOpening: Sendable {
             .secretWrong,
             "the two nodes have different peer secrets, or belong to different clusters: start both with the same "
                 + "--peer-secret-file and the same --cluster"
-                + (binding.isEmpty ? "" : "; or a proxy between them opens their TLS"))
+                + (binding.isEmpty ? "" : ", and check that no proxy terminates their TLS"))
     }
 
     private func seal(_ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128) -> LinkSeal {

@@ -16,7 +16,7 @@ public enum MessageFailure: Error, Equatable, Sendable, CustomStringConvertible 
         case .checksum: "a message whose checksum is wrong"
         case .unknownType(let type): "a message of unknown type \(type)"
         case .malformed(let kind): "a malformed message of type \(kind)"
-        case .seal: "bytes without the check that only the two ends of a link can make"
+        case .seal: "data with an invalid authentication code"
         }
     }
 }
@@ -102,17 +102,17 @@ extension LinkMessage {
             let highest = reader.byte()
             guard lowest <= highest, let identity = reader.identity() else { return nil }
             let nonce = reader.littleEndian(UInt128.self)
-            guard let standing = reader.standing(protocolVersion: highest) else { return nil }
+            guard let claims = reader.claims(protocolVersion: highest) else { return nil }
             return .hello(
                 Hello(
                     lowestProtocol: lowest, highestProtocol: highest, identity: identity, nonce: nonce,
-                    standing: standing))
+                    claims: claims))
         case .challenge:
             let version = reader.byte()
-            guard let identity = reader.identity(), let standing = reader.standing(protocolVersion: version) else {
+            guard let identity = reader.identity(), let claims = reader.claims(protocolVersion: version) else {
                 return nil
             }
-            return .challenge(Challenge(protocolVersion: version, identity: identity, standing: standing))
+            return .challenge(Challenge(protocolVersion: version, identity: identity, claims: claims))
         case .consent: return .consent
         case .greeting:
             let version = reader.byte()
@@ -228,19 +228,19 @@ extension ByteReader {
             clientPort: littleEndian(UInt16.self))
     }
 
-    fileprivate mutating func standing(protocolVersion: UInt8) -> HandshakeStanding? {
+    fileprivate mutating func claims(protocolVersion: UInt8) -> HandshakeClaims? {
         // Older versions have other fields here. The handshake refuses them by their number.
         if protocolVersion < Handshake.lowestProtocol {
             _ = rest()
-            return HandshakeStanding()
+            return HandshakeClaims()
         }
-        var standing = HandshakeStanding(clusterID: ClusterID(rawValue: littleEndian(UInt128.self)), horizon: stamp())
+        var claims = HandshakeClaims(clusterID: ClusterID(rawValue: littleEndian(UInt128.self)), horizon: stamp())
         guard let isUnsure = flag(), let isJoining = flag(), let hasAssignedID = flag(),
             let companions = list(atMost: .max, { $0.littleEndian(UInt128.self) })
         else { return nil }
-        (standing.isUnsure, standing.isJoining, standing.hasAssignedID) = (isUnsure, isJoining, hasAssignedID)
-        standing.companions = companions
-        return standing
+        (claims.isUnsure, claims.isJoining, claims.hasAssignedID) = (isUnsure, isJoining, hasAssignedID)
+        claims.companions = companions
+        return claims
     }
 
     fileprivate mutating func introduction() -> Introduction? {
@@ -300,7 +300,7 @@ extension ByteReader {
             replica: replica, incarnation: incarnation, name: name, region: region, address: address, status: status,
             epoch: epoch, cut: cut, isForced: flags & 1 != 0, isClosed: flags & 2 != 0,
             isFree: flags & 4 != 0, clientPort: clientPort)
-        entry.shares = ShareStanding(&self)
+        entry.shares = ShareRecord(&self)
         return entry
     }
 

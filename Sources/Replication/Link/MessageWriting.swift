@@ -167,11 +167,11 @@ extension ByteBuffer {
             append(hello.highestProtocol)
             append(hello.identity)
             append(littleEndian: hello.nonce)
-            append(hello.standing)
+            append(hello.claims)
         case .challenge(let challenge):
             append(challenge.protocolVersion)
             append(challenge.identity)
-            append(challenge.standing)
+            append(challenge.claims)
         case .consent: break
         case .welcome(let resume):
             append(UInt8(resume == nil ? 0 : 1))
@@ -221,12 +221,12 @@ extension ByteBuffer {
         heartbeat.shares.encode(to: &self)
     }
 
-    private mutating func append(_ standing: HandshakeStanding) {
-        append(littleEndian: standing.clusterID?.rawValue ?? 0)
-        append(littleEndian: standing.horizon.rawValue)
-        for flag in [standing.isUnsure, standing.isJoining, standing.hasAssignedID] { append(UInt8(flag ? 1 : 0)) }
-        append(varint: standing.companions.count)
-        for incarnation in standing.companions { append(littleEndian: incarnation) }
+    private mutating func append(_ claims: HandshakeClaims) {
+        append(littleEndian: claims.clusterID?.rawValue ?? 0)
+        append(littleEndian: claims.horizon.rawValue)
+        for flag in [claims.isUnsure, claims.isJoining, claims.hasAssignedID] { append(UInt8(flag ? 1 : 0)) }
+        append(varint: claims.companions.count)
+        for incarnation in claims.companions { append(littleEndian: incarnation) }
     }
 
     private mutating func append(_ introduction: Introduction) {

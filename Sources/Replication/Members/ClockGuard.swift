@@ -168,25 +168,24 @@ extension ClockGuard {
     private var peersText: String { samples.count == 1 ? "its peer's" : "the median of its \(samples.count) peers'" }
 
     private static func jumpText(_ jump: Int64) -> String {
-        "this node's clock has jumped forward by \(seconds(jump)): set it right (chronyc makestep, timedatectl set-ntp "
-            + "true), or restart the node if it is right now"
+        "this node's clock has jumped forward by \(seconds(jump)), so writes are rejected. Correct it "
+            + "(chronyc makestep, timedatectl set-ntp true), or restart the node if the new time is correct"
     }
 
     private func aheadText(_ lead: Int64) -> String {
-        "this node's clock is \(Self.seconds(lead)) ahead of \(peersText): set it right (chronyc makestep, timedatectl "
-            + "set-ntp true); writes are taken again by themselves"
+        "this node's clock is \(Self.seconds(lead)) ahead of \(peersText): writes are rejected until it is "
+            + "corrected (chronyc makestep, timedatectl set-ntp true)"
     }
 
     private func leaseText(_ lead: Int64) -> String {
         let isLong = lead > Self.longMilliseconds
         return
-            "this node has used or reserved stamps \(Self.seconds(lead)) ahead of \(peersText) clock: writes are taken "
-            + "again by themselves in \(Self.seconds(lead - limitMilliseconds + 999)); "
-            + (isLong ? "to end that now see Clocks in a2-replication(7)" : "check that its clock is right")
+            "this node has used or reserved timestamps \(Self.seconds(lead)) ahead of \(peersText) clock: writes "
+            + "resume in \(Self.seconds(lead - limitMilliseconds + 999)); "
+            + (isLong ? "to resume sooner, see Clocks in a2-replication(7)" : "check that its clock is correct")
     }
 
     private func behindText(_ lead: Int64) -> String {
-        "this node's clock is \(Self.seconds(lead)) behind \(peersText): what they write is held until its time has "
-            + "come; set the clock right (chronyc makestep, timedatectl set-ntp true)"
+        "this node's clock is \(Self.seconds(lead)) behind \(peersText): their writes are delayed by that long. Correct the clock (chronyc makestep, timedatectl set-ntp true)"
     }
 }

@@ -210,7 +210,7 @@ public struct ClusterFormation: Sendable {
         switch choice {
         case .asking(_, let members):
             let names = members.map { "node \($0.nodeID) (\($0.name))" }.joined(separator: ", ")
-            return "a new node id needs the promise of every member, and these have not given it: \(names). "
+            return "every member must approve a new node id, and these have not: \(names). "
                 + "Start them, expel them (A2.EXPEL), or give this node a --node-id"
         case .exhausted: return "all 255 node ids have been used. Give this node the --node-id of one that is gone"
         case .granted: return "it is about to join"

@@ -63,7 +63,7 @@ public struct MemberEntry: Equatable, Sendable {
     public var isFree: Bool
     /// Where clients reach the node, on the same host; 0: not told.
     public var clientPort: UInt16
-    public var shares = ShareStanding()
+    public var shares = ShareRecord()
 
     public init(
         replica: Replica, incarnation: UInt128, name: String, region: String, address: PeerAddress,

@@ -65,7 +65,7 @@ public struct ReplicationTiming: Equatable, Sendable {
     public var gapMilliseconds: Int64 = 1000
     public var antiEntropyMilliseconds: Int64 = 30_000
     /// How long a node asks for its own past before it goes on as its next generation.
-    public var ownPastMilliseconds: Int64 = 5000
+    public var recoveryMilliseconds: Int64 = 5000
     /// How long a node admits strict rates without an answer of a majority.
     public var quotaIsolationMilliseconds: Int64 = 600_000
     /// How far ahead of our clock a frame may be, and we ahead of our peers.

@@ -5,7 +5,7 @@ import Base
 import CRDT
 
 /// A row's part in that. Times are Unix milliseconds and 0 for never; two versions merge by the maximum of each.
-public struct ShareStanding: Equatable, Sendable {
+public struct ShareRecord: Equatable, Sendable {
     /// When the node found that it had lost what an earlier process knew: its directory is new, or a copy.
     public var forgotMilliseconds: Int64 = 0
     /// When every other node had made room for it.
@@ -34,7 +34,7 @@ public struct ShareStanding: Equatable, Sendable {
         out.append(UInt8(isOff ? 1 : 0))
     }
 
-    mutating func formJoin(_ other: ShareStanding) {
+    mutating func formJoin(_ other: ShareRecord) {
         forgotMilliseconds = max(forgotMilliseconds, other.forgotMilliseconds)
         admittedMilliseconds = max(admittedMilliseconds, other.admittedMilliseconds)
         restsFromMilliseconds = max(restsFromMilliseconds, other.restsFromMilliseconds)
@@ -55,7 +55,7 @@ public struct Shareholder: Sendable {
     public let node: UInt8
     public let presence: Presence
     /// Over the rows of its present directory; of a node that is gone, over all.
-    public private(set) var standing = ShareStanding()
+    public private(set) var record = ShareRecord()
     /// It had another directory before, and has not noticed yet.
     public let hasUnnotedLoss: Bool
     /// By A2.LEAVE, and its share has never rested.
@@ -70,21 +70,21 @@ public struct Shareholder: Sendable {
         presence =
             present.map { .present($0.replica) }
             ?? (open.isEmpty ? .retired : .gone(isOff: open.allSatisfy(\.shares.isOff)))
-        for row in own { standing.formJoin(row.shares) }
+        for row in own { record.formJoin(row.shares) }
         hasLeftInOrder = rows.allSatisfy {
             $0.status == .left && $0.shares.isOff && $0.shares.restsFromMilliseconds == 0
         }
-        hasUnnotedLoss = own.count < rows.count && standing.forgotMilliseconds == 0
+        hasUnnotedLoss = own.count < rows.count && record.forgotMilliseconds == 0
     }
 
     public var replica: Replica? { if case .present(let replica) = presence { replica } else { nil } }
     /// A newcomer that is admitted after a loss has no part in budgets made before: the lost node may have sold without counting it.
     public var owner: QuotaOwner {
-        QuotaOwner(node, life: max(standing.forgotMilliseconds, standing.restsFromMilliseconds))
+        QuotaOwner(node, life: max(record.forgotMilliseconds, record.restsFromMilliseconds))
     }
 
     public var isAdmitted: Bool {
-        replica != nil && !hasUnnotedLoss && standing.admittedMilliseconds > standing.forgotMilliseconds
+        replica != nil && !hasUnnotedLoss && record.admittedMilliseconds > record.forgotMilliseconds
     }
 }
 
@@ -98,7 +98,7 @@ extension MemberTable {
 
     /// Raises parts of the standing of some rows. Returns whether that changed one.
     @discardableResult
-    public mutating func raiseShares(where isMeant: (MemberEntry) -> Bool, _ raise: (inout ShareStanding) -> Void)
+    public mutating func raiseShares(where isMeant: (MemberEntry) -> Bool, _ raise: (inout ShareRecord) -> Void)
         -> Bool
     {
         var rows = entries.filter(isMeant)

@@ -53,7 +53,7 @@ final class LogPost: Sendable {
     /// Since the backlog ended here peers and clients have been told only what was on the disk; .max while that is not so.
     private let synchronousFrom = Atomic<UInt64>(.max)
     /// Whether this node has all that it ever wrote under its name, or still asks its peers for it.
-    let knowsOwnPast = Atomic<Bool>(true)
+    let hasAllOwnWrites = Atomic<Bool>(true)
     /// What the identity says of a crash may not be so any more.
     let isEndingStale = Atomic<Bool>(false)
     private let requests = Guarded<[Request]>([])
@@ -119,8 +119,10 @@ final class LogPost: Sendable {
     }
 
     /// By the peer thread, whenever that may have changed.
-    func note(knowsOwnPast: Bool) {
-        guard self.knowsOwnPast.exchange(knowsOwnPast, ordering: .acquiringAndReleasing) != knowsOwnPast else { return }
+    func note(hasAllOwnWrites: Bool) {
+        guard self.hasAllOwnWrites.exchange(hasAllOwnWrites, ordering: .acquiringAndReleasing) != hasAllOwnWrites else {
+            return
+        }
         isEndingStale.store(true, ordering: .releasing)
         bell.wakeUp.signal()
     }
@@ -170,7 +172,7 @@ final class LogPost: Sendable {
         }
         let isWhole =
             buffer.durablePosition >= synchronousFrom.load(ordering: .relaxed)
-            && knowsOwnPast.load(ordering: .acquiring)
+            && hasAllOwnWrites.load(ordering: .acquiring)
         return isWhole ? .lostNothing : .mayHaveLost
     }
 

@@ -55,7 +55,7 @@ final class LogThread {
             let end = pump.finish()
             // A node that still asks for its past has to ask again.
             post.keeper.note(post.buffer.placesNow.sample)
-            if post.knowsOwnPast.load(ordering: .acquiring) { try post.keeper.markClean(logPosition: end) }
+            if post.hasAllOwnWrites.load(ordering: .acquiring) { try post.keeper.markClean(logPosition: end) }
         } catch {
             post.die(error)
         }

@@ -115,7 +115,7 @@ final class Store: Sendable {
     // MARK: Loading
 
     /// Reads the node back into the partitions, and makes the log ready to be written on.
-    func load(into shared: ProcessState) throws(StoreFailure) -> RecoveredPast {
+    func load(into shared: ProcessState) throws(StoreFailure) -> RecoveredState {
         let settings = shared.node.settings
         let found: (start: StartingPoint, log: RecoveredLog)
         do throws(StorageError) {
@@ -213,7 +213,7 @@ final class Store: Sendable {
         }
     }
 
-    private func past(_ load: StoreLoad, _ log: RecoveredLog) throws(StoreFailure) -> RecoveredPast {
+    private func past(_ load: StoreLoad, _ log: RecoveredLog) throws(StoreFailure) -> RecoveredState {
         guard let kept = KeptReplication(identity.members) else {
             throw .otherNode(
                 "the member table in the identity of \(directory.value.path) cannot be read: restore the directory from a backup, or start with an empty one to resync from the peers"
@@ -221,7 +221,7 @@ final class Store: Sendable {
         }
         // What was given up of the log may be what peers are told to be here.
         if log.repair != nil { keeper.note([], onceSynced: false) }
-        return RecoveredPast(
+        return RecoveredState(
             members: kept.members, cut: load.cut, settleCut: load.settleCut,
             isWhole: identity.ending != .mayHaveLost && !keeper.isCopy && log.repair == nil,
             resumePoints: log.repair == nil ? kept.resumePoints : [], isUnsure: kept.isUnsure,

@@ -37,7 +37,7 @@ protocol PeerMachine: ~Copyable {
     /// What it has written into the log so far.
     var logEntriesWritten: UInt64 { get }
     /// Whether it is sure of all that it ever wrote.
-    var knowsOwnPast: Bool { get }
+    var hasAllOwnWrites: Bool { get }
     /// After the request `handOver`: whether the request `goodbye` may follow.
     func hasHandedOver(_ now: Moment) -> Bool
     /// How much later than it came what comes over this link is to be received: A2.LINK DELAY.
@@ -48,7 +48,7 @@ extension PeerMachine where Self: ~Copyable {
     func deliveryDelayMilliseconds(link: Int) -> Int { 0 }
     func noteSent(link: Int, byteCount: Int, _ now: Moment) {}
     func waitingByteCount(link: Int) -> Int { output(link: link)?.pointee.count ?? 0 }
-    var knowsOwnPast: Bool { true }
+    var hasAllOwnWrites: Bool { true }
     func hasHandedOver(_ now: Moment) -> Bool { true }
     func encrypted(link: Int, binding: [UInt8]) {}
     var logEntriesWritten: UInt64 { 0 }

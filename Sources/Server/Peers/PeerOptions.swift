@@ -43,7 +43,7 @@ public struct PeerOptions: Sendable {
     public internal(set) var port: UInt16 = 0
     public internal(set) var bufferBytes = 64 << 20
     /// Connections at a time that have not proved yet that they come from a member.
-    var strangersMax = 512
+    var unauthenticatedMax = 512
     /// 0: never.
     public internal(set) var stabilityTimeoutSeconds = 0
     public internal(set) var repairIntervalSeconds = 30

@@ -36,8 +36,8 @@ final class PeerSocket {
     /// The socket may have more than was read, and room for more than was written.
     var mayHaveInput = false
     var hasRoom = false
-    /// It was accepted, and has proved nothing yet: one of `Strangers`.
-    var isStranger = false
+    /// It was accepted, and has proved nothing yet: one of `UnauthenticatedLinks`.
+    var isUnauthenticated = false
     /// Not read before its output has shrunk.
     var isPaused = false
     /// Why nothing more will come, once nothing more does.

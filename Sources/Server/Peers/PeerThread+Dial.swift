@@ -65,13 +65,13 @@ extension PeerThread where Machine: ~Copyable {
             }
             do throws(SystemError) {
                 socket.descriptor = try candidate.beginConnecting()
-                dial.failure = "cannot connect to \(candidate): no answer"
+                dial.failure = "no answer from \(candidate)"
                 socket.state = .dialling(dial)
                 try poller.add(socket.descriptor, token: UInt64(socket.link))
                 return
             } catch {
                 socket.closeDescriptor()
-                dial.failure = error.description
+                dial.failure = error.reason
             }
         }
         failDial(socket, dial)
@@ -91,12 +91,12 @@ extension PeerThread where Machine: ~Copyable {
         let address = Socket.peerAddress(socket.descriptor)
         if error == 0, address.isEmpty { return }
         if error != 0 {
-            dial.failure = SystemError(operation: "connect to \(dial.address)", errno: -error).description
+            dial.failure = SystemError(operation: "connect to \(dial.address)", errno: -error).reason
             return connectNext(socket, dial)
         }
         // Where no process listens on a port of the range that outgoing connections get, a socket may meet itself.
         if address == Socket.localAddress(socket.descriptor) {
-            dial.failure = "cannot connect to \(dial.address): no process listens there"
+            dial.failure = "no process is listening"
             return connectNext(socket, dial)
         }
         socket.address = address
@@ -142,7 +142,9 @@ extension PeerThread where Machine: ~Copyable {
         }
         guard let tls = socket.tls, case let result = tls.shakeHands(), result != Errno.wouldBlock else { return }
         guard result > 0, let binding = tls.binding else {
-            socket.endReason = "no TLS handshake (\(tls.failure ?? "closed by the peer")): is this the peer port of a2?"
+            socket.endReason =
+                "no TLS handshake (\(tls.failure ?? "closed by the peer")): check that the address is the peer port "
+                + "of an a2 node"
             return
         }
         machine.encrypted(link: socket.link, binding: binding)
@@ -177,20 +179,22 @@ extension PeerThread where Machine: ~Copyable {
                 refuse(socket.address, error.description)
                 continue
             }
-            makeRoomForStranger()
+            makeRoomForConnection()
             sockets[link] = socket
-            socket.isStranger = true
+            socket.isUnauthenticated = true
             socket.handshake = .awaitsFirstBytes
-            strangers.add(link, from: socket.address)
+            unauthenticated.add(link, from: socket.address)
             open(socket)
             machine.accepted(
                 link: link, from: socket.address, socket: Socket.localAddress(descriptor), now)
         }
     }
 
-    private func makeRoomForStranger() {
-        while strangers.count >= options.strangersMax, let link = strangers.oldestOfMost, let socket = sockets[link] {
-            let reason = "\(options.strangersMax) newer ones have proved nothing either"
+    private func makeRoomForConnection() {
+        while unauthenticated.count >= options.unauthenticatedMax, let link = unauthenticated.oldestOfMost,
+            let socket = sockets[link]
+        {
+            let reason = "more than \(options.unauthenticatedMax) connections are waiting to authenticate"
             refuse(socket.address, reason)
             // It does not linger: its place is needed.
             socket.endReason = reason

@@ -58,9 +58,9 @@ extension PeerThread where Machine: ~Copyable {
 
     private func deliver(_ socket: PeerSocket) {
         machine.receive(link: socket.link, &socket.input, now)
-        if socket.isStranger, machine.isProved(link: socket.link) {
-            socket.isStranger = false
-            strangers.remove(socket.link, from: socket.address)
+        if socket.isUnauthenticated, machine.isProved(link: socket.link) {
+            socket.isUnauthenticated = false
+            unauthenticated.remove(socket.link, from: socket.address)
         }
         socket.input.shrink(to: PeerSocket.inputBytesKept)
         needsTurn = true
@@ -183,7 +183,7 @@ extension PeerThread where Machine: ~Copyable {
 
     func forget(_ socket: PeerSocket) {
         sockets[socket.link] = nil
-        if socket.isStranger { strangers.remove(socket.link, from: socket.address) }
+        if socket.isUnauthenticated { unauthenticated.remove(socket.link, from: socket.address) }
         socket.closeDescriptor()
     }
 

@@ -46,7 +46,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     let poller: Poller
     var machine: Machine
     var sockets: [Int: PeerSocket] = [:]
-    var strangers = Strangers()
+    var unauthenticated = UnauthenticatedLinks()
     /// Made for the first link that needs it.
     var tlsContext: TLSContext?
     var nextLink = 1
@@ -107,7 +107,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             let wanted = machine.turn(now)
             needsTurn = false
             if phase == .handingOver, machine.hasHandedOver(now) { sayGoodbye() }
-            shared.log?.note(knowsOwnPast: machine.knowsOwnPast)
+            shared.log?.note(hasAllOwnWrites: machine.hasAllOwnWrites)
             obey()
             flushAll()
             ringForLog()
@@ -223,7 +223,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     private func closeWhatIsDone() {
         guard case .closing = phase, !needsTurn else { return }
         for socket in Array(sockets.values) where machine.output(link: socket.link)?.pointee.isEmpty ?? true {
-            close(socket.link, reason: "this node ends")
+            close(socket.link, reason: "this node is stopping")
         }
         flushAll()
     }

@@ -38,7 +38,7 @@ final class Runtime {
     private let peerOptions: PeerOptions
     private var threads: [Thread] = []
     private let store: Store?
-    private var recovered = RecoveredPast()
+    private var recovered = RecoveredState()
     private var pump: LogPump?
     let signals: Signals
     let poller: Poller
@@ -179,10 +179,10 @@ final class Runtime {
             !peerOptions.seeds.isEmpty || recovered.cluster.isLoading
             || recovered.members.contains { $0.replica.node != shared.node.replica.node }
         if hasPeers {
-            shared.node.writeGate = .asksForPast
+            shared.node[gate: .starting] = .recovering
             shared.node.isLoading = true
         }
-        shared.log?.knowsOwnPast.store(!hasPeers || recovered.isWhole, ordering: .releasing)
+        shared.log?.hasAllOwnWrites.store(!hasPeers || recovered.isWhole, ordering: .releasing)
         shared.node.quotas.roster = QuotaRoster(
             alone: shared.node.replica.node, isAdmitted: !hasPeers && recovered.meters == .known)
         try startLog()
@@ -242,7 +242,7 @@ final class Runtime {
                     try PeerThread(
                         shared: shared, options: options, listeners: listeners, resolver: resolver,
                         serving: serving,
-                        machine: Replicator(
+                        machine: PeerStack(
                             shared, options, listeners: addresses, incarnation: incarnation, recovered: recovered)
                     ).run()
                 } catch {

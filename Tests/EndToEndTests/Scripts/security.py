@@ -162,7 +162,7 @@ def middleman():
     address, _ = relay(lambda: first.peer_port, opens_tls=True)
     first = Node(f"--advertise {address} --peer-secret-file " + write("one", SECRETS[0]))
     for node in Node(f"--peer {address} --peer-secret-file one", 2), first:
-        node.logs("a proxy between them")
+        node.logs("no proxy terminates")
 
 
 def revocation():

@@ -74,8 +74,4 @@ struct OnDisk {
     var cutsEntered = CutsEntered()
     /// Where the log was durable when peers were last told of it.
     var acknowledgedPosition: UInt64 = 0
-    var membersVersion: UInt64 = 0
-    /// How far the disk has each peer's backlog, former runs included.
-    var resumePoints: [HandshakeFacts.ResumePoint] = []
-    var nextResumePointsMilliseconds: Int64 = 0
 }

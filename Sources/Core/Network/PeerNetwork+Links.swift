@@ -1,10 +1,10 @@
-/// Links from dial to close: handshakes, and what each message is handed to.
+/// The life of a link from dial to close, and the decoding of its messages.
 import Base
 import Commands
 import NodeState
 import Replication
 
-extension Replicator {
+extension PeerNetwork {
     func addTarget(_ address: PeerAddress) {
         guard address != settings.advertise, !targets.contains(where: { $0.address == address }) else { return }
         let target = DialTarget(
@@ -20,13 +20,18 @@ extension Replicator {
         }
     }
 
-    func dialWhatIsDue(_ now: Moment) {
+    func dialDueTargets(_ now: Moment) {
         for index in targets.indices where targets[index].state == .waiting {
             let target = targets[index]
             guard target.nextDialMilliseconds <= now.monotonicMilliseconds, isWorthDialling(target) else { continue }
             targets[index].state = .dialling
             actions.append(.dial(target: index, address: target.address))
         }
+    }
+
+    var nextDialMilliseconds: Int64 {
+        targets.lazy.filter { $0.state == .waiting && self.isWorthDialling($0) }.map(\.nextDialMilliseconds).min()
+            ?? .max
     }
 
     func isWorthDialling(_ target: DialTarget) -> Bool {
@@ -69,7 +74,7 @@ extension Replicator {
         targets[index].finding = .unreachable
         targets[index].nextDialMilliseconds = now.monotonicMilliseconds + delay
         if formation.isWaiting { formation.note(nil, from: targets[index].address) }
-        complain(index, "cannot reach the peer at \(targets[index].address): \(reason)")
+        complain(index, "cannot reach the peer at \(targets[index].address), retrying: \(reason)")
     }
 
     func complain(_ index: Int, _ text: String) {
@@ -120,36 +125,29 @@ extension Replicator {
             }
         }
         if let peer = link.peer, !link.isClosing {
-            log(.warning, "the link \(link.isUpstream ? "to" : "from") \(describe(peer)) broke: \(reason)")
+            log(
+                .warning,
+                "lost the link \(link.isUpstream ? "to" : "from") \(peer.logName), waiting to reconnect: \(reason)")
         }
     }
 
-    /// Nothing more is to be expected of a link.
+    /// Runs when a link is given up, and again when its connection is gone.
     private func forget(_ link: PeerLink) {
-        repair.removeAll(link: link.number)
-        surveys.removeAll(link: link.number)
-        forgetListeners(link)
-        endLogService(link)
-        guard let identity = link.peer else { return }
-        change(identity.replica) { peer in
-            // A link is forgotten when it is given up and once more when it is gone: it counts the first time.
-            guard peer.upstream == link.number || peer.downstream == link.number else { return }
-            if peer.upstream == link.number {
-                peer.upstream = nil
-                peer.framesSent &+= link.sending.framesSent
+        var wasCurrent = false
+        if let identity = link.peer {
+            change(identity.replica) { peer in
+                wasCurrent = peer.upstream == link.number || peer.downstream == link.number
+                guard wasCurrent else { return }
+                if link.isUpstream { peer.upstream = nil } else { peer.downstream = nil }
+                peer.bytesSent &+= link.bytesSent
+                peer.bytesReceived &+= link.bytesReceived
             }
-            if peer.downstream == link.number {
-                peer.downstream = nil
-                peer.framesReceived &+= link.receiving.framesApplied
-            }
-            peer.bytesSent &+= link.bytesSent
-            peer.bytesReceived &+= link.bytesReceived
         }
-        recount()
+        notify(.linkClosed(link, wasCurrent: wasCurrent))
     }
 
     /// Ends a link from our side, for a reason that has been logged or needs no line.
-    func close(_ link: PeerLink, _ reason: String, _ now: Moment) {
+    func close(_ link: PeerLink) {
         guard !link.isClosing else { return }
         link.isClosing = true
         actions.append(.close(link: link.number))
@@ -160,12 +158,10 @@ extension Replicator {
     func fail(_ link: PeerLink, _ reason: String) {
         guard !link.isClosing else { return }
         log(
-            .error, "closing the link \(link.peer.map { "with \(describe($0))" } ?? "of a stranger"): it sent \(reason)"
+            .error, "protocol error, closing the link with \(link.peer?.logName ?? link.place): it sent \(reason)"
         )
         link.send(.refuse(Refusal(.malformedMessage, reason)))
-        link.isClosing = true
-        actions.append(.close(link: link.number))
-        forget(link)
+        close(link)
     }
 
     /// Peers that say nothing any more, and handshakes that take too long.
@@ -174,10 +170,10 @@ extension Replicator {
             let silence = now.monotonicMilliseconds - link.heardMilliseconds
             if link.peer == nil {
                 let age = now.monotonicMilliseconds - link.openedMilliseconds
-                if age > settings.timing.handshakeMilliseconds { close(link, "the handshake takes too long", now) }
+                if age > settings.timing.handshakeMilliseconds { close(link) }
             } else if silence > settings.timing.linkSilenceMilliseconds, let peer = link.peer {
-                log(.warning, "\(describe(peer)) has said nothing for \(silence) ms: dropping the link")
-                close(link, "silence", now)
+                log(.warning, "no data from \(peer.logName) for \(silence) ms: closing the link to reconnect")
+                close(link)
             }
         }
     }
@@ -189,6 +185,21 @@ extension Replicator {
 
     /// The other end has proved that it belongs to the cluster.
     public func isProved(link number: Int) -> Bool { link(number)?.peer != nil }
+
+    /// The shell has tried to send a link's output, and the connection took so much of it.
+    public func noteSent(link number: Int, byteCount: Int, _ now: Moment) {
+        guard let link = link(number) else { return }
+        link.bytesSent &+= UInt64(byteCount)
+        // What had to wait has got room, so the other end has taken something: it lives, however long its answer takes.
+        if link.waitsForRoom, byteCount > 0 { noteLife(of: link, now) }
+        link.waitsForRoom = link.unsentByteCount > 0
+    }
+
+    /// What waits to be sent on a link because the peer asked for it: while it is too much, nothing more is read.
+    public func waitingByteCount(link number: Int) -> Int { link(number)?.waitingByteCount ?? 0 }
+
+    /// What there is to be sent on a link; nil for one that is gone.
+    public func output(link number: Int) -> UnsafeMutablePointer<ByteBuffer>? { link(number)?.outgoing }
 
     // MARK: messages
 
@@ -245,9 +256,9 @@ extension Replicator {
         guard link.peer == nil else { return fail(link, "\(failure)") }
         if case .refused(let refusal, _, let answer) = link.handshake.receive(failure) {
             if let answer { link.send(answer) }
-            logRefusal("refused a stranger: \(refusal.text)", &complaints.strangers, now)
+            logRefusal("refused an unauthenticated connection: \(refusal.text)", &complaints.unauthenticated, now)
         }
-        close(link, failure.description, now)
+        close(link)
     }
 
     private func take(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
@@ -262,67 +273,50 @@ extension Replicator {
         case .refuse(let refusal):
             if let peer = link.peer { noteShutOut(by: refusal, from: peer.replica, now) }
             noteFork(refusal)
-            if let peer = link.peer { log(.warning, "\(describe(peer)) ends the link: \(refusal.text)") }
-            close(link, refusal.text, now)
-        default:
-            if link.isUpstream { takeFromDownstream(message, link, now) } else { takeFromUpstream(message, link, now) }
+            if let peer = link.peer { log(.warning, "\(peer.logName) closed the link: \(refusal.text)") }
+            close(link)
+        case .entrance(let entrance) where !link.isUpstream: link.entrance = entrance
+        default: dispatch(message, link, now)
         }
     }
 
-    private func takeFromUpstream(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
-        switch message {
-        case .frames(let position, let frames): receiveFrames(link, position: position, frames, now)
-        case .jumped(let position):
-            link.receiving.isResumed = false
-            link.receiving.awaitsVersions = true
-            link.receiving.incomingFrame = IncomingFrame()
-            // Of a life that a crash has ended, perhaps, and lost with it; the versions that follow say what there is.
-            if let peer = link.peer { held.removeAll(origin: peer.replica) }
-            link.receiving.receivedPosition = position
-            if position < link.receiving.appliedPosition { forgetPositions(link) }
-        case .heartbeat(let heartbeat): receive(heartbeat, link, now)
-        case .quotas(let messages): receive(messages, link, now)
-        case .entrance(let entrance): link.entrance = entrance
-        case .interest(let changes): receive(interest: changes, link, now)
-        case .publish(let channel, let payload): receive(message: payload, on: channel, link)
-        case .versions(let report): receive(report, link, now)
-        case .state(let request, let partition, let isLast, let body):
-            receiveState(link, request: request, partition: partition, isLast: isLast, body, now)
-        case .digestReply(let request, let body): receiveDigests(link, request: request, body, now)
-        case .keyStates(let request, let body): receiveKeyStates(link, request: request, body, now)
-        default: fail(link, "a message of type \(message.kind) on a link it has no place on")
+    func setPolicy(_ number: UInt8, _ policy: LinkPolicy, _ now: Moment) {
+        policies.set(policy, for: number)
+        switch policy {
+        case .up:
+            log(.notice, "A2.LINK enabled the links with node \(number)")
+            for index in targets.indices where targets[index].replica?.node == number {
+                targets[index].nextDialMilliseconds = now.monotonicMilliseconds
+            }
+        case .down:
+            log(.notice, "A2.LINK disabled the links with node \(number): A2.LINK \(number) UP enables them")
+            for link in links where link.peer?.replica.node == number { close(link) }
+        case .delay(let milliseconds): log(.notice, "A2.LINK delays node \(number) by \(milliseconds) ms")
         }
     }
 
-    private func takeFromDownstream(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
-        switch message {
-        #if DEBUG
-            case .heartbeat(let heartbeat) where faults.contains(.heartbeatOutOfBand):
-                takeOutOfBand(heartbeat, link, now)
-        #endif
-        case .acknowledgement(let acknowledgement): receive(acknowledgement, link, now)
-        case .versionsRequest: sendVersions(link)
-        case .stateRequest(let request, let partition, let body):
-            receiveStateRequest(link, request: request, partition: partition, body: body)
-        case .digestRequest(let request): answer(request, link)
-        case .keyStatesRequest(let request, let partition, let keys):
-            answerKeyStates(link, request: request, partition: partition, keys)
-        case .keyStates(let request, let body): receiveKeyStates(link, request: request, body, now)
-        default: fail(link, "a message of type \(message.kind) on a link it has no place on")
+    /// How much later than it came what comes over a link is to be received: A2.LINK DELAY.
+    public func deliveryDelayMilliseconds(link number: Int) -> Int {
+        guard policies.hasDelays, let peer = link(number)?.peer else { return 0 }
+        return policies.delayMilliseconds(peer.replica.node)
+    }
+}
+
+/// What A2.LINK has asked for, by node id.
+struct LinkPolicies {
+    private var down: Set<UInt8> = []
+    private var delays: [UInt8: Int] = [:]
+
+    var hasDelays: Bool { !delays.isEmpty }
+    func isDown(_ node: UInt8) -> Bool { down.contains(node) }
+    func delayMilliseconds(_ node: UInt8) -> Int { delays[node] ?? 0 }
+
+    mutating func set(_ policy: LinkPolicy, for node: UInt8) {
+        delays[node] = nil
+        switch policy {
+        case .up: down.remove(node)
+        case .down: down.insert(node)
+        case .delay(let milliseconds): delays[node] = milliseconds
         }
-    }
-
-    // MARK: peers
-
-    func peer(_ replica: Replica) -> Peer? { peers.first { $0.identity.replica == replica } }
-
-    func change(_ replica: Replica, _ body: (inout Peer) -> Void) {
-        guard let index = peers.firstIndex(where: { $0.identity.replica == replica }) else { return }
-        body(&peers[index])
-    }
-
-    func describe(_ peer: PeerIdentity) -> String {
-        let place = peer.region.isEmpty ? "" : " in \(peer.region)"
-        return "node \(peer.replica) (\(peer.name)\(place), \(peer.address))"
     }
 }

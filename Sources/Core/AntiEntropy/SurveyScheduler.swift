@@ -41,7 +41,6 @@ struct SurveyScheduler {
     /// Enough for every slot to differ on two links. The next round finds again what is dropped beyond that.
     private static let jobsMax = 2 * Slots.partitionCount * Slots.perPartition
 
-    private(set) var roundsStarted: UInt64 = 0
     private var lastRequest: UInt64 = 0
     private var current: Job?
     private var jobs: ArraySlice<Job> = []
@@ -49,8 +48,6 @@ struct SurveyScheduler {
     /// Steps that paced rounds may still take; negative while they pause.
     private var creditSteps = burstSteps
     private var creditedMilliseconds: Int64?
-
-    mutating func noteRoundStarted() { roundsStarted &+= 1 }
 
     mutating func makeRequestNumber() -> UInt64 {
         lastRequest &+= 1

@@ -4,7 +4,7 @@
 /// Where there are too many, the oldest goes of the host that has most of them. A flood of connections pushes itself
 /// out, and a member needs its place only for the moment that its proof takes.
 
-struct Strangers {
+struct UnauthenticatedLinks {
     /// Ascending, so oldest first.
     private var linksByHost: [String: [Int]] = [:]
     private(set) var count = 0

@@ -8,7 +8,7 @@ import Testing
 
 @testable import Simulator
 
-@Suite struct StandingTests {
+@Suite struct RemovalTests {
     private static func identity(_ number: UInt8) throws -> PeerIdentity {
         PeerIdentity(
             cluster: "c", replica: Replica(node: number, generation: 0), incarnation: UInt128(number) * 11, name: "",
@@ -74,7 +74,7 @@ import Testing
         heartbeat.isShutOut = true
         desk.say(.heartbeat(heartbeat), third)
         desk.turn()
-        #expect(gate(desk).hasPrefix("READONLY node 2 (two) says that this node was expelled"))
+        #expect(gate(desk).hasPrefix("READONLY node 2 (two) reports that this node was expelled"))
     }
 
     @Test(
@@ -85,7 +85,7 @@ import Testing
         desk.hasKeptMembers = false
         desk.say(try Self.end(of: desk, .expelled, isForced: isForced), second)
         desk.turn()
-        #expect(gate(desk).hasPrefix("READONLY node 2 (two) says that this node was expelled"))
+        #expect(gate(desk).hasPrefix("READONLY node 2 (two) reports that this node was expelled"))
         for _ in 0..<30 { desk.pass(1000) }
         #expect(gate(desk) == "" && !desk.hasKeptMembers)
     }
@@ -97,13 +97,13 @@ import Testing
         desk.say(.members([MemberEntry(try Self.identity(3))]), second)
         desk.say(.refuse(Refusal(.expelled, "node 1 was expelled")), second)
         desk.turn()
-        #expect(gate(desk).contains("says that this node was expelled, and no other member is in reach"))
+        #expect(gate(desk).contains("reports that this node was expelled, and no other member is reachable"))
         let again = try desk.linkFrom()
         desk.turn()
         #expect(gate(desk) == "")
         desk.say(.refuse(Refusal(.expelled, "node 1 was expelled")), again)
         for _ in 0..<15 { desk.pass(1000) }
-        #expect(gate(desk).contains("no other member is in reach"))
+        #expect(gate(desk).contains("no other member is reachable"))
         for _ in 0..<15 { desk.pass(1000) }
         #expect(gate(desk) == "")
     }

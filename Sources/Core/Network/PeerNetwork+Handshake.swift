@@ -1,11 +1,10 @@
-/// Links until both sides trust each other, and what begins then.
+/// The handshake of a link: both ends prove the secret, state who they are and check that they belong together.
 import Base
-import Commands
 import Engine
 import NodeState
 import Replication
 
-extension Replicator {
+extension PeerNetwork {
     /// How this node introduces itself: the name may have changed since the start.
     var identity: PeerIdentity {
         var identity = settings.identity
@@ -15,17 +14,18 @@ extension Replicator {
     }
 
     func handshake(_ role: HandshakeRole) -> Handshake {
-        var standing = HandshakeStanding(clusterID: formation.clusterID, horizon: horizon)
-        standing.isUnsure = past.isUnsure
-        standing.isJoining = formation.isJoining
-        standing.hasAssignedID = !settings.isNodeNumberGiven
-        standing.companions = companions
-        return Handshake(role, identity: identity, nonce: newNonce(), standing: standing)
+        var claims = HandshakeClaims(clusterID: formation.clusterID)
+        claims.isJoining = formation.isJoining
+        claims.hasAssignedID = !settings.isNodeNumberGiven
+        claims.companions = peers.map(\.identity.incarnation) + storedResumePoints.map(\.incarnation)
+        describeData(&claims)
+        claims.companions = Set(claims.companions).subtracting([incarnation]).sorted()
+        return Handshake(role, identity: identity, nonce: newNonce(), claims: claims)
     }
 
     func newNonce() -> UInt128 { UInt128(random.next()) << 64 | UInt128(random.next()) }
 
-    private var linksWithPeers: Bool { formation.isJoining || formation.isMember }
+    var linksWithPeers: Bool { formation.isJoining || formation.isMember }
 
     /// The dialler's first message.
     func greet(_ link: PeerLink) {
@@ -56,31 +56,14 @@ extension Replicator {
             case .opened: greet(link)
             case .refused(let refusal, let isTheirs, _):
                 if refusal.code == .malformedMessage, !isTheirs {
-                    logRefusal("refused a stranger: \(refusal.text)", &complaints.strangers, now)
+                    logRefusal(
+                        "refused an unauthenticated connection: \(refusal.text)", &complaints.unauthenticated, now)
                 } else {
                     noteRefusal(refusal, isTheirs: isTheirs, isProved: false, link, now)
                 }
-                close(link, refusal.text, now)
+                close(link)
             }
         }
-    }
-
-    /// No member's cut is later than this. Zero for a node that has never had a peer.
-    var horizon: Stamp {
-        guard hasEverMet else { return .zero }
-        let latest = fences.stamps.map(\.tick).max() ?? 0
-        // A clock that is refused has promised nothing.
-        let trusted = clock.isRefused ? 0 : executor.context.pointee.nowMilliseconds
-        let now = UInt64(max(trusted - Stamp.epochMilliseconds, 0))
-        return Stamp(tick: max(latest, stability.cut.tick, now << Stamp.counterBits), replica: replica).asCut
-    }
-
-    var companions: [UInt128] {
-        let met = peers.map(\.identity.incarnation) + onDisk.resumePoints.map(\.incarnation)
-        // A node that has left hands out its old member table, and no data.
-        let hasHeard =
-            fences.stamps.contains { $0.replica.node != replica.node } || faults.contains(.namesUnheardMembers)
-        return Set((hasHeard ? members.present.map(\.incarnation) : []) + met).subtracting([incarnation]).sorted()
     }
 
     /// What the handshake has to know of the other peers.
@@ -96,7 +79,7 @@ extension Replicator {
             }
         }
         // The disk may have resume points of peers that this run has not met.
-        facts.resumePoints += onDisk.resumePoints.filter { peer($0.replica) == nil }
+        facts.resumePoints += storedResumePoints.filter { peer($0.replica) == nil }
         return facts
     }
 
@@ -117,10 +100,10 @@ extension Replicator {
             }
             if isTheirs, let dialled { noteShutOut(by: refusal, from: dialled.replica, now) }
             noteRefusal(refusal, isTheirs: isTheirs, isProved: hasProved, link, now)
-            close(link, refusal.text, now)
+            close(link)
             guard isTheirs, dialled != nil else { return }
             if refusal.code == .nameUsed { noteFork(refusal) }
-            if refusal.code == .idTaken, formation.isJoining { giveUpCluster(because: refusal.text, now) }
+            if refusal.code == .idTaken, formation.isJoining { notify(.mustStartOver(reason: refusal.text)) }
         }
     }
 
@@ -130,7 +113,7 @@ extension Replicator {
         for other in links where other.handshake.nonce == hello.nonce {
             if let target = other.target { targets[target].finding = .thisNode }
         }
-        close(link, "it is this node", now)
+        close(link)
     }
 
     /// What comes before a proof is a reason to dial again later, and nothing more.
@@ -151,28 +134,28 @@ extension Replicator {
         }
         let isDuplicate = isTheirs && isProved && refusal.code == .duplicateNode
         if !link.isIntroduced { targets[target].finding = isDuplicate ? .refusesAsDuplicate : .nothingWrong }
-        if isDuplicate { noteTakenName() }
+        if isDuplicate { notify(.duplicateDetected) }
         // Our own former self goes away by itself, and a link kept down comes up.
         let isPassing = refusal.code == .duplicateNode || refusal.code == .busy
         let delay = isPassing ? targets[target].backoff.failed(&random) : targets[target].backoff.refused(&random)
         targets[target].nextDialMilliseconds = now.monotonicMilliseconds + delay
-        complain(target, isTheirs ? "a peer refuses this node: \(text)" : text)
+        complain(target, isTheirs ? "a peer refused the link: \(text)" : text)
     }
 
     private func establish(_ link: PeerLink, _ peer: EstablishedPeer, _ welcome: LinkMessage?, _ now: Moment) {
         let replica = peer.identity.replica
         if let reason = reasonAgainst(peer, link, now) {
             link.send(.refuse(Refusal(.busy, reason)))
-            return close(link, reason, now)
+            return close(link)
         }
         meet(peer.identity, now)
-        startCountingPartitions()
+        notify(.peerMet)
         if let former = link.isUpstream ? self.peer(replica)?.upstream : self.peer(replica)?.downstream,
             let old = self.link(former)
         {
             // The peer has come back before we noticed that it was gone, or has two addresses. Both sides keep the
             // newer one.
-            close(old, "a newer link", now)
+            close(old)
         }
         if let welcome { link.send(welcome) }
         link.peer = peer.identity
@@ -181,27 +164,28 @@ extension Replicator {
         }
         if let target = link.target {
             targets[target].replica = replica
-            if targets[target].refusesAsDuplicate { askAgain(now) }
+            if targets[target].refusesAsDuplicate { notify(.duplicateGone) }
             targets[target].finding = .nothingWrong
             targets[target].complaint = ""
         }
         detector.heard(from: replica, now)
-        standing.forgetFarewell(of: replica)
+        membership.forgetNotice(of: replica)
         announce(peer.identity, now)
         // A node whose disk names no peer asks none after a crash.
         keepMembers()
         if link.isUpstream {
-            startSending(link, resume: peer.resume, now)
+            link.tell(members)
+            if let entrance = settings.entrance { link.send(.entrance(entrance)) }
         } else {
-            startReceiving(link, resume: peer.resume)
             dialAtOnce(peer.identity, now)
         }
-        log(.notice, "linked \(link.isUpstream ? "to" : "from") \(describe(peer.identity))")
+        notify(.linkEstablished(link, resume: peer.resume))
+        log(.notice, "linked \(link.isUpstream ? "to" : "from") \(peer.identity.logName)")
     }
 
     private func reasonAgainst(_ peer: EstablishedPeer, _ link: PeerLink, _ now: Moment) -> String? {
         let node = peer.identity.replica.node
-        if policies.isDown(node) { return "links with node \(node) are kept down" }
+        if policies.isDown(node) { return "A2.LINK has disabled the links with node \(node)" }
         // The last message of a dead process may arrive after its successor has joined. A live process dials again.
         if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {
             return "another process has joined as node \(node) during this handshake"
@@ -210,8 +194,8 @@ extension Replicator {
         guard !hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
         let lead = (peer.horizon.unixMilliseconds - now.unixMilliseconds) / 1000
         let reason =
-            "the clock of \(describe(peer.identity)), or of its cluster, is \(lead) seconds ahead of this node's: set the "
-            + "one that is wrong right (chronyc makestep, timedatectl set-ntp true); until then they do not link"
+            "the clock of \(peer.identity.logName), or of its cluster, is \(lead) seconds ahead of this node's. "
+            + "The link is refused until the wrong clock is corrected (chronyc makestep, timedatectl set-ntp true)"
         logRefusal(reason, &complaints.refusedPeers, now)
         return reason
     }
@@ -226,14 +210,44 @@ extension Replicator {
             return
         }
         if peers[index].identity.incarnation != identity.incarnation {
-            peers[index].resumePosition = nil
-            peers[index].resumeOnDisk = nil
-            onDisk.resumePoints.removeAll { $0.replica == identity.replica }
-            // What the former lost will not come, and what is held behind it must not be applied by chance: the new one
-            // is asked what it knows of its past.
-            held.removeAll(origin: identity.replica)
-            node.acknowledgements.forget(node: identity.replica.node)
+            forgetResumePoint(of: identity.replica)
+            notify(.peerReplaced(identity.replica))
         }
         peers[index].identity = identity
+    }
+
+    // MARK: resume points
+
+    /// How far of each peer's backlog everything is on the disk here, once a second where that has become more.
+    func keepResumePoints(_ now: Moment) {
+        guard node.backlog.log != nil, now.monotonicMilliseconds >= nextResumePointsMilliseconds else { return }
+        nextResumePointsMilliseconds = now.monotonicMilliseconds + 1000
+        let points = resumePoints { $0.resumeOnDisk }
+        guard points != storedResumePoints else { return }
+        storedResumePoints = points
+        actions.append(.noteResumePoints(points, onceSynced: false))
+    }
+
+    /// The same for the last time: what has been applied is on the disk when the log has been written to its end.
+    func keepLastResumePoints() {
+        guard node.backlog.log != nil else { return }
+        actions.append(.noteResumePoints(resumePoints { $0.resumePosition }, onceSynced: true))
+    }
+
+    private func resumePoints(_ position: (Peer) -> UInt64?) -> [HandshakeFacts.ResumePoint] {
+        var points = storedResumePoints
+        for peer in peers {
+            guard let position = position(peer) else { continue }
+            points.removeAll { $0.replica == peer.identity.replica }
+            points.append(
+                HandshakeFacts.ResumePoint(
+                    peer.identity.replica, incarnation: peer.identity.incarnation, position: position))
+        }
+        return points
+    }
+
+    func forgetResumePoint(of replica: Replica) {
+        change(replica) { ($0.resumePosition, $0.resumeOnDisk) = (nil, nil) }
+        storedResumePoints.removeAll { $0.replica == replica }
     }
 }

@@ -1,11 +1,10 @@
 /// Which peers are up, as far as this node can tell. Health is reported and decides whom we dial; the one thing it ends
 /// is what an operator has asked for with --stability-timeout: a member dead for that long is expelled.
 import Base
-import Commands
 import NodeState
 import Replication
 
-extension Replicator {
+extension PeerNetwork {
     func runDetector(_ now: Moment) {
         guard health.startRound(now) else { return }
         let others = members.present.map(\.replica).filter { $0 != replica }
@@ -16,25 +15,27 @@ extension Replicator {
                 let link = links.first { $0.isEstablished && $0.peer?.replica == helper }
                 link?.send(.probe(sequence: sequence, about: about))
             case .changed(let peer, let former, let condition): noteCondition(peer, former, condition, now)
-            case .refuted: log(.warning, "a peer reported this node as gone; this node has refuted that")
+            case .refuted:
+                log(
+                    .warning,
+                    "a peer suspected this node of being down, and this node has announced that it is alive. If this "
+                        + "repeats, check the network and the load of this node")
             }
         }
-        expelTheLongDead(now)
-        closeFormerSelves(now)
+        expelExpiredMembers(now)
+        closeFormerGenerations(now)
     }
 
     private func noteCondition(_ peer: Replica, _ former: PeerCondition, _ condition: PeerCondition, _ now: Moment) {
         let name = members.current(peer)?.label ?? "node \(peer)"
         log(condition == .alive ? .notice : .warning, "\(name) is \(condition.name) (was \(former.name))")
         health.note(condition, of: peer, now)
-        guard condition == .dead else { return }
-        // The dead peer sends no more: other peers may have more of its writes.
-        for link in links where link.isEstablished && !link.isUpstream { link.send(.versionsRequest) }
+        if condition == .dead { notify(.peerDied) }
     }
 
     /// The member that admits a node's next generation closes the former one. A member that hears of the former one only
     /// later closes it here: no other member will, and joiners wait for its word.
-    private func closeFormerSelves(_ now: Moment) {
+    private func closeFormerGenerations(_ now: Moment) {
         let present = members.present
         guard present.contains(where: { detector.condition(of: $0.replica) == .dead }) else { return }
         let running = links.filter(\.isEstablished).compactMap { $0.peer?.replica } + [replica]
@@ -46,10 +47,10 @@ extension Replicator {
         guard members.version != before else { return }
         noteDepartures(since: before, now)
         tellTable()
-        recount()
+        notify(.membersChanged)
     }
 
-    private func expelTheLongDead(_ now: Moment) {
+    private func expelExpiredMembers(_ now: Moment) {
         let limit = settings.timing.stabilityMilliseconds
         guard limit > 0 else { return }
         for dead in health.takeDead(before: now.monotonicMilliseconds - limit) {
@@ -59,12 +60,37 @@ extension Replicator {
     }
 
     /// What a heartbeat says of its sender's clock and of the members' health.
-    func observe(_ heartbeat: Heartbeat, of peer: PeerIdentity, _ now: Moment) {
+    func observe(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
+        guard let peer = link.peer else { return }
+        link.isShutOut = heartbeat.isShutOut
         let trip = detector.roundTrip(with: peer.replica)?.milliseconds
-        clock.limits?.heard(
+        clockGuard?.heard(
             peer.replica, unixMilliseconds: heartbeat.unixMilliseconds, roundTripMilliseconds: trip, now)
         detector.heard(from: peer.replica, incarnation: heartbeat.detectorIncarnation, now)
         change(peer.replica) { $0.memoryLimitBytes = heartbeat.memoryLimitBytes }
         for report in heartbeat.reports { detector.learn(report, from: peer.replica, now) }
+    }
+}
+
+/// When the failure detector runs, and since when members have been dead.
+struct HealthWatch {
+    private var nextMilliseconds: Int64 = 0
+    private var deaths: [(replica: Replica, monotonicMilliseconds: Int64)] = []
+
+    /// True ten times a second.
+    mutating func startRound(_ now: Moment) -> Bool {
+        guard now.monotonicMilliseconds >= nextMilliseconds else { return false }
+        nextMilliseconds = now.monotonicMilliseconds + 100
+        return true
+    }
+
+    mutating func note(_ condition: PeerCondition, of replica: Replica, _ now: Moment) {
+        deaths.removeAll { $0.replica == replica }
+        if condition == .dead { deaths.append((replica, now.monotonicMilliseconds)) }
+    }
+
+    mutating func takeDead(before monotonicMilliseconds: Int64) -> [Replica] {
+        defer { deaths.removeAll { $0.monotonicMilliseconds < monotonicMilliseconds } }
+        return deaths.filter { $0.monotonicMilliseconds < monotonicMilliseconds }.map(\.replica)
     }
 }

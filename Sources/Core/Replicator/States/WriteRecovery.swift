@@ -1,10 +1,10 @@
-/// What this node knows of its own former writes. `Replicator+Past` acts on it.
+/// What this node knows of its own former writes. `Replicator+Recovery` acts on it.
 ///
 ///     decided → asking → confirming → opening → decided
 ///
 /// A node that has waited long enough skips the confirmation. A node that is barred from writing is decided at once.
 
-struct OwnPast {
+struct WriteRecovery {
     enum Phase {
         case asking
         /// All peers have answered, and the node has asked them once more.
@@ -38,7 +38,7 @@ struct OwnPast {
     /// The members that a copy has named to its clients as awaited.
     var awaited = ""
 
-    init(_ recovered: RecoveredPast) {
+    init(_ recovered: RecoveredState) {
         disk = recovered.isWhole ? .whole : .unknown
         isUnsure = recovered.isUnsure
         isCopy = recovered.isCopy

@@ -5,7 +5,6 @@
 /// has stopped: it retires the node by one change of the member table, without work for each key.
 import Base
 import CRDT
-import Commands
 import Engine
 import NodeState
 import Replication
@@ -16,12 +15,14 @@ struct Shares {
     var roster: QuotaRoster
     var holders: [Shareholder] = []
     var tableVersion: UInt64?
+    /// By link number: the report in the last heartbeat that counted. Looked up, never iterated.
+    var reports: [Int: ShareReport] = [:]
     /// By node id: until when its last acknowledgement holds. Looked up, never iterated.
     var promises: [UInt8: Moment] = [:]
     /// By node id: since when all members have shut it out.
     var shutOutMilliseconds: [UInt8: Int64] = [:]
     /// What the process before has left.
-    var meters: RecoveredPast.Meters
+    var meters: RecoveredState.Meters
     /// The process has booked its meters, and ends.
     var isClosed = false
     var wasIsolated = false
@@ -29,12 +30,12 @@ struct Shares {
     var clockOffsetMilliseconds = Int64.min / 2
 }
 
-extension Replicator {
+extension QuotaExchange {
     func startShares(_ now: Moment) {
-        if shares.roster.own.node != replica.node || formation.hasJoined {
-            let faults = shares.roster.faults
+        if shares.roster.own.node != replica.node || network.formation.hasJoined {
+            let (faults, reports) = (shares.roster.faults, shares.reports)
             shares = Shares(roster: QuotaRoster(alone: replica.node, isAdmitted: false), meters: .known)
-            shares.roster.faults = faults
+            (shares.roster.faults, shares.reports) = (faults, reports)
         }
         shares.tableVersion = nil
         shares.roster.startMilliseconds = now.monotonicMilliseconds
@@ -43,8 +44,8 @@ extension Replicator {
             node.quotas.noteUnbookedUse(steady: now.monotonicMilliseconds)
         }
         // An operator who restores the only node has chosen to go back.
-        if shares.meters == .lostWithLog, past.hadPeers { noteLoss(now) }
-        if (0..<Slots.partitionCount).contains(where: { executor.hasQuotaLedgers($0) }) {
+        if shares.meters == .lostWithLog, replicator.recovery.hadPeers { noteLoss(now) }
+        if (0..<Slots.partitionCount).contains(where: { replicator.executor.hasQuotaLedgers($0) }) {
             node.quotas.isUsed.store(true, ordering: .relaxed)
         }
         reviewShares(now)
@@ -61,7 +62,7 @@ extension Replicator {
         if ownHolder?.hasUnnotedLoss == true { noteLoss(now) }
         admitWhenAllMadeRoom(now)
         extendLease(now)
-        retireWhatHasStopped(now)
+        retireStoppedNodes(now)
         publishRoster(now)
     }
 
@@ -75,7 +76,7 @@ extension Replicator {
         if !shares.roster.isAdmitted || !hasLease(now) { reviewShares(now) }
     }
 
-    func shareReport(_ now: Moment) -> ShareReport {
+    func annotate(_ heartbeat: inout Heartbeat, _ now: Moment) {
         var report = ShareReport()
         // A node that has not found its cluster cannot make room in it.
         let makesRoom = isFounder || ownHolder?.isAdmitted == true || hasHeardMostSeeds
@@ -83,12 +84,14 @@ extension Replicator {
             .filter { makesRoom || $0 == replica.node }
         report.hasUnbookedUse = node.quotas.hasUnbookedUse(steady: now.monotonicMilliseconds)
         report.isolationMilliseconds = settings.timing.quotaIsolationMilliseconds
-        return report
+        heartbeat.shares = report
     }
 
     private var holders: [Shareholder] {
-        if shares.tableVersion != members.version {
-            (shares.holders, shares.tableVersion) = (members.shareholders(own: identity), members.version)
+        if shares.tableVersion != network.members.version {
+            (shares.holders, shares.tableVersion) = (
+                network.members.shareholders(own: network.identity), network.members.version
+            )
         }
         return shares.holders
     }
@@ -96,15 +99,16 @@ extension Replicator {
     private var ownHolder: Shareholder? { holders.first { $0.node == replica.node } }
     private var otherHolders: [Shareholder] { holders.filter { $0.node != replica.node && $0.presence != .retired } }
 
-    private func raiseOwnStanding(_ raise: (inout ShareStanding) -> Void) {
-        let own = identity
-        if members.raiseShares(where: { $0.replica == own.replica && $0.incarnation == own.incarnation }, raise) {
-            tellTable()
+    private func raiseOwnRecord(_ raise: (inout ShareRecord) -> Void) {
+        let own = network.identity
+        if network.members.raiseShares(where: { $0.replica == own.replica && $0.incarnation == own.incarnation }, raise)
+        {
+            network.tellTable()
         }
     }
 
     private func latestMilliseconds(_ now: Moment) -> Int64 {
-        max(now.unixMilliseconds, executor.latestMomentMilliseconds())
+        max(now.unixMilliseconds, replicator.executor.latestMomentMilliseconds())
     }
 
     private func rest(since unixMilliseconds: Int64, _ now: Moment) -> QuotaRest {
@@ -113,7 +117,7 @@ extension Replicator {
 
     private func restUnbooked(_ now: Moment) {
         // The fences show the peers' clocks.
-        let latest = fences.stamps.reduce(latestMilliseconds(now)) { max($0, $1.unixMilliseconds) }
+        let latest = replicator.fences.stamps.reduce(latestMilliseconds(now)) { max($0, $1.unixMilliseconds) }
         shares.roster.unbookedRest = rest(since: latest, now)
         shares.roster.unbookedRest?.leadMilliseconds = 0
     }
@@ -121,47 +125,53 @@ extension Replicator {
     /// The node begins another life: it rests, and owns nothing of the budgets that there are.
     private func noteLoss(_ now: Moment) {
         let before =
-            members.entries.filter { $0.replica.node == replica.node }.map(\.shares.admittedMilliseconds).max() ?? 0
+            network.members.entries.filter { $0.replica.node == replica.node }.map(\.shares.admittedMilliseconds).max()
+            ?? 0
         let time = max(latestMilliseconds(now), before + 1)
-        raiseOwnStanding { $0.forgotMilliseconds = time }
+        raiseOwnRecord { $0.forgotMilliseconds = time }
     }
 
     // MARK: admission
 
     /// It was started without peers and had all of every quota.
     private var isFounder: Bool {
-        settings.seeds.isEmpty && !past.hadPeers && !formation.hasJoined
-            && ownHolder?.standing.forgotMilliseconds ?? 0 == 0
+        settings.seeds.isEmpty && !replicator.recovery.hadPeers && !network.formation.hasJoined
+            && ownHolder?.record.forgotMilliseconds ?? 0 == 0
     }
 
     /// Seeds that have not answered may be a cluster of their own.
     private var hasHeardMostSeeds: Bool {
         // Newcomers that have dialled this node must not outvote the seeds of its configuration.
         let hasFoundCluster = otherHolders.contains { $0.isAdmitted }
-        let seeds = targets.filter { !$0.isSelf && !isDeserted($0) && ($0.isSeed || hasFoundCluster) }
-        return 2 * (seeds.count(where: { hasTold($0) }) + 1) > seeds.count + 1
+        let seeds = network.targets.filter { !$0.isSelf && !network.isDeserted($0) && ($0.isSeed || hasFoundCluster) }
+        return 2 * (seeds.count(where: { replicator.hasTold($0) }) + 1) > seeds.count + 1
     }
 
     /// The link of a member from which this node has everything.
     private func toldLink(_ holder: Shareholder) -> PeerLink? {
-        holder.replica.flatMap { telling($0) }.flatMap { hasShownAll($0) && !hasHoles($0) ? $0 : nil }
+        holder.replica.flatMap { network.downstream(from: $0) }.flatMap {
+            replicator.hasShownAll($0) && !replicator.hasHoles($0) ? $0 : nil
+        }
     }
+
+    private func report(_ link: PeerLink) -> ShareReport? { shares.reports[link.number] }
 
     private func admitWhenAllMadeRoom(_ now: Moment) {
         guard let own = ownHolder, !own.isAdmitted, own.replica != nil, holders.count > 1 else { return }
         if !isFounder {
-            let reports = otherHolders.compactMap { $0.hasUnnotedLoss ? nil : toldLink($0)?.receiving.shareReport }
+            let reports = otherHolders.compactMap { $0.hasUnnotedLoss ? nil : toldLink($0).flatMap(report) }
             let haveAll =
-                reports.count { $0.nodes.contains(replica.node) } == otherHolders.count && departures.isEmpty
+                reports.count { $0.nodes.contains(replica.node) } == otherHolders.count && replicator.departures.isEmpty
                 && hasHeardMostSeeds
-            guard !past.isAsking, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
+            guard !replicator.recovery.isAsking, haveAll || shares.roster.faults.contains(.admitsNewcomerAtOnce) else {
                 return
             }
             if reports.contains(where: \.hasUnbookedUse) { restUnbooked(now) }
         }
-        let unseen = members.entries.map { max($0.shares.forgotMilliseconds, $0.shares.retiredMilliseconds) }.max() ?? 0
-        raiseOwnStanding {
-            $0.admittedMilliseconds = max(now.unixMilliseconds, own.standing.forgotMilliseconds + 1)
+        let unseen =
+            network.members.entries.map { max($0.shares.forgotMilliseconds, $0.shares.retiredMilliseconds) }.max() ?? 0
+        raiseOwnRecord {
+            $0.admittedMilliseconds = max(now.unixMilliseconds, own.record.forgotMilliseconds + 1)
             $0.restsFromMilliseconds = unseen
         }
     }
@@ -170,7 +180,7 @@ extension Replicator {
 
     /// A peer has acknowledged the heartbeat that left at `sent`.
     func notePromise(of peer: Replica, since sent: Moment, _ now: Moment) {
-        guard let report = telling(peer)?.receiving.shareReport else { return }
+        guard let report = network.downstream(from: peer).flatMap(report) else { return }
         let length = min(report.isolationMilliseconds, settings.timing.quotaIsolationMilliseconds)
         shares.promises[peer.node] = Moment(
             unixMilliseconds: sent.unixMilliseconds + length, monotonicMilliseconds: sent.monotonicMilliseconds + length
@@ -200,50 +210,52 @@ extension Replicator {
         if !had, hasLease(now) { node.quotas.news.add(1, ordering: .sequentiallyConsistent) }
         let isIsolated =
             !hasLease(now)
-            && now.monotonicMilliseconds - shares.roster.startMilliseconds > settings.timing.ownPastMilliseconds * 2
-        guard node.quotas.isUsed.load(ordering: .relaxed), !standing.isOut,
+            && now.monotonicMilliseconds - shares.roster.startMilliseconds > settings.timing.recoveryMilliseconds * 2
+        guard node.quotas.isUsed.load(ordering: .relaxed), !network.membership.isOut,
             exchange(&shares.wasIsolated, with: isIsolated) != isIsolated
         else { return }
         if !isIsolated { return log(.notice, "this node admits strict quotas again") }
         let reason =
             shares.roster.isAdmitted
-            ? "no majority has answered within quota-isolation" : "not every member has made room for it"
+            ? "no majority has answered within quota-isolation" : "not every member has released a share for it"
         log(
             .warning,
-            "this node denies strict rate quotas: \(reason). Mend the links, or A2.EXPEL id DEAD the nodes that are off"
+            "this node denies strict rate quotas: \(reason). Restore the links, or run A2.EXPEL id DEAD for each "
+                + "node that has stopped for good"
         )
     }
 
     // MARK: retirement
 
-    private func retireWhatHasStopped(_ now: Moment) {
+    private func retireStoppedNodes(_ now: Moment) {
         for holder in otherHolders {
             guard case .gone(let isOff) = holder.presence else {
                 shares.shutOutMilliseconds[holder.node] = nil
                 continue
             }
             let present = otherHolders.filter { $0.replica != nil }
-            let agreeing = present.compactMap { $0.replica.flatMap { telling($0)?.receiving } }.filter { heard in
-                heard.announcedCounted?.contains { $0.node == holder.node } == false
+            let agreeing = present.compactMap { $0.replica.flatMap { network.downstream(from: $0) } }.filter { link in
+                link.receiving.announcedCounted?.contains { $0.node == holder.node } == false
             }
-            guard agreeing.count == present.count, !standing.isOut,
+            guard agreeing.count == present.count, !network.membership.isOut,
                 isOff || holders.hasMajority(of: present.map(\.node) + [replica.node])
             else { continue }
             let since = shares.shutOutMilliseconds[holder.node] ?? now.monotonicMilliseconds
             shares.shutOutMilliseconds[holder.node] = since
             let longest = agreeing.reduce(settings.timing.quotaIsolationMilliseconds) {
-                max($0, $1.shareReport?.isolationMilliseconds ?? .max)
+                max($0, report($1)?.isolationMilliseconds ?? .max)
             }
             let hasStopped = Double(now.monotonicMilliseconds - since) > Double(longest) * QuotaRule.driftFactor
             guard isOff || hasStopped || shares.roster.faults.contains(.retiresAtOnce) else { continue }
             let time = latestMilliseconds(now)
             shares.shutOutMilliseconds[holder.node] = nil
-            members.raiseShares(where: { $0.replica.node == holder.node }) { $0.retiredMilliseconds = time }
-            tellTable()
+            network.members.raiseShares(where: { $0.replica.node == holder.node }) { $0.retiredMilliseconds = time }
+            network.tellTable()
             if node.quotas.isUsed.load(ordering: .relaxed) {
                 log(
                     .notice,
-                    "node \(holder.node) has stopped: the members share its part of each rate quota one window from now"
+                    "node \(holder.node) has stopped: its share of each rate quota passes to the other members after one "
+                        + "window"
                 )
             }
         }
@@ -255,30 +267,28 @@ extension Replicator {
         let forgets = roster.faults.contains(.trustsEmptyDisk)
         roster.own = forgets ? QuotaOwner(own.node) : own.owner
         roster.isAdmitted =
-            (own.isAdmitted || holders.count == 1 && targets.allSatisfy(\.isSelf) && !formation.hasJoined)
+            (own.isAdmitted
+                || holders.count == 1 && network.targets.allSatisfy(\.isSelf) && !network.formation.hasJoined)
             && !shares.isClosed
-        if own.standing.restsFromMilliseconds > roster.shareRest?.unixMilliseconds ?? 0, !forgets {
-            roster.shareRest = rest(since: own.standing.restsFromMilliseconds, now)
+        if own.record.restsFromMilliseconds > roster.shareRest?.unixMilliseconds ?? 0, !forgets {
+            roster.shareRest = rest(since: own.record.restsFromMilliseconds, now)
         }
         roster.members = holders.map { holder in
             var member = QuotaRoster.Member(holder.node == own.node ? roster.own : holder.owner)
-            member.isReachable = holder.replica.map { telling($0) != nil && peer($0)?.upstream != nil } ?? false
+            member.isReachable =
+                holder.replica.map { network.downstream(from: $0) != nil && network.peer($0)?.upstream != nil } ?? false
             guard holder.presence == .retired, holder.node != own.node else { return member }
             member.hasLeftInOrder = holder.hasLeftInOrder
             member.retirement = shares.roster.members.first { $0.owner == holder.owner }?.retirement
             // Only a member may have some of the gifts that the node made.
-            if member.retirement == nil, departures.isEmpty,
+            if member.retirement == nil, replicator.departures.isEmpty,
                 otherHolders.allSatisfy({ $0.replica == nil || toldLink($0) != nil })
             {
-                member.retirement = rest(since: holder.standing.retiredMilliseconds, now)
+                member.retirement = rest(since: holder.record.retiredMilliseconds, now)
             }
             return member
         }
         shares.roster = roster
         node.quotas.roster = roster
     }
-
-    #if DEBUG
-        public func leaveOut(ofQuotas rules: QuotaFaults) { shares.roster.faults = rules }
-    #endif
 }

@@ -8,7 +8,6 @@
 /// A large collection takes one more step: the sums of ranges of its cells, and the states of the ranges that differ.
 /// Each step needs a `PartitionSurvey`, which `SurveyScheduler` runs in slices.
 import Base
-import Commands
 import Engine
 import NodeState
 import Replication
@@ -60,24 +59,54 @@ private struct RoundAnswers {
     }
 }
 
-extension Replicator {
-    func compareWhatIsDue(_ now: Moment) {
-        for link in links where link.isEstablished && !link.isUpstream {
-            if link.receiving.nextDigestMilliseconds == 0 {
-                link.receiving.nextDigestMilliseconds =
-                    now.monotonicMilliseconds + settings.timing.antiEntropyMilliseconds
-            }
-            guard settings.timing.antiEntropyMilliseconds > 0,
-                link.receiving.nextDigestMilliseconds <= now.monotonicMilliseconds
-            else { continue }
-            startComparison(link, isPaced: true, now)
+final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = [.digestRequest, .digestReply, .keyStatesRequest, .keyStates]
+    private let replicator: Replicator<Locking>
+    private var surveys = SurveyScheduler()
+    /// By link number: when the next comparison is due. Looked up, never iterated.
+    private var dueMilliseconds: [Int: Int64] = [:]
+
+    init(_ replicator: Replicator<Locking>) { (network, self.replicator) = (replicator.network, replicator) }
+
+    private var settleMilliseconds: Int64 { replicator.stability.settleCut.unixMilliseconds }
+
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        switch message {
+        case .digestRequest(let request) where link.isUpstream: answer(request, link)
+        case .digestReply(_, let body) where !link.isUpstream: receiveDigests(link, body)
+        case .keyStatesRequest(let request, let partition, let keys) where link.isUpstream:
+            let names = keys.map { (database: Int($0.database), name: $0.name.array) }
+            sendKeyStates(names, partition, request: request, link)
+        case .keyStates(_, let body): receiveKeyStates(link, body, now)
+        default: network.reject(message, link)
         }
     }
 
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        guard case .linkClosed(let link, _) = event else { return }
+        surveys.removeAll(link: link.number)
+        dueMilliseconds[link.number] = nil
+    }
+
+    func tick(_ now: Moment) {
+        let interval = settings.timing.antiEntropyMilliseconds
+        for link in network.downstreams where interval > 0 {
+            guard let due = dueMilliseconds[link.number] else {
+                dueMilliseconds[link.number] = now.monotonicMilliseconds + interval
+                continue
+            }
+            if due <= now.monotonicMilliseconds { startComparison(link, isPaced: true, now) }
+        }
+        advanceSurveys(now)
+    }
+
+    func nextTickMilliseconds(_ now: Moment) -> Int64 { surveys.nextMilliseconds(now) ?? .max }
+
     /// A2.SYNC asks for one that is not paced.
     func startComparison(_ link: PeerLink, isPaced: Bool, _ now: Moment) {
-        link.receiving.nextDigestMilliseconds = now.monotonicMilliseconds + settings.timing.antiEntropyMilliseconds
-        surveys.noteRoundStarted()
+        dueMilliseconds[link.number] = now.monotonicMilliseconds + settings.timing.antiEntropyMilliseconds
+        network.counters.digestRounds &+= 1
         link.send(.versionsRequest)
         ask(.partitions(isPaced: isPaced), expiry: comparable(now.unixMilliseconds.nearFutureMinute), link)
     }
@@ -85,7 +114,7 @@ extension Replicator {
     /// A time that both sides can speak of: what expired up to the settle cut may have been forgotten, by one of them
     /// or by both, and the clock of the asking node, which may be minutes behind, says nothing of that.
     private func comparable(_ asked: Int64) -> Int64 {
-        max(asked, stability.settleCut.unixMilliseconds.nearFutureMinute)
+        max(asked, settleMilliseconds.nearFutureMinute)
     }
 
     private func ask(_ level: DigestRequest.Level, expiry: Int64, _ link: PeerLink) {
@@ -109,12 +138,12 @@ extension Replicator {
     }
 
     /// Does one turn's share of the surveys.
-    func advanceSurveys(_ now: Moment) {
+    private func advanceSurveys(_ now: Moment) {
         var left = SurveyScheduler.stepsPerTurn
         var sums = RoundAnswers()
         while left > 0, var job = surveys.takeJob() ?? nextJobOfRound(now) {
             let before = job.survey.stepCount
-            let isOver = executor.advance(&job.survey, job.partition)
+            let isOver = replicator.executor.advance(&job.survey, job.partition)
             left -= job.survey.stepCount - before + 1
             surveys.charge(steps: job.survey.stepCount - before)
             guard isOver else {
@@ -122,8 +151,8 @@ extension Replicator {
                 continue
             }
             // The settle cut may have passed the expiry meanwhile, and expired keys are gone then.
-            guard let link = link(job.link), job.survey.digest.versions != 0,
-                stability.settleCut.unixMilliseconds < job.expiryUnixMilliseconds
+            guard let link = network.link(job.link), job.survey.digest.versions != 0,
+                settleMilliseconds < job.expiryUnixMilliseconds
             else { continue }
             switch job.purpose {
             case .round: sums.add(job)
@@ -133,7 +162,7 @@ extension Replicator {
             }
         }
         for batch in sums.batches {
-            guard let link = link(batch.link) else { continue }
+            guard let link = network.link(batch.link) else { continue }
             reply(.partitions, request: 0, expiry: batch.expiry, link) { $0.append(batch.sums) }
         }
     }
@@ -148,7 +177,7 @@ extension Replicator {
 
     // MARK: answering
 
-    func answer(_ request: DigestRequest, _ link: PeerLink) {
+    private func answer(_ request: DigestRequest, _ link: PeerLink) {
         let partition: Int
         switch request.level {
         case .partitions(let isPaced):
@@ -212,31 +241,34 @@ extension Replicator {
         }
     }
 
-    func answerKeyStates(_ link: PeerLink, request: UInt64, partition: Int, _ keys: KeyNames) {
+    private func sendKeyStates(
+        _ names: [(database: Int, name: [UInt8])], _ partition: Int, request: UInt64, _ link: PeerLink
+    ) {
         let output = link.bulk.waiting
         let mark = output.pointee.beginReply(.keyStates, request: request)
         output.pointee.append(varint: partition)
-        executor.writeKeyStates(
-            partition, keys.map { (database: Int($0.database), name: $0.name.array) }, into: &output.pointee)
+        replicator.executor.writeKeyStates(partition, names, into: &output.pointee)
         output.pointee.endMessage(mark)
         link.bulk.tellsUpTo = node.backlog.end
     }
 
     // MARK: comparing
 
-    func receiveDigests(_ link: PeerLink, request: UInt64, _ body: ByteView, _ now: Moment) {
+    private func receiveDigests(_ link: PeerLink, _ body: ByteView) {
         var reader = ByteReader(body)
         let expiry = reader.zigzag()
         let level = Level(rawValue: reader.byte())
         repeat {
             guard let (subject, partition) = level?.subject(&reader) else {
-                return fail(link, "a digest that cannot be read")
+                return network.fail(link, "a malformed digest")
             }
             let versions = reader.littleEndian(UInt64.self)
             let sums = reader.view(level == .partitions ? MemoryLayout<UInt128>.size : reader.remaining)
-            guard reader.isValid else { return fail(link, "a digest that cannot be read") }
+            guard reader.isValid else { return network.fail(link, "a malformed digest") }
             // Under unequal versions a difference means nothing, so the survey is not worth starting.
-            guard PartitionDigest.name(of: executor.versions(partition), key: clusterKey) == versions else { continue }
+            guard PartitionDigest.name(of: replicator.executor.versions(partition), key: clusterKey) == versions else {
+                continue
+            }
             surveys.add(
                 job(
                     .compare(subject, versions: versions, sums: sums.array), subject, partition: partition,
@@ -266,7 +298,7 @@ extension Replicator {
             ask(.ranges(ranges), expiry: expiry, link)
             answer(DigestRequest(request: 0, expiryUnixMilliseconds: expiry, level: .ranges(ranges)), link)
         }
-        if !reader.isValid { fail(link, "a digest that cannot be read") }
+        if !reader.isValid { network.fail(link, "a malformed digest") }
     }
 
     private func compareKeys(_ job: SurveyScheduler.Job, _ reader: inout ByteReader, _ link: PeerLink) {
@@ -302,12 +334,12 @@ extension Replicator {
     }
 
     private func report(_ names: [DatabaseKeyName], _ partition: Int, _ link: PeerLink) {
-        counters.divergedKeys &+= UInt64(names.count)
+        network.counters.divergedKeys &+= UInt64(names.count)
         let shown = names.prefix(5).map { String(decoding: $0.name, as: UTF8.self) }.joined(separator: ", ")
         if let peer = link.peer {
             log(
                 .error,
-                "\(names.count) keys of partition \(partition) differ from \(describe(peer)) although both have applied "
+                "\(names.count) keys of partition \(partition) differ from \(peer.logName) although both have applied "
                     + "the same writes: \(shown)\(names.count > 5 ? ", …" : ""). Repairing them; please report this")
         }
     }
@@ -321,29 +353,24 @@ extension Replicator {
             name.name.withView { output.pointee.appendKeyName(database: UInt8(name.database), $0) }
         }
         output.pointee.endMessage(mark)
-        let reply = output.pointee.beginReply(.keyStates, request: request)
-        output.pointee.append(varint: partition)
-        executor.writeKeyStates(
-            partition, names.map { (database: $0.database, name: $0.name) }, into: &output.pointee)
-        output.pointee.endMessage(reply)
-        link.bulk.tellsUpTo = node.backlog.end
+        sendKeyStates(names.map { (database: $0.database, name: $0.name) }, partition, request: request, link)
     }
 
-    func receiveKeyStates(_ link: PeerLink, request: UInt64, _ body: ByteView, _ now: Moment) {
+    private func receiveKeyStates(_ link: PeerLink, _ body: ByteView, _ now: Moment) {
         var reader = ByteReader(body)
         let partition = Int(truncatingIfNeeded: reader.varint())
         guard reader.isValid, 0..<Slots.partitionCount ~= partition else {
-            return fail(link, "states of keys that cannot be read")
+            return network.fail(link, "malformed key states")
         }
-        let outcome = executor.adoptKeyStates(
-            partition, reader.view(reader.remaining), limit: latestFollowed(now), key: clusterKey)
+        let outcome = replicator.executor.adoptKeyStates(
+            partition, reader.view(reader.remaining), limit: network.latestFollowed(now), key: clusterKey)
         switch outcome {
         case .joined(let adopted):
-            counters.keysRepaired &+= UInt64(adopted)
-            if let peer = link.peer { change(peer.replica) { $0.keysRepaired &+= UInt64(adopted) } }
+            network.counters.keysRepaired &+= UInt64(adopted)
+            if let peer = link.peer { network.change(peer.replica) { $0.keysRepaired &+= UInt64(adopted) } }
         // The next comparison finds them again.
-        case .ahead: counters.heldAhead &+= 1
-        case .malformed, .unknownVersion: fail(link, "states of keys that cannot be read")
+        case .ahead: network.counters.framesAhead &+= 1
+        case .malformed, .unknownVersion: network.fail(link, "malformed key states")
         }
     }
 }

@@ -1,47 +1,74 @@
-/// The peer thread's work for quotas: it carries offers, questions and answers, and writes the gifts. `Engine/Quotas/QuotaSharing` decides.
+/// The quota protocol: carries offers, requests and answers, and writes the transfers. `Engine/Quotas/QuotaSharing` decides.
 import Base
 import CRDT
-import Commands
 import Engine
 import NodeState
 import Replication
 import Synchronization
 
-/// The peer thread owns it.
-struct Gifts {
+private let tickMilliseconds: Int64 = 125
+private let keysPerTickMax = 1024
+/// Each has its upkeep once a second.
+private let partitionsPerTick = Slots.partitionCount / 8
+private let waitingMessagesMax = 4096
+
+final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = [.quotas]
+    /// Transfers are replicated writes, and a share depends on which of them have arrived.
+    let replicator: Replicator<Locking>
+    var shares: Shares
+
     /// Keys of which a node is short, and approximate ones that are being spent; the next to be looked at first.
-    var listed: [DatabaseKey] = []
-    var nextTickMilliseconds: Int64 = 0
-    var nextPartition = 0
+    private var listed: [DatabaseKey] = []
+    private var dueMilliseconds: Int64 = 0
+    private var nextPartition = 0
     /// What the log was last asked to sync.
-    var syncedPosition: UInt64 = 0
+    private var syncedPosition: UInt64 = 0
+    /// By link number. Each message waits for the frames before its position. Looked up, never iterated.
+    private var outboxes: [Int: [(position: UInt64, message: QuotaMessage)]] = [:]
 
-    static let tickMilliseconds: Int64 = 125
-    static let keysPerTickMax = 1024
-    /// Each has its upkeep once a second.
-    static let partitionsPerTick = Slots.partitionCount / 8
-    static let waitingMessagesMax = 4096
-}
+    init(_ replicator: Replicator<Locking>, meters: RecoveredState.Meters) {
+        (network, self.replicator) = (replicator.network, replicator)
+        shares = Shares(roster: QuotaRoster(alone: replicator.replica.node, isAdmitted: false), meters: meters)
+    }
 
-extension Replicator {
-    /// With every turn.
-    func shareQuotas(_ now: Moment) {
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .enteredCluster: startShares(now)
+        case .heartbeatDue: reviewShares(now)
+        case .heartbeatApplied(let heartbeat, let link):
+            if !heartbeat.shares.nodes.isEmpty { shares.reports[link.number] = heartbeat.shares }
+            reviewSharesIfHindered(now)
+        case .heartbeatAcknowledged(let peer, let sent): notePromise(of: peer, since: sent, now)
+        case .linkClosed(let link, _): (outboxes[link.number], shares.reports[link.number]) = (nil, nil)
+        default: break
+        }
+    }
+
+    func nextTickMilliseconds(_ now: Moment) -> Int64 {
+        node.quotas.isUsed.load(ordering: .relaxed) ? dueMilliseconds : .max
+    }
+
+    func tick(_ now: Moment) {
         guard node.quotas.isUsed.load(ordering: .relaxed) else { return }
         for key in node.quotas.takeCalls() { pursue(key, now) { _ in } }
-        if now.monotonicMilliseconds >= gifts.nextTickMilliseconds {
-            (gifts.nextTickMilliseconds, gifts.syncedPosition) = (now.monotonicMilliseconds + Gifts.tickMilliseconds, 0)
+        if now.monotonicMilliseconds >= dueMilliseconds {
+            (dueMilliseconds, syncedPosition) = (now.monotonicMilliseconds + tickMilliseconds, 0)
             tickListed(now)
             if mayWrite(now) { keepQuotasUp(now) }
             // A QUOTASET may wait for the upkeep, here or at a peer.
-            if gifts.nextPartition == 0 { node.quotas.news.add(1, ordering: .sequentiallyConsistent) }
+            if nextPartition == 0 { node.quotas.news.add(1, ordering: .sequentiallyConsistent) }
         }
-        guard let position = node.backlog.log?.withheldPosition, position > gifts.syncedPosition else { return }
-        gifts.syncedPosition = position
-        actions.append(.syncLog)
+        guard let position = node.backlog.log?.withheldPosition, position > syncedPosition else { return }
+        syncedPosition = position
+        network.actions.append(.syncLog)
     }
 
-    func receive(_ messages: [QuotaMessage], _ link: PeerLink, _ now: Moment) {
-        guard let sender = link.peer?.replica.node else { return }
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        guard case .quotas(let messages) = message, !link.isUpstream, let sender = link.peer?.replica.node else {
+            return network.reject(message, link)
+        }
         for message in messages where message.key.key.count <= QuotaHandle.nameBytesMax {
             switch message.content {
             case .offer(let offer): pursue(message.key, now) { $0.hear(offer, from: sender, isAnswer: false) }
@@ -64,13 +91,12 @@ extension Replicator {
     }
 
     /// Those whose frames have gone before. Returns whether there were some.
-    func sendQuotaMessages(_ link: PeerLink) -> Bool {
-        if link.sending.quotaMessages.isEmpty || !link.stream.isEmpty { return false }
-        let due = link.sending.quotaMessages.prefix(QuotaMessage.perMessageMax).prefix {
-            $0.position <= link.sending.cursor
-        }.map(\.message)
-        if due.isEmpty { return false }
-        link.sending.quotaMessages.removeFirst(due.count)
+    func send(on link: PeerLink, _ now: Moment) -> Bool {
+        guard link.stream.isEmpty,
+            let due = outboxes[link.number]?.prefix(QuotaMessage.perMessageMax)
+                .prefix(while: { $0.position <= link.sending.cursor }).map(\.message), !due.isEmpty
+        else { return false }
+        outboxes[link.number]?.removeFirst(due.count)
         link.send(.quotas(due))
         return true
     }
@@ -85,13 +111,13 @@ extension Replicator {
         if node.quotas.isUsed.load(ordering: .relaxed) {
             guard mayWrite(now), log.pendingBytes(end: node.backlog.end) < node.backlog.capacity / 2 else { return }
             for partition in 0..<Slots.partitionCount {
-                for key in executor.holdingQuotas(partition, { $0.pointee.quotas.accounts.map(\.key) }) {
+                for key in replicator.executor.holdingQuotas(partition, { $0.pointee.quotas.accounts.map(\.key) }) {
                     withQuota(key, now) { $0.book() }
                 }
             }
         }
         if shares.roster.unbookedRest?.outlastsUnbooked(steady: now.monotonicMilliseconds) ?? true {
-            actions.append(.noteMetersBooked)
+            network.actions.append(.noteMetersBooked)
         }
     }
 
@@ -100,7 +126,7 @@ extension Replicator {
         for partition in 0..<Slots.partitionCount where node.quotas.isUsed.load(ordering: .relaxed) {
             var position: UInt64? = 0
             while let at = position {
-                let found = executor.holdingQuotas(partition) { $0.quotaLedgers(from: at) }
+                let found = replicator.executor.holdingQuotas(partition) { $0.quotaLedgers(from: at) }
                 for key in found.keys { withQuota(key, now) { $0.bequeath() } }
                 position = found.next
             }
@@ -113,22 +139,24 @@ extension Replicator {
     }
 
     private func withQuota<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
-        let (desk, context) = (node.quotas, executor.context)
-        return executor.holdingQuotas(key.key.withView { Slots.partition(of: $0) }, withholds: withholdsGifts) {
-            $0.withQuota(key, desk, steadyMilliseconds: now.monotonicMilliseconds, context, body)
+        let (coordinator, context) = (node.quotas, replicator.executor.context)
+        return replicator.executor.holdingQuotas(
+            key.key.withView { Slots.partition(of: $0) }, withholds: withholdsTransfers
+        ) {
+            $0.withQuota(key, coordinator, steadyMilliseconds: now.monotonicMilliseconds, context, body)
         }
     }
 
-    private var withholdsGifts: Bool { !shares.roster.faults.contains(.tellsGiftsUnsynced) }
+    private var withholdsTransfers: Bool { !shares.roster.faults.contains(.tellsGiftsUnsynced) }
 
     /// Runs `body`, has the key listed, and asks for tokens where that is due.
     private func pursue<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
-        let patience = 400 + 2 * (peers.compactMap(\.roundTripMilliseconds).max().map { min($0, 2000) } ?? 0)
+        let patience = 400 + 2 * (network.peers.compactMap(\.roundTripMilliseconds).max().map { min($0, 2000) } ?? 0)
         return withQuota(key, now) { quota in
-            if quota.list() { gifts.listed.append(key) }
+            if quota.list() { listed.append(key) }
             let (result, wasAsking) = (body(quota), quota.isAsking)
             if let (nodes, wanted, needed) = quota.ask(patienceMilliseconds: patience) {
-                if quota.list() { gifts.listed.append(key) }
+                if quota.list() { listed.append(key) }
                 for node in nodes {
                     post(
                         QuotaMessage(key, .question(life: shares.roster.own.life, wanted: wanted, needed: needed)),
@@ -141,14 +169,14 @@ extension Replicator {
     }
 
     private func tickListed(_ now: Moment) {
-        let keys = Array(gifts.listed.prefix(Gifts.keysPerTickMax))
-        gifts.listed.removeFirst(keys.count)
+        let keys = Array(listed.prefix(keysPerTickMax))
+        listed.removeFirst(keys.count)
         let mayWrite = mayWrite(now)
         var offered = 0
         for key in keys {
             pursue(key, now) { quota in
                 let (stays, offers) = quota.tick(mayWrite: mayWrite)
-                if stays { gifts.listed.append(key) }
+                if stays { listed.append(key) }
                 guard offers, mayWrite, offered < QuotaMessage.perMessageMax else { return }
                 offered += 1
                 let message = QuotaMessage(key, .offer(quota.offer))
@@ -158,13 +186,14 @@ extension Replicator {
     }
 
     private func keepQuotasUp(_ now: Moment) {
-        let (desk, context) = (node.quotas, executor.context)
-        for _ in 0..<Gifts.partitionsPerTick {
-            gifts.nextPartition = (gifts.nextPartition + 1) % Slots.partitionCount
+        let (coordinator, context) = (node.quotas, replicator.executor.context)
+        for _ in 0..<partitionsPerTick {
+            nextPartition = (nextPartition + 1) % Slots.partitionCount
             // Every account has its turn within about half a minute, however many there are.
             for slice in 1... {
-                let accounts = executor.holdingQuotas(gifts.nextPartition, withholds: withholdsGifts) { partition in
-                    partition.keepQuotasUp(desk, steadyMilliseconds: now.monotonicMilliseconds, context)
+                let accounts = replicator.executor.holdingQuotas(nextPartition, withholds: withholdsTransfers) {
+                    partition in
+                    partition.keepQuotasUp(coordinator, steadyMilliseconds: now.monotonicMilliseconds, context)
                     return partition.pointee.quotas.accounts.count
                 }
                 if slice * QuotaBook.accountsPerSlice * 30 >= accounts { break }
@@ -173,15 +202,15 @@ extension Replicator {
     }
 
     private func upstream(to node: UInt8) -> PeerLink? {
-        links.first { $0.isEstablished && $0.isUpstream && $0.peer?.replica.node == node }
+        network.upstreams.first { $0.peer?.replica.node == node }
     }
 
     /// A message that finds no room is lost, as with its link: the question runs out.
     private func post(_ message: QuotaMessage, to receiver: UInt8) {
-        guard let link = upstream(to: receiver), link.sending.quotaMessages.count < Gifts.waitingMessagesMax else {
+        guard let link = upstream(to: receiver), outboxes[link.number]?.count ?? 0 < waitingMessagesMax else {
             return
         }
-        link.sending.quotaMessages.append((node.backlog.end, message))
+        outboxes[link.number, default: []].append((node.backlog.end, message))
     }
 }
 

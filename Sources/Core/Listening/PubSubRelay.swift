@@ -1,0 +1,139 @@
+/// Interest and messages between nodes.
+///
+/// Both travel on the sender's own link. Interest leaves before any frame that was written later: a client that subscribes and
+/// then pushes a request is heard by the node that answers. A message leaves behind every frame that was written before it, and its
+/// receiver keeps it until those are applied. Nothing is relayed, logged or repeated.
+import Base
+import NodeState
+import Replication
+import Synchronization
+
+/// Messages that wait for data, the oldest first.
+private struct MessageQueue {
+    private(set) var messages: ArraySlice<Publication> = []
+    private var bytes = 0
+
+    /// False where there is no room.
+    mutating func append(_ message: Publication) -> Bool {
+        guard bytes < PeerInterest.messageBytesMax else { return false }
+        bytes += message.footprintBytes
+        messages.append(message)
+        return true
+    }
+
+    mutating func popFirst(upTo position: UInt64) -> Publication? {
+        guard let first = messages.first, first.position <= position else { return nil }
+        messages.removeFirst()
+        if messages.startIndex > messages.count { messages = Array(messages)[...] }
+        bytes -= first.footprintBytes
+        return first
+    }
+}
+
+final class PubSubRelay: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = [.interest, .publish]
+    /// Whether writes that a link's peer has sent are not applied yet.
+    private let hasHoles: (PeerLink) -> Bool
+    /// By link number: messages that wait on an upstream for frames to be sent, and on a downstream for frames to be
+    /// applied. Looked up, never iterated.
+    private var queues: [Int: MessageQueue] = [:]
+
+    init(_ network: PeerNetwork, hasHoles: @escaping (PeerLink) -> Bool) {
+        (self.network, self.hasHoles) = (network, hasHoles)
+    }
+
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        guard !link.isUpstream, let peer = link.peer else { return network.reject(message, link) }
+        switch message {
+        case .interest(let changes):
+            node.interest.hear(changes, of: peer.replica.node, nowMilliseconds: now.unixMilliseconds)
+        case .publish(let channel, let payload):
+            if !enqueue(Publication(channel, payload.array, position: 0), link) {
+                node.interest.dropped.add(1, ordering: .relaxed)
+            }
+            if !hasHoles(link) || faults.contains(.messagesPassFrames) { deliverMessages(link) }
+        default: network.reject(message, link)
+        }
+    }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .linkEstablished(let link, _): forgetInterest(link)
+        case .linkClosed(let link, let wasCurrent):
+            node.interest.dropped.add(queues.removeValue(forKey: link.number)?.messages.count ?? 0, ordering: .relaxed)
+            if wasCurrent { forgetInterest(link) }
+        case .streamStarted(let link): tell(node.interest.everything(), link)
+        case .framesDue: passOnNews()
+        case .streamApplied(let link): deliverMessages(link)
+        case .heartbeatReceived(let heartbeat, let link):
+            if let peer = link.peer { noteDelay(heartbeat, of: peer.replica, now) }
+        default: break
+        }
+    }
+
+    func tick(_ now: Moment) { passOnNews() }
+
+    /// Filling one link may have queued messages for another.
+    func nextTickMilliseconds(_ now: Moment) -> Int64 {
+        let isDue = network.upstreams.contains {
+            $0.stream.isEmpty && queues[$0.number]?.messages.first?.position ?? .max <= $0.sending.cursor
+        }
+        return isDue ? now.monotonicMilliseconds : .max
+    }
+
+    private func enqueue(_ message: Publication, _ link: PeerLink) -> Bool {
+        queues[link.number, default: MessageQueue()].append(message)
+    }
+
+    /// To be called between reading where the backlog ends and sending the frames up to there.
+    private func passOnNews() {
+        guard node.interest.hasNews else { return }
+        let news = node.interest.takeNews()
+        var undelivered = news.messages.reduce(0) { $0 + $1.nodes.count }
+        for link in network.upstreams {
+            tell(news.changes, link)
+            for (message, nodes) in news.messages where nodes.contains(where: { $0 == link.peer?.replica.node }) {
+                if enqueue(message, link) { undelivered -= 1 }
+            }
+        }
+        if undelivered > 0 { node.interest.dropped.add(undelivered, ordering: .relaxed) }
+    }
+
+    private func tell(_ changes: [InterestChange], _ link: PeerLink) {
+        for start in stride(from: 0, to: changes.count, by: InterestChange.perMessageMax) {
+            link.send(.interest(Array(changes[start...].prefix(InterestChange.perMessageMax))))
+        }
+    }
+
+    /// Some of those whose frames have gone before. Returns whether there were any.
+    func send(on link: PeerLink, _ now: Moment) -> Bool {
+        guard link.isUpstream else { return false }
+        var bytes = 0
+        let position = faults.contains(.messagesPassFrames) ? .max : link.sending.cursor
+        while link.stream.isEmpty, bytes < MessageEnvelope.wholeBytesMax,
+            let message = queues[link.number]?.popFirst(upTo: position)
+        {
+            message.payload.withView { link.send(.publish(channel: message.channel, payload: $0)) }
+            bytes += message.footprintBytes
+        }
+        return bytes > 0
+    }
+
+    private func forgetInterest(_ link: PeerLink) {
+        if !link.isUpstream, let peer = link.peer { node.interest.forget(peer.replica.node) }
+    }
+
+    /// Everything that the link has brought is applied.
+    private func deliverMessages(_ link: PeerLink) {
+        while let message = queues[link.number]?.popFirst(upTo: .max) { node.channels.deliver(message) }
+    }
+
+    /// For turns: a heartbeat's age has the way and the clocks' difference in it. The round trip is for a peer that has yet to
+    /// hear that this node takes turns too.
+    private func noteDelay(_ heartbeat: Heartbeat, of replica: Replica, _ now: Moment) {
+        let age = now.unixMilliseconds - min(max(heartbeat.unixMilliseconds, 0), now.unixMilliseconds)
+        node.interest.note(
+            delayMilliseconds: age + (network.peer(replica)?.roundTripMilliseconds ?? 0), of: replica.node)
+    }
+}

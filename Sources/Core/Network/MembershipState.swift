@@ -1,0 +1,59 @@
+/// Whether this node is a member, is leaving or is out, and which members say that it was removed.
+import Base
+import Replication
+
+/// A member says that this node is one no more.
+struct RemovalNotice {
+    let author: Replica
+    /// The row of the member table that says so.
+    let entry: MemberEntry
+    let monotonicMilliseconds: Int64
+}
+
+struct MembershipState {
+    private enum Phase {
+        case member
+        /// Peers still lack some of this node's writes. The fence is the first one behind its last write.
+        case leaving(fence: Stamp?)
+        case out
+    }
+
+    private var phase = Phase.member
+    /// At most one of each member.
+    private(set) var removalNotices: [RemovalNotice] = []
+    var isLeaving: Bool { if case .leaving = phase { true } else { false } }
+    var isOut: Bool { if case .out = phase { true } else { false } }
+    var isStaying: Bool { !isLeaving && !isOut }
+    var leavingFence: Stamp? { if case .leaving(let fence) = phase { fence } else { nil } }
+
+    mutating func leave() {
+        assert(!isOut, "a node that is out stays out")
+        phase = .leaving(fence: nil)
+    }
+
+    mutating func noteFence(_ fence: Stamp) {
+        if case .leaving(fence: nil) = phase { phase = .leaving(fence: fence) }
+    }
+
+    mutating func goOut() { phase = .out }
+
+    func hasNotice(of author: Replica) -> Bool { removalNotices.contains { $0.author == author } }
+
+    mutating func addNotice(_ entry: MemberEntry, by author: Replica, _ now: Moment) {
+        forgetNotice(of: author)
+        removalNotices.append(
+            RemovalNotice(author: author, entry: entry, monotonicMilliseconds: now.monotonicMilliseconds))
+    }
+
+    mutating func forgetNotice(of author: Replica) { removalNotices.removeAll { $0.author == author } }
+
+    mutating func forgetNotices(before monotonicMilliseconds: Int64) {
+        removalNotices.removeAll { $0.monotonicMilliseconds < monotonicMilliseconds }
+    }
+
+    /// The rows that say that this node is gone.
+    mutating func acceptNotices() -> [MemberEntry] {
+        defer { removalNotices = [] }
+        return removalNotices.map(\.entry)
+    }
+}

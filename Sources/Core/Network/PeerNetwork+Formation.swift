@@ -1,0 +1,143 @@
+/// The network's part in founding and joining a cluster: introductions between nodes that do not share one.
+import Base
+import NodeState
+import Replication
+
+extension PeerNetwork {
+    /// Restores the membership that the disk has. `hasLostData`: the log is gone, and the partitions are empty.
+    func resume(_ recovered: RecoveredState, in id: ClusterID, hasLostData: Bool) {
+        members.merge(recovered.members)
+        storedMembersVersion = members.version
+        storedResumePoints = recovered.resumePoints
+        let own = members.entry(of: replica, incarnation: incarnation)
+        let mustLoad = recovered.cluster.isLoading || hasLostData && hasEverMet
+        var phase: ClusterFormation.Phase = mustLoad ? .joining(id) : .member(id)
+        // A2.LEAVE has handed over all its writes, so the node may drop its data. The last member has no one to ask.
+        if own?.status == .left, own?.shares.isOff == true, !members.present.isEmpty { phase = .departed(id) }
+        formation = ClusterFormation(phase, settings, ticket: formation.ticket)
+    }
+
+    /// Schedules the questions that a waiting node has for the other nodes.
+    func askContacts(_ now: Moment) {
+        for address in formation.addresses { addTarget(address) }
+        for index in targets.indices where formation.isDue(targets[index].address) {
+            targets[index].nextDialMilliseconds = now.monotonicMilliseconds
+        }
+    }
+
+    /// The node has founded or joined a cluster, under its present name.
+    func enterCluster(_ now: Moment) {
+        members.admit(identity)
+        notify(.membersChanged)
+        keepMembers()
+        keepCluster()
+        notify(.enteredCluster)
+        for index in targets.indices where !targets[index].isUnreachable {
+            targets[index].finding = .nothingWrong
+            targets[index].backoff.succeeded()
+            targets[index].nextDialMilliseconds = now.monotonicMilliseconds
+        }
+    }
+
+    /// Forgets the cluster and waits for one again, as a new incarnation.
+    func startOver() {
+        for link in links { close(link) }
+        let known = members.present.filter { $0.replica.node != replica.node }.map(\.address)
+        formation.wait(ticket: random.next(), peers: known)
+        for peer in peers { node.acknowledgements.forget(node: peer.identity.replica.node) }
+        (peers, members, nodeIDs, incarnation) = ([], MemberTable(), NodeIDAssignment(), newNonce())
+        (storedMembersVersion, storedResumePoints, nextResumePointsMilliseconds) = (0, [], 0)
+        resetMembership()
+        dropClaim()
+        for index in targets.indices { (targets[index].replica, targets[index].finding) = (nil, .nothingWrong) }
+        actions.append(.noteResumePoints([], onceSynced: false))
+        keepCluster()
+    }
+
+    func keepCluster() {
+        let kept = KeptCluster(id: formation.clusterID, isLoading: !formation.isMember, promises: nodeIDs.promises)
+        actions.append(.keepCluster(kept))
+    }
+
+    // MARK: Introductions
+
+    private func introduction(to address: PeerAddress?) -> Introduction {
+        if formation.isWaiting { return formation.introduce(identity, to: address) }
+        var phase: Introduction.Phase = !hasEverMet && !hasData() ? .unused : .member
+        if formation.isJoining { phase = .joining }
+        if formation.isDeparted || !membership.isStaying || claimant != nil { phase = .refused }
+        var own = Introduction(
+            identity, phase, clusterID: formation.clusterID, ticket: formation.ticket, nodeID: replica.node)
+        own.holders = nodeIDs.holders(members)
+        return own
+    }
+
+    func introduce(_ link: PeerLink) {
+        guard !exchange(&link.hasIntroduced, with: true) else { return }
+        link.send(.introduction(introduction(to: link.target.map { targets[$0].address })))
+    }
+
+    func receive(_ theirs: Introduction, _ link: PeerLink, _ now: Moment) {
+        link.isIntroduced = true
+        if !formation.isWaiting, theirs.phase == .waiting, let id = theirs.wantedNodeID ?? theirs.nodeID,
+            nodeIDs.promise(id, to: theirs.identity.name, members)
+        {
+            keepCluster()
+        }
+        introduce(link)
+        close(link)
+        if !formation.isWaiting, theirs.ticket != formation.ticket { compareClusters(theirs, link, now) }
+        guard formation.isWaiting else { return }
+        if let target = link.target {
+            formation.note(theirs, from: targets[target].address)
+            targets[target].nextDialMilliseconds = now.monotonicMilliseconds + 5 * settings.timing.dialMillisecondsMin
+        } else if formation.noteDialler(theirs) {
+            dialAtOnce(theirs.identity, now)
+        }
+    }
+
+    private func compareClusters(_ theirs: Introduction, _ link: PeerLink, _ now: Moment) {
+        let (own, label) = (introduction(to: nil), theirs.identity.label)
+        let isOurs = theirs.clusterID == own.clusterID
+        if formation.isDeparted && isOurs && theirs.phase.admitsJoiners || ClusterFormation.givesWay(own, to: theirs) {
+            let reason =
+                isOurs
+                ? "it had left the cluster and rejoins through" : "its own cluster is unused, so it joins that of"
+            notify(.mustStartOver(reason: "\(reason) \(label)"))
+            _ = formation.noteDialler(theirs)
+            return
+        }
+        // An answer to a question from the time of waiting.
+        if isOurs, theirs.phase != .refused { return }
+        if let target = link.target {
+            targets[target].finding = theirs.phase.admitsJoiners ? .otherCluster : .noMember
+            if theirs.phase == .waiting { targets[target].complaint = "\(label) has no data and is waiting to join" }
+        }
+        guard let ours = own.clusterID, let other = theirs.clusterID, !isOurs, own.phase != .joining,
+            theirs.phase != .joining, !ClusterFormation.givesWay(theirs, to: own)
+        else { return }
+        counters.clusterConflicts &+= 1
+        let text =
+            "\(label) belongs to cluster \(other), and this node to cluster \(ours). Data never merges across clusters: "
+            + "save one with 'a2 snapshot save', copy its keys with 'a2 snapshot restore --into URI --as-new-writes', "
+            + "and restart its nodes with empty data directories"
+        noteRefusal(Refusal(.otherCluster, text), isTheirs: false, isProved: true, link, now)
+        noteClaim(of: other, theirs, text)
+    }
+
+    /// A member that restarted empty without --peer has founded a cluster beside its own. Its writes would be lost there.
+    private func noteClaim(of cluster: ClusterID, _ theirs: Introduction, _ text: String) {
+        guard theirs.phase == .member, formation.isMember else { return }
+        let isAlone = members.present.allSatisfy { $0.replica.node == replica.node }
+        if isAlone, theirs.holders.contains(where: { $0.address == settings.advertise }) {
+            guard node.writeGate == nil else { return }
+            claimant = cluster
+            node[gate: .claimedByOtherCluster] = WriteGate(
+                "READONLY another cluster lists this node as its member: \(text)")
+        } else if claimant == cluster {
+            dropClaim()
+        }
+    }
+
+    private func dropClaim() { (claimant, node[gate: .claimedByOtherCluster]) = (nil, nil) }
+}

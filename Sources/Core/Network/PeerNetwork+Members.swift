@@ -1,0 +1,79 @@
+/// Membership: admitting joiners, telling the peers, leaving, expelling.
+///
+/// The table goes out on every link the moment it changes, so before any heartbeat that follows from it: a peer that
+/// hears that we have applied something after a joiner came knows of the joiner already.
+import Base
+import NodeState
+import Replication
+
+extension PeerNetwork {
+    /// Admits a peer that has passed the handshake.
+    func announce(_ identity: PeerIdentity, _ now: Moment) {
+        let before = members.version
+        if members.admit(identity) {
+            noteDepartures(since: before, now)
+            tellTable()
+        }
+        addTarget(identity.address)
+        notify(.membersChanged)
+    }
+
+    func tellTable() {
+        notify(.statusChanged)
+        for link in links where link.isEstablished { link.tell(members) }
+    }
+
+    /// What has changed in a peer's table.
+    func receive(_ entries: [MemberEntry], _ link: PeerLink, _ now: Moment) {
+        let before = members.version
+        guard members.merge(withoutRemovalNotices(entries, link, now)) else { return }
+        for replica in entries.map(\.replica) where replica != self.replica {
+            if let entry = members.current(replica), !entry.status.isGone { addTarget(entry.address) }
+        }
+        noteDepartures(since: before, now)
+        noteOwnEntry(now)
+        tellTable()
+        notify(.membersChanged)
+    }
+
+    /// `before`: a version of the member table.
+    func noteDepartures(since before: UInt64, _ now: Moment) {
+        let departed = members.departed(since: before).map(\.replica).filter { $0 != replica }
+        notify(.membersDeparted(Set(departed).sorted().filter { noteDeparture($0, now) }))
+    }
+
+    /// Whether the replica is gone under every incarnation.
+    private func noteDeparture(_ replica: Replica, _ now: Moment) -> Bool {
+        clockGuard?.forget(replica)
+        guard let entry = members.current(replica), entry.status.isGone else { return false }
+        let next = members.present.first { $0.replica.node == replica.node && entry.status == .left }
+        log(.notice, "\(entry.label) \(next.map { "continues as \($0.replica)" } ?? entry.status.phrase)")
+        for link in links where link.isEstablished && link.peer?.replica == replica {
+            link.send(.refuse(Refusal(.expelled, "\(entry.label) \(entry.status.phrase)")))
+            close(link)
+        }
+        return true
+    }
+
+    /// The node spends no tokens any more, so the members need not wait for `quota-isolation`.
+    func noteOff(_ number: UInt8) {
+        members.raiseShares(where: { $0.replica.node == number }) { $0.isOff = true }
+    }
+
+    func expel(_ number: UInt8, isForced: Bool, _ now: Moment) {
+        let before = members.version
+        for entry in members.present where entry.replica.node == number && entry.replica != replica {
+            members.expel(entry.replica, cut: latestStamp(entry.replica), isForced: isForced)
+        }
+        noteDepartures(since: before, now)
+        tellTable()
+        notify(.membersChanged)
+    }
+
+    /// The table is kept on the disk whenever it has changed.
+    func keepMembers() {
+        guard storedMembersVersion != members.version else { return }
+        storedMembersVersion = members.version
+        actions.append(.keepMembers(members.entries))
+    }
+}

@@ -1,0 +1,120 @@
+/// Whether this node is still a member.
+///
+/// One member may have expelled it, or taken another node for its successor, while the others count on it. So it goes
+/// for good once several say so and no member counts on it any more. Until then it writes on as long as a member that
+/// counts on it gets what it writes. Without one it waits, as long as it is refused: no peer would take its writes.
+import Base
+import NodeState
+import Replication
+
+extension PeerNetwork {
+    /// Puts aside what a member's table says of this node's end. That member does not decide here which others are gone
+    /// either: they may be the ones that would contradict it.
+    func withoutRemovalNotices(_ entries: [MemberEntry], _ link: PeerLink, _ now: Moment) -> [MemberEntry] {
+        guard membership.isStaying, let author = link.peer?.replica else { return entries }
+        if let own = entries.first(where: removesThisNode) { membership.addNotice(own, by: author, now) }
+        guard membership.hasNotice(of: author) else { return entries }
+        return entries.filter { entry in
+            !removesThisNode(entry) && (!entry.status.isGone || members.current(entry.replica)?.status.isGone == true)
+        }
+    }
+
+    private func removesThisNode(_ entry: MemberEntry) -> Bool {
+        // An expelled process stays expelled, whatever name it has taken since.
+        let isMeant = entry.status == .expelled || entry.replica == replica && entry.incarnation == incarnation
+        return isMeant && entry.status.isGone && isOurs(entry)
+    }
+
+    /// A member refuses this node because it is none any more.
+    func noteShutOut(by refusal: Refusal, from author: Replica, _ now: Moment) {
+        guard refusal.code == .expelled, membership.isStaying,
+            var own = members.entry(of: replica, incarnation: incarnation), !own.status.isGone
+        else { return }
+        if !membership.hasNotice(of: author) {
+            log(.warning, "a peer refused the link (node \(author)): \(refusal.text)")
+        }
+        own.status = .expelled
+        membership.addNotice(own, by: author, now)
+        checkMembership(now)
+    }
+
+    /// To be looked at each turn: links come and go.
+    func checkMembership(_ now: Moment) {
+        guard membership.isStaying else { return }
+        // A member that means it refuses this node each time this node dials.
+        let oldest = now.monotonicMilliseconds - 4 * settings.timing.dialMillisecondsMax
+        membership.forgetNotices(before: oldest)
+        let removalNotices = membership.removalNotices
+        if removalNotices.isEmpty { return endDoubt() }
+        let witnesses = members.present.map(\.replica).filter(mayCountOnUs)
+        if witnesses.isEmpty, removalNotices.count > 1 {
+            members.merge(membership.acceptNotices())
+            noteOwnEntry(now)
+            tellTable()
+            return notify(.membersChanged)
+        }
+        let isHeard = links.contains { link in
+            link.isEstablished && link.peer.map { witnesses.contains($0.replica) } == true
+        }
+        if isHeard { endDoubt() } else { doubt(removalNotices[0]) }
+    }
+
+    /// Nodes that were expelled together would vouch for each other for ever: one that has been shut out has no word here.
+    private func mayCountOnUs(_ other: Replica) -> Bool {
+        if other.node == replica.node || membership.hasNotice(of: other) { return false }
+        return !links.contains { $0.isEstablished && $0.peer?.replica == other && $0.isShutOut }
+    }
+
+    /// A member has shut this node out, and no other member is reachable.
+    var isDoubted: Bool { node[gate: .membershipInDoubt] != nil }
+
+    private func endDoubt() {
+        if isDoubted { node[gate: .membershipInDoubt] = nil }
+    }
+
+    private func doubt(_ notice: RemovalNotice) {
+        guard !isDoubted, node[gate: .barred] == nil else { return }
+        let author = members.current(notice.author)?.label ?? "node \(notice.author)"
+        let text =
+            "\(author) reports that this node \(notice.entry.status.phrase), and no other member is reachable. "
+            + "Writes are rejected. If the report is correct, restart this node with an empty data directory to "
+            + "rejoin"
+        node[gate: .membershipInDoubt] = WriteGate("READONLY \(text)")
+        log(.warning, text)
+    }
+
+    /// This node has been expelled, or another one has taken its place. The disk remembers it.
+    func noteOwnEntry(_ now: Moment) {
+        let expelled = members.entries.first { isOurs($0) && $0.status == .expelled }
+        guard let entry = expelled ?? members.entry(of: replica, incarnation: incarnation), entry.status.isGone,
+            !membership.isOut
+        else { return }
+        membership.goOut()
+        let reason = "this node \(entry.status.phrase)"
+        barWrites("\(reason) and rejects writes: restart it with an empty data directory to rejoin")
+        log(.error, "\(reason) and rejects writes: restart it with an empty data directory to rejoin")
+    }
+
+    /// What we write a peer cannot take beside what it has under our name, and will not: clients have to know.
+    func noteFork(_ refusal: Refusal) {
+        guard refusal.code == .otherHistory || refusal.code == .nameUsed, !membership.isOut,
+            node[gate: .barred]?.text.hasSuffix(refusal.text) != true
+        else { return }
+        barWrites(refusal.text)
+        log(.error, refusal.text)
+    }
+
+    /// Rejects writes until the node starts over without data.
+    func barWrites(_ reason: String) {
+        node[gate: .barred] = WriteGate("READONLY \(reason)")
+        notify(.writesBarred)
+    }
+
+    /// Makes the node a candidate for membership again. Another reason must keep the gate closed.
+    func resetMembership() {
+        assert(node[gate: .recovery] != nil, "a node without a cluster accepts no writes")
+        membership = MembershipState()
+        node[gate: .barred] = nil
+        endDoubt()
+    }
+}

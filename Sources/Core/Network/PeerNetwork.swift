@@ -1,0 +1,235 @@
+/// A node's links to its peers: dialling, handshakes, the member table and failure detection.
+///
+/// It is a state machine without sockets, clocks or threads. The shell (Server's peer thread, or the simulator) opens
+/// connections when an action asks for it, and moves the bytes. The network handles the messages of membership and
+/// health itself, and passes every other message to the `PeerProtocol` that owns its kind.
+import Base
+import NodeState
+import Replication
+import Synchronization
+
+/// Of a link's output, where the bound is not lower: more would only wait here instead of in the backlog.
+private let outputBytesWanted = 1024 * 1024
+/// The same while pieces of large messages are sent: what is small waits behind no more than this.
+private let outputBytesBesidePieces = 16 * 1024
+
+public final class PeerNetwork {
+    let settings: ReplicationSettings
+    let node: Node
+    var random: SeededRandom
+    var actions: [PeerAction] = []
+    private var protocols: [RegisteredProtocol] = []
+    /// The time of the call from the shell that is being handled.
+    private var now = Moment(unixMilliseconds: 0, monotonicMilliseconds: 0)
+
+    /// Ascending by number.
+    var links: [PeerLink] = []
+    var targets: [DialTarget] = []
+    /// Ascending by replica: every peer that we have ever shaken hands with.
+    var peers: [Peer] = []
+    var policies = LinkPolicies()
+    /// How far the disk has each peer's backlog, former runs included.
+    var storedResumePoints: [HandshakeFacts.ResumePoint] = []
+    var nextResumePointsMilliseconds: Int64 = 0
+
+    var formation: ClusterFormation
+    var nodeIDs: NodeIDAssignment
+    var members = MemberTable()
+    var storedMembersVersion: UInt64 = 0
+    var membership = MembershipState()
+    /// The one of our directory under which we are known.
+    var incarnation: UInt128
+    /// Another cluster that lists this node as a member, while this node's cluster has no other.
+    var claimant: ClusterID?
+
+    var detector: FailureDetector
+    var health = HealthWatch()
+    /// Made at the start, when the clocks are known.
+    var clockGuard: ClockGuard?
+    var complaints = Complaints()
+    /// The counters of the report, for all protocols. `ClusterReporter` adds the rest.
+    var counters = ClusterReport()
+
+    // The network has no access to the data. The protocol that replicates it answers these questions.
+    var describeData: (inout HandshakeClaims) -> Void = { _ in }
+    var hasData: () -> Bool = { false }
+    var latestStamp: (Replica) -> Stamp = { _ in .zero }
+
+    #if DEBUG
+        var faults: ReplicatorFaults = []
+    #else
+        var faults: ReplicatorFaults { [] }
+    #endif
+
+    init(node: Node, settings: ReplicationSettings, random: SeededRandom, recovered: RecoveredState) {
+        var random = random
+        self.settings = settings
+        self.node = node
+        incarnation = recovered.incarnation ?? settings.incarnation
+        detector = FailureDetector(
+            own: node.replica, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
+        formation = ClusterFormation(.waiting, settings, ticket: random.next())
+        nodeIDs = NodeIDAssignment(promises: recovered.cluster.promises)
+        self.random = random
+    }
+
+    /// The replica this node writes as: the next generation once it could not be sure of its past.
+    var replica: Replica { node.replica }
+
+    public var hasEverMet: Bool { members.replicas.contains { $0.node != replica.node } }
+
+    func start(_ now: Moment) {
+        setClock(now)
+        clockGuard = ClockGuard(now, limitMilliseconds: settings.timing.clockLeadMilliseconds)
+        for address in settings.seeds { addTarget(address) }
+    }
+
+    func setClock(_ now: Moment) {
+        self.now = now
+        notify(.clockSet)
+    }
+
+    public func takeActions() -> [PeerAction] {
+        defer { actions.removeAll(keepingCapacity: true) }
+        return actions
+    }
+
+    // MARK: protocols
+
+    /// Protocols run in the order of their registration. The caller keeps them alive.
+    func register(_ handler: some PeerProtocol) {
+        let owned = protocols.flatMap(\.kinds)
+        precondition(!handler.kinds.contains(where: owned.contains), "a message kind has one owner")
+        protocols.append(RegisteredProtocol(handler))
+    }
+
+    func notify(_ event: PeerEvent) {
+        for handler in protocols { handler.handle(event, now) }
+    }
+
+    func annotate(_ heartbeat: inout Heartbeat, _ now: Moment) {
+        heartbeat.isShutOut = !membership.removalNotices.isEmpty
+        heartbeat.detectorIncarnation = detector.incarnation
+        heartbeat.reports = detector.reports(now)
+        heartbeat.memoryLimitBytes = UInt64(node.memoryLimitBytes.load(ordering: .relaxed))
+        for handler in protocols { handler.annotate(&heartbeat, now) }
+    }
+
+    func dispatch(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        let kind = message.kind
+        guard let owner = protocols.first(where: { $0.kinds.contains(kind) }) else { return reject(message, link) }
+        owner.receive(message, link, now)
+    }
+
+    /// Closes a link on which a message arrived that has no owner, or that belongs to the other direction.
+    func reject(_ message: LinkMessage, _ link: PeerLink) {
+        fail(link, "an unexpected message of type \(message.kind)")
+    }
+
+    /// Runs the protocols' timers and fills the links' outputs. Returns whether more could be sent at once.
+    func tick(_ now: Moment) -> Bool {
+        for handler in protocols { handler.tick(now) }
+        checkMembership(now)
+        var hasMore = false
+        for link in links where link.isEstablished { hasMore = fill(link, now) || hasMore }
+        return hasMore
+    }
+
+    func nextTickMilliseconds(_ now: Moment) -> Int64 {
+        protocols.reduce(nextDialMilliseconds) { min($0, $1.nextTickMilliseconds(now)) }
+    }
+
+    /// Lets the protocols send in turns until the output is full. Returns whether more could be sent at once.
+    func fill(_ link: PeerLink, _ now: Moment) -> Bool {
+        while link.unsentByteCount < outputBytesMax(link) {
+            var hasSent = false
+            for handler in protocols where handler.send(link, now) { hasSent = true }
+            if !hasSent, !sendPieces(link) { return false }
+        }
+        return link.isUpstream || link.hasPieces
+    }
+
+    private func outputBytesMax(_ link: PeerLink) -> Int {
+        min(link.hasPieces ? outputBytesBesidePieces : outputBytesWanted, settings.bounds.linkOutputBytesMax)
+    }
+
+    private func sendPieces(_ link: PeerLink) -> Bool {
+        let hasStream = sendPiece(of: .stream, link)
+        return sendPiece(of: .bulk, link) || hasStream
+    }
+
+    func sendPiece(of lane: LinkLane, _ link: PeerLink) -> Bool {
+        link.sendPiece(of: lane, tellableEnd: faults.contains(.tellsUnsynced) ? .max : tellableEnd)
+    }
+
+    /// How far peers may be told of the backlog, in whatever form: with `fsync always` as far as it would survive a crash.
+    var tellableEnd: UInt64 {
+        guard let log = node.backlog.log, log.tellsOnlyDurable else {
+            return node.backlog.end
+        }
+        return min(log.durablePosition, node.backlog.end)
+    }
+
+    // MARK: peers
+
+    /// The established links that this node dialled, and those that it accepted. A loop skips links that close meanwhile.
+    var upstreams: some Sequence<PeerLink> { links.lazy.filter { $0.isEstablished && $0.isUpstream } }
+    var downstreams: some Sequence<PeerLink> { links.lazy.filter { $0.isEstablished && !$0.isUpstream } }
+
+    func link(_ number: Int) -> PeerLink? { links.first { $0.number == number } }
+
+    /// The link on which a peer tells us what it has.
+    func downstream(from replica: Replica) -> PeerLink? {
+        guard let number = peer(replica)?.downstream, let link = link(number), link.isEstablished else { return nil }
+        return link
+    }
+
+    func peer(_ replica: Replica) -> Peer? { peers.first { $0.identity.replica == replica } }
+
+    func change(_ replica: Replica, _ body: (inout Peer) -> Void) {
+        guard let index = peers.firstIndex(where: { $0.identity.replica == replica }) else { return }
+        body(&peers[index])
+    }
+
+    func log(_ severity: LogSeverity, _ text: String) { actions.append(.log(severity, text)) }
+
+    /// Logs a refusal, unless one of its kind was logged a moment ago.
+    func logRefusal(_ text: String, _ limiter: inout LogLimiter, _ now: Moment) {
+        guard let withheld = limiter.note(nowMilliseconds: now.monotonicMilliseconds) else { return }
+        log(.warning, withheld > 0 ? "\(text) (\(withheld) similar messages suppressed)" : text)
+    }
+}
+
+/// A node that we have shaken hands with.
+struct Peer {
+    var identity: PeerIdentity
+    /// What of its backlog has been applied here, for going on where a link broke off.
+    var resumePosition: UInt64?
+    /// The same, as far as it is on the disk.
+    var resumeOnDisk: UInt64?
+    /// Link numbers; we to it, and it to us.
+    var upstream: Int?
+    var downstream: Int?
+    var roundTripMilliseconds: Int64?
+    /// Its maxmemory, 0 for none; nil while it has not said.
+    var memoryLimitBytes: UInt64?
+    var framesReceived: UInt64 = 0
+    var framesSent: UInt64 = 0
+    var bytesReceived: UInt64 = 0
+    var bytesSent: UInt64 = 0
+    var keysRepaired: UInt64 = 0
+}
+
+extension PeerIdentity {
+    /// How log lines name the peer.
+    var logName: String { "node \(replica) (\(name)\(region.isEmpty ? "" : " in \(region)"), \(address))" }
+}
+
+/// Keeps the log from repeating what other machines can cause at will.
+struct Complaints {
+    /// Two limiters, so that a port scanner does not hide a refused peer.
+    var unauthenticated = LogLimiter(intervalMilliseconds: 10_000)
+    var refusedPeers = LogLimiter(intervalMilliseconds: 10_000)
+    /// A peer whose clock leads shows it with every heartbeat.
+    var stamps = LogLimiter(intervalMilliseconds: 60_000)
+}

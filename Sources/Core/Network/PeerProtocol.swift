@@ -1,0 +1,99 @@
+/// The interface between `PeerNetwork` and the protocols that run on its links.
+import Base
+import NodeState
+import Replication
+
+/// A protocol owns some kinds of messages, its timers and its outbox.
+protocol PeerProtocol: AnyObject {
+    var network: PeerNetwork { get }
+    var kinds: [MessageKind] { get }
+
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment)
+    func handle(_ event: PeerEvent, _ now: Moment)
+    /// Called in each turn while the node is joining a cluster or is a member.
+    func tick(_ now: Moment)
+    /// The monotonic time at which the next turn is due at the latest.
+    func nextTickMilliseconds(_ now: Moment) -> Int64
+    /// Moves a bounded part of the outbox to a link that has room. Returns whether it sent anything.
+    func send(on link: PeerLink, _ now: Moment) -> Bool
+    /// Adds the protocol's fields to the heartbeat that is being made.
+    func annotate(_ heartbeat: inout Heartbeat, _ now: Moment)
+}
+
+extension PeerProtocol {
+    func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) { network.reject(message, link) }
+    func tick(_ now: Moment) {}
+    func nextTickMilliseconds(_ now: Moment) -> Int64 { .max }
+    func send(on link: PeerLink, _ now: Moment) -> Bool { false }
+    func annotate(_ heartbeat: inout Heartbeat, _ now: Moment) {}
+
+    var node: Node { network.node }
+    var settings: ReplicationSettings { network.settings }
+    var replica: Replica { network.replica }
+    var faults: ReplicatorFaults { network.faults }
+
+    func log(_ severity: LogSeverity, _ text: String) { network.log(severity, text) }
+}
+
+/// Every protocol handles an event before the code that raised it continues.
+enum PeerEvent {
+    /// The shell has called with a new time.
+    case clockSet
+    /// INFO and A2.PEERS are out of date.
+    case statusChanged
+
+    /// A peer has passed the handshake. It is not in the member table yet.
+    case peerMet
+    /// A known replica has returned as a new incarnation, without the data of the former.
+    case peerReplaced(Replica)
+    case peerDied
+    /// `resume`: how far the downstream has applied the upstream's backlog, if it knows.
+    case linkEstablished(PeerLink, resume: UInt64?)
+    /// May be raised twice for a link. `wasCurrent` is true only once, and only for an established link.
+    case linkClosed(PeerLink, wasCurrent: Bool)
+
+    /// The node has founded or joined a cluster, or has started as a member.
+    case enteredCluster
+    case membersChanged
+    case membersDeparted([Replica])
+    /// The node has to drop its data and wait for a cluster again.
+    case mustStartOver(reason: String)
+    case writesBarred
+    /// A member is linked to another process with this node's id, or is no longer.
+    case duplicateDetected, duplicateGone
+
+    // Replication raises these, for protocols whose messages are ordered with the writes.
+    /// The upstream has told the peer where its stream begins, and has sent no frame yet.
+    case streamStarted(PeerLink)
+    /// The end of the backlog has been read, and the frames up to there are about to be sent.
+    case framesDue
+    /// All frames that the link has delivered are applied.
+    case streamApplied(PeerLink)
+    /// The fences are about to be raised.
+    case heartbeatDue
+    case heartbeatReceived(Heartbeat, PeerLink)
+    /// All writes that the peer made before this heartbeat are applied.
+    case heartbeatApplied(Heartbeat, PeerLink)
+    case heartbeatAcknowledged(by: Replica, sent: Moment)
+}
+
+/// Erases a protocol's type. Unlike an existential, closures let the optimizer specialize a generic protocol.
+final class RegisteredProtocol {
+    let kinds: [MessageKind]
+    let receive: (LinkMessage, PeerLink, Moment) -> Void
+    let handle: (PeerEvent, Moment) -> Void
+    let tick: (Moment) -> Void
+    let nextTickMilliseconds: (Moment) -> Int64
+    let send: (PeerLink, Moment) -> Bool
+    let annotate: (inout Heartbeat, Moment) -> Void
+
+    init(_ handler: some PeerProtocol) {
+        kinds = handler.kinds
+        receive = { [unowned handler] in handler.receive($0, $1, $2) }
+        handle = { [unowned handler] in handler.handle($0, $1) }
+        tick = { [unowned handler] in handler.tick($0) }
+        nextTickMilliseconds = { [unowned handler] in handler.nextTickMilliseconds($0) }
+        send = { [unowned handler] in handler.send(on: $0, $1) }
+        annotate = { [unowned handler] in handler.annotate(&$0, $1) }
+    }
+}

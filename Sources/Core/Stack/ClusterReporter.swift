@@ -1,0 +1,110 @@
+/// What replication says of itself, a few times a second, for INFO, ROLE and A2.PEERS.
+import Base
+import NodeState
+import Replication
+
+private let reportMilliseconds: Int64 = 100
+
+final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
+    let network: PeerNetwork
+    let kinds: [MessageKind] = []
+    private let replicator: Replicator<Locking>
+    private var eviction = EvictionWatch()
+    private var dueMilliseconds: Int64 = 0
+
+    init(_ replicator: Replicator<Locking>) { (network, self.replicator) = (replicator.network, replicator) }
+
+    func handle(_ event: PeerEvent, _ now: Moment) {
+        switch event {
+        case .statusChanged: dueMilliseconds = 0
+        case .enteredCluster: publish(now)
+        default: break
+        }
+    }
+
+    func nextTickMilliseconds(_ now: Moment) -> Int64 { dueMilliseconds }
+
+    func publishIfDue(_ now: Moment) {
+        if now.monotonicMilliseconds >= dueMilliseconds { publish(now) }
+    }
+
+    func publish(_ now: Moment) {
+        dueMilliseconds = now.monotonicMilliseconds + reportMilliseconds
+        let stability = replicator.stability
+        var report = network.counters
+        report.counted = stability.counted
+        report.stableUnixMilliseconds = stability.cut.isZero ? 0 : stability.cut.unixMilliseconds
+        report.slowest = stability.slowest.first { $0.replica != replica }?.replica
+        report.framesHeldBytes = replicator.held.byteCount
+        report.peersOnLog = network.links.count { $0.sending.fromLog != nil }
+        report.name = Self.shown(name: settings.name, of: replica, at: settings.advertise)
+        report.clusterID = network.formation.clusterID
+        report.isMember = network.formation.isMember
+        report.obstacle = replicator.obstacle
+        report.reachesMember =
+            network.formation.isWaiting
+            ? network.formation.sponsor != nil : replicator.hasCompletePeer || network.formation.isDeparted
+        report.evictionWarning = eviction.update(network, now)
+        for other in network.members.replicas where other != replica {
+            if let entry = network.members.current(other) { report.peers.append(status(entry, now)) }
+        }
+        report.entrance = settings.entrance
+        node.cluster.withLock { $0 = report }
+        replicator.executor.publishCounters()
+    }
+
+    /// A node without --name is known to its cluster by its peer address, which a user would take for the client address.
+    private static func shown(name: String, of replica: Replica, at address: PeerAddress) -> String {
+        name == address.description ? "node-\(replica.node)" : name
+    }
+
+    private func status(_ entry: MemberEntry, _ now: Moment) -> ClusterReport.Peer {
+        var status = ClusterReport.Peer(replica: entry.replica)
+        status.name = Self.shown(name: entry.name, of: entry.replica, at: entry.address)
+        status.region = entry.region
+        status.address = "\(entry.address)"
+        status.clientAddress = entry.clientAddress.map { "\($0)" } ?? ""
+        status.membership = entry.status.name
+        status.health = network.detector.condition(of: entry.replica)?.name ?? ""
+        status.reason = reasonWithoutLink(entry)
+        guard let peer = network.peer(entry.replica) else { return status }
+        status.roundTripMilliseconds = peer.roundTripMilliseconds
+        status.silentMilliseconds = network.detector.silentMilliseconds(of: entry.replica, now)
+        status.keysRepaired = peer.keysRepaired
+        status.framesSent = peer.framesSent
+        status.framesReceived = peer.framesReceived
+        status.bytesSent = peer.bytesSent
+        status.bytesReceived = peer.bytesReceived
+        if let link = peer.upstream.flatMap({ network.link($0) }), link.isEstablished {
+            status.outgoing = "up"
+            status.reason = nil
+            status.pendingBytes = node.backlog.end - link.sending.acknowledged
+            status.pendingFrames = link.sending.framesSent &- link.sending.framesAcknowledged
+            status.framesSent &+= link.sending.framesSent
+            status.bytesSent &+= link.bytesSent
+            status.bytesReceived &+= link.bytesReceived
+        } else if network.targets.contains(where: { $0.replica == entry.replica && $0.state == .dialling }) {
+            status.outgoing = "connecting"
+        }
+        if let link = peer.downstream.flatMap({ network.link($0) }), link.isEstablished {
+            status.entrance = link.entrance
+            status.partitionsMissing = replicator.repair.count(link: link.number)
+            status.incoming = replicator.hasHoles(link) || status.partitionsMissing > 0 ? "syncing" : "up"
+            // What was measured before says nothing of a stream that has stopped or lacks something.
+            if status.incoming == "up" { status.lagMilliseconds = link.receiving.lagMilliseconds }
+            status.framesReceived &+= link.receiving.framesApplied
+            status.bytesSent &+= link.bytesSent
+            status.bytesReceived &+= link.bytesReceived
+        }
+        return status
+    }
+
+    /// Why this node has no link to a member.
+    private func reasonWithoutLink(_ entry: MemberEntry) -> String? {
+        guard !entry.status.isGone else { return nil }
+        if network.policies.isDown(entry.replica.node) { return "A2.LINK has disabled the link" }
+        let complaints = network.targets.filter { $0.replica == entry.replica || $0.address == entry.address }.map(
+            \.complaint)
+        return complaints.first { !$0.isEmpty }
+    }
+}

@@ -1,0 +1,127 @@
+/// All that runs on the peer thread: the network, and the protocols on it.
+///
+/// The shell passes the events of connections to `network`, calls `turn` when time has passed or frames were written, and
+/// carries out the network's actions. A new protocol is made and registered here.
+import Base
+import Commands
+import Engine
+import NodeState
+import Replication
+
+public final class PeerStack<Locking: PartitionLocking> {
+    public let network: PeerNetwork
+    let replicator: Replicator<Locking>
+    private let antiEntropy: AntiEntropy<Locking>
+    private let quotas: QuotaExchange<Locking>
+    private let pubSub: PubSubRelay
+    private let reporter: ClusterReporter<Locking>
+
+    public init(
+        node: Node, locking: Locking, settings: ReplicationSettings, statistics: LoopStatistics, random: SeededRandom,
+        recovered: RecoveredState = RecoveredState()
+    ) {
+        var random = random
+        let executor = Executor(
+            node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: random.next()))
+        network = PeerNetwork(node: node, settings: settings, random: random, recovered: recovered)
+        replicator = Replicator(network, executor: executor, recovered: recovered)
+        antiEntropy = AntiEntropy(replicator)
+        quotas = QuotaExchange(replicator, meters: recovered.meters)
+        pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
+        reporter = ClusterReporter(replicator)
+        network.register(replicator)
+        network.register(antiEntropy)
+        network.register(quotas)
+        network.register(pubSub)
+        network.register(reporter)
+    }
+
+    public var logEntriesWritten: UInt64 { replicator.executor.context.pointee.logEntriesWritten }
+    public var hasAllOwnWrites: Bool { replicator.hasAllOwnWrites }
+
+    /// To be called once, before anything else.
+    public func start(_ now: Moment) {
+        network.start(now)
+        replicator.start(now)
+        if network.formation.isWaiting { network.node.quotas.roster = quotas.shares.roster }
+        // Any reason to reject writes is in the gate by now.
+        network.node[gate: .starting] = nil
+        reporter.publish(now)
+    }
+
+    /// Does what is due and fills the links' outputs. Returns the latest monotonic time for the next call.
+    public func turn(_ now: Moment) -> Int64 {
+        network.setClock(now)
+        replicator.advanceFormation(now)
+        network.dialDueTargets(now)
+        network.dropSilent(now)
+        guard network.linksWithPeers else {
+            reporter.publishIfDue(now)
+            return max(min(network.nextDialMilliseconds, reporter.nextTickMilliseconds(now)), now.monotonicMilliseconds)
+        }
+        network.runDetector(now)
+        if quotas.isClockSetBack(now) { quotas.reviewShares(now) }
+        let hasMore = network.tick(now)
+        replicator.releaseLargeFrames()
+        network.keepMembers()
+        network.keepResumePoints(now)
+        reporter.publishIfDue(now)
+        return hasMore ? now.monotonicMilliseconds : max(network.nextTickMilliseconds(now), now.monotonicMilliseconds)
+    }
+
+    public func logRead(link number: Int, _ outcome: LogReadOutcome, _ now: Moment) {
+        network.setClock(now)
+        replicator.logRead(link: number, outcome)
+    }
+
+    public func request(_ request: PeerRequest, _ now: Moment) {
+        network.setClock(now)
+        switch request {
+        case .sync(let number):
+            for link in network.downstreams where number == nil || link.peer?.replica.node == number {
+                antiEntropy.startComparison(link, isPaced: false, now)
+            }
+        case .link(let number, let policy): network.setPolicy(number, policy, now)
+        case .expel(let number, let isForced, let isDead):
+            if isDead { network.noteOff(number) }
+            network.expel(number, isForced: isForced, now)
+        case .leave: leave(now)
+        case .initialize: replicator.initialize(now)
+        case .handOver:
+            guard network.linksWithPeers else { return }
+            quotas.bookMeters(now)
+            replicator.startHandOver(now)
+        case .goodbye: goodbye(now)
+        }
+    }
+
+    public func hasHandedOver(_ now: Moment) -> Bool { replicator.hasHandedOver(now) }
+
+    /// The node takes no more writes. It is gone once it has handed over all that it wrote.
+    private func leave(_ now: Moment) {
+        guard !network.membership.isOut else { return }
+        let mayWrite = quotas.mayWrite(now)
+        network.membership.leave()
+        network.barWrites("this node is leaving the cluster and rejects writes")
+        if mayWrite { quotas.bequeathBudgets(now) }
+        network.log(
+            .notice, "this node is leaving the cluster: it rejects writes and sends its remaining ones to the members")
+    }
+
+    private func goodbye(_ now: Moment) {
+        defer { for link in network.links { network.close(link) } }
+        guard network.linksWithPeers else { return network.actions.append(.noteMetersBooked) }
+        if replicator.handOver == nil { quotas.bookMeters(now) }
+        replicator.sendLast(now)
+    }
+
+    #if DEBUG
+        public func leaveOut(_ rules: ReplicatorFaults) {
+            network.faults = rules
+            network.formation.ignoresSilentNodes = rules.contains(.foundsWithoutSilentNodes)
+            network.formation.skipsPromises = rules.contains(.skipsPromises)
+        }
+
+        public func leaveOut(ofQuotas rules: QuotaFaults) { quotas.shares.roster.faults = rules }
+    #endif
+}

@@ -1,0 +1,43 @@
+/// The reasons for which a node rejects writes while it still serves reads.
+///
+/// Each reason is set and cleared by its owner alone, so no part of the node can open the gate for another.
+
+public struct WriteGate: Sendable, Equatable {
+    /// Clients see the first reason that holds.
+    public enum Reason: Comparable, Sendable {
+        /// The node leaves, has left, was expelled or has forked. Owner: `PeerNetwork.barWrites`.
+        case barred
+        /// The clock leads those of the peers. Owner: `Replicator.checkClock`.
+        case clock
+        /// A member says that the node was removed, and no other is reachable. Owner: `PeerNetwork.checkMembership`.
+        case membershipInDoubt
+        /// Owner: `PeerNetwork.noteClaim`.
+        case claimedByOtherCluster
+        /// The node has no cluster yet, or recovers its own writes from its peers. Owner: `Replicator.recoveryGate`.
+        case recovery
+        /// Set before clients are served, and cleared once the peer thread has evaluated the reasons above.
+        case starting
+        /// The log cannot be written. Owner: `LogPump`.
+        case disk
+    }
+
+    /// The error reply, code first.
+    public var text: String
+
+    public init(_ text: String) { self.text = text }
+}
+
+struct WriteGates: Sendable {
+    /// Ascending by reason.
+    private var closed: [(reason: WriteGate.Reason, gate: WriteGate)] = []
+
+    var first: (reason: WriteGate.Reason, gate: WriteGate)? { closed.first }
+
+    subscript(reason: WriteGate.Reason) -> WriteGate? {
+        get { closed.first { $0.reason == reason }?.gate }
+        set {
+            closed.removeAll { $0.reason == reason }
+            if let newValue { closed.insert((reason, newValue), at: closed.count { $0.reason < reason }) }
+        }
+    }
+}

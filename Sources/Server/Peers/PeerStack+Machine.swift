@@ -1,0 +1,47 @@
+/// Connects the peer thread to the core's network and protocols.
+import Base
+import Commands
+import Core
+import NodeState
+import OS
+import Options
+import Replication
+
+extension PeerStack: PeerMachine where Locking == PartitionLocks {
+    func dialled(target: Int, link: Int, socket: String, _ now: Moment) {
+        network.dialled(target: target, link: link, socket: socket, now)
+    }
+    func dialFailed(target: Int, reason: String, _ now: Moment) {
+        network.dialFailed(target: target, reason: reason, now)
+    }
+    func accepted(link: Int, from: String, socket: String, _ now: Moment) {
+        network.accepted(link: link, from: from, socket: socket, now)
+    }
+    func encrypted(link: Int, binding: [UInt8]) { network.encrypted(link: link, binding: binding) }
+    func receive(link: Int, _ bytes: inout ByteBuffer, _ now: Moment) { network.receive(link: link, &bytes, now) }
+    func closed(link: Int, reason: String, _ now: Moment) { network.closed(link: link, reason: reason, now) }
+    func output(link: Int) -> UnsafeMutablePointer<ByteBuffer>? { network.output(link: link) }
+    func noteSent(link: Int, byteCount: Int, _ now: Moment) { network.noteSent(link: link, byteCount: byteCount, now) }
+    func waitingByteCount(link: Int) -> Int { network.waitingByteCount(link: link) }
+    func isProved(link: Int) -> Bool { network.isProved(link: link) }
+    func deliveryDelayMilliseconds(link: Int) -> Int { network.deliveryDelayMilliseconds(link: link) }
+    func takeActions() -> [PeerAction] { network.takeActions() }
+}
+
+extension PeerStack where Locking == PartitionLocks {
+    /// To be made on the peer thread, which alone ever sees it.
+    convenience init(
+        _ shared: ProcessState, _ options: PeerOptions, listeners: [String], incarnation: UInt128? = nil,
+        recovered: RecoveredState = RecoveredState()
+    ) {
+        var replication = options.replicationSettings(
+            shared.node.settings, advertise: options.advertised(listeners: listeners) ?? PeerAddress.unreachable)
+        replication.clientPort = UInt16(clamping: shared.node.process.readings().port)
+        if !listeners.isEmpty { replication.entrance = shared.node.entrance(at: replication.advertise.host) }
+        if let incarnation { replication.incarnation = incarnation }
+        self.init(
+            node: shared.node, locking: shared.locks, settings: replication,
+            statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
+            random: SeededRandom(seed: Entropy.seed), recovered: recovered)
+    }
+}
