@@ -7,7 +7,7 @@ import RESP
 
 /// Of commands that store what they have found.
 let storeConflict: StaticString =
-    "the destination is a new write of what this node saw: the elements of two such writes add up"
+    "the result is computed from this node's data and stored as a new write; the elements of concurrent results merge"
 
 extension Invocation {
     /// The keyspace notification of the key at an argument index.

@@ -14,7 +14,7 @@ let transactionCommands: [Command] = [
             "Runs the queued commands atomically on this node and replies with their results. Runs none and replies null if a watched key has changed.",
         since: "1.2.0", group: "transactions",
         complexity: "The sum of the queued commands.",
-        conflict: "atomic for every local observer; a peer applies each partition's part at once", handler: exec),
+        conflict: "atomic on this node; a peer applies it atomically within each partition", handler: exec),
     Command(
         name: "DISCARD", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy, .notQueued],
         summary: "Drops the queued commands, leaves MULTI, and clears the watched keys.", since: "2.0.0",
@@ -25,7 +25,7 @@ let transactionCommands: [Command] = [
         keys: [KeySpec(1, -1, "RO")], arguments: "key [key ...]",
         summary: "Makes the next EXEC fail if any of these keys changes on this node before it runs.", since: "2.2.0",
         group: "transactions", complexity: "O(1) per key.",
-        conflict: "also fails when a write of another region arrived", handler: watch),
+        conflict: "EXEC also fails if a replicated write has changed the key", handler: watch),
     Command(
         name: "UNWATCH", arity: 1, flags: [.noScript, .loading, .stale, .fast, .allowBusy],
         summary: "Cancels every WATCH of this connection.", since: "2.2.0", group: "transactions",

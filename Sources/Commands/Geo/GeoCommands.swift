@@ -12,7 +12,7 @@ let geoCommands: [Command] = [
         summary: "Stores named locations in a sorted set, encoding each pair of coordinates as a 52-bit score.",
         since: "3.2.0", group: "geo",
         complexity: "O(log N) per location, for a sorted set of N members.",
-        conflict: "of two places of a member the later wins; an addition wins over a removal", handler: add),
+        conflict: "the later position of a member wins; an addition wins over a removal", handler: add),
     Command(
         name: "GEOPOS", arity: -2, flags: [.readOnly], keys: [.one("RO ACCESS")],
         arguments: "key [member [member ...]]",

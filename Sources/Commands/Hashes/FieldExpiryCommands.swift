@@ -6,7 +6,7 @@ import NodeState
 import RESP
 
 private let conflict: StaticString =
-    "of one field the longest time to live wins, HPERSIST over all; conditions look at this node"
+    "the later expiry time of a field wins, and HPERSIST wins over any TTL; conditions are checked on this node only"
 
 let fieldExpiryCommands: [Command] = [
     expiryRow(
@@ -53,14 +53,14 @@ let fieldExpiryCommands: [Command] = [
         arguments: "key FIELDS numfields field [field ...]",
         summary: "Clears the TTL of hash fields, so that they no longer expire.",
         since: "7.4.0", group: "hash", complexity: "O(log N) per field, if N fields of the hash have a TTL.",
-        conflict: "wins over every deadline set concurrently", handler: persist),
+        conflict: "wins over any concurrently set TTL", handler: persist),
     Command(
         name: "HGETDEL", arity: -5, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")],
         arguments: "key FIELDS numfields field [field ...]",
         summary: "Reads hash fields and deletes them in one step. A missing field yields null.", since: "8.0.0",
         group: "hash",
         complexity: "O(1) per field.",
-        conflict: "two regions may get the same value; a field written elsewhere at the same time stays", handler: take),
+        conflict: "two regions may get the same value; a concurrently written field survives", handler: take),
     Command(
         name: "HGETEX", arity: -5, flags: [.write, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments:
@@ -74,7 +74,7 @@ let fieldExpiryCommands: [Command] = [
             "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         summary: "Stores hash fields together with a TTL. FNX requires that none of them exists, FXX that all do.",
         since: "8.0.0", group: "hash", complexity: "O(log N) per field, if N fields of the hash have a TTL.",
-        conflict: "of one field the later value wins, with its deadline; conditions look at this node",
+        conflict: "the later value of a field wins, together with its TTL; conditions are checked on this node only",
         handler: setAndExpire),
 ]
 

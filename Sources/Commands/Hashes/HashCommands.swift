@@ -8,7 +8,7 @@ import Engine
 import NodeState
 import RESP
 
-private let setConflict: StaticString = "of one field the later value wins; different fields never meet"
+private let setConflict: StaticString = "the later value of a field wins; different fields do not conflict"
 
 let hashCommands: [Command] = [
     Command(
@@ -33,7 +33,8 @@ let hashCommands: [Command] = [
         name: "HSETNX", arity: 4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW INSERT")],
         arguments: "key field value",
         summary: "Stores a hash field if it is missing on this node. Replies 1 if it was stored, otherwise 0.",
-        since: "2.0.0", group: "hash", conflict: "both regions may see 1; the later value stays", handler: setIfAbsent),
+        since: "2.0.0", group: "hash", conflict: "may succeed in both regions; the later value wins",
+        handler: setIfAbsent),
     Command(
         name: "HGET", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key field",
         summary: "Reads one field of a hash. Replies null if the field or the key is missing.", since: "2.0.0",
@@ -48,7 +49,7 @@ let hashCommands: [Command] = [
         summary:
             "Takes fields out of a hash and replies with how many were present. An empty hash ceases to exist.",
         since: "2.0.0", group: "hash", complexity: "O(1) per field.",
-        conflict: "removes what it had seen; a field written elsewhere at the same time stays", handler: delete),
+        conflict: "a concurrently written field survives", handler: delete),
     Command(
         name: "HEXISTS", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key field",
         summary: "Replies 1 if a hash contains the field, otherwise 0.", since: "2.0.0", group: "hash", handler: exists),
@@ -66,7 +67,7 @@ let hashCommands: [Command] = [
         summary:
             "Adds a signed amount to the 64-bit counter in a hash field and replies with the result. A missing field counts as 0.",
         since: "2.0.0", group: "hash",
-        conflict: "increments add up; a concurrent HSET or HDEL takes away only those it had seen",
+        conflict: "increments add up, and survive a concurrent HSET or HDEL",
         handler: increment),
     Command(
         name: "HINCRBYFLOAT", arity: 4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
@@ -74,7 +75,7 @@ let hashCommands: [Command] = [
         summary:
             "Adds a decimal amount to the number in a hash field and replies with the result. A missing field counts as 0.",
         since: "2.6.0", group: "hash",
-        conflict: "increments add up; a concurrent HSET or HDEL takes away only those it had seen",
+        conflict: "increments add up, and survive a concurrent HSET or HDEL",
         handler: incrementFloat),
 ]
 

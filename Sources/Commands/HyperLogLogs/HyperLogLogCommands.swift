@@ -14,7 +14,7 @@ let hyperLogLogCommands: [Command] = [
         summary: "Records elements in a HyperLogLog. Replies 1 if a register changed or the key is new, otherwise 0.",
         since: "2.8.9",
         group: "hyperloglog", complexity: "O(1) per element, plus a pass over the value of at most 12 KB.",
-        conflict: "the elements of both count; a concurrent DEL wins",
+        conflict: "the elements added in all regions are counted; a concurrent DEL wins",
         handler: add),
     Command(
         name: "PFCOUNT", arity: -2, flags: [.readOnly], keys: [KeySpec(1, -1, "RW ACCESS")],
@@ -32,7 +32,7 @@ let hyperLogLogCommands: [Command] = [
         summary: "Adds everything that the source HyperLogLogs have recorded to the destination.", since: "2.8.9",
         group: "hyperloglog",
         complexity: "O(1) per key: a pass over its 16,384 registers.",
-        conflict: "the elements of both count; a concurrent DEL wins",
+        conflict: "the elements added in all regions are counted; a concurrent DEL wins",
         handler: merge),
     Command(
         name: "PFDEBUG", arity: 3, flags: [.write, .denyOutOfMemory, .admin], keys: [.one("RW ACCESS", at: 2)],
@@ -40,7 +40,7 @@ let hyperLogLogCommands: [Command] = [
         summary:
             "Shows the registers or the encoding of a HyperLogLog, or converts it to the dense encoding. Meant for tests.",
         since: "2.8.9", group: "hyperloglog",
-        complexity: "O(1): a pass over 16,384 registers.", conflict: "as a SET of the value", handler: debug),
+        complexity: "O(1): a pass over 16,384 registers.", conflict: "merges like a SET of the value", handler: debug),
     Command(
         name: "PFSELFTEST", arity: 1, flags: [.admin],
         summary: "Checks the HyperLogLog encodings and the accuracy of the estimate on generated data. Touches no key.",

@@ -50,7 +50,7 @@ let expiryCommands: [Command] = [
         name: "PERSIST", arity: 2, flags: [.write, .fast], keys: [.one("RW UPDATE")], arguments: "key",
         summary: "Clears a key's TTL, so that it no longer expires. Replies 0 if it had none.", since: "2.2.0",
         group: "generic",
-        conflict: "wins over every deadline set concurrently", handler: persist),
+        conflict: "wins over any concurrently set TTL", handler: persist),
 ]
 
 private enum TimeUnit {
@@ -64,7 +64,8 @@ private func expiryRow(
     Command(
         name: name, arity: -3, flags: [.write, .fast], keys: [.one("RW UPDATE")], arguments: arguments,
         summary: summary, since: since, group: "generic",
-        conflict: "the longest time to live wins, PERSIST over all; conditions look at this node", handler: handler)
+        conflict: "the later expiry time wins, and PERSIST wins over any TTL; conditions are checked on this node only",
+        handler: handler)
 }
 
 private func deadlineRow(

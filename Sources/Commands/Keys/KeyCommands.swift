@@ -15,7 +15,7 @@ let keyCommands: [Command] = [
         since: "1.0.0", group: "generic",
         complexity:
             "O(1) per key, or O(N) for a collection of N elements that still holds metadata for concurrent writes.",
-        conflict: "removes what it had seen; a write it had not seen survives",
+        conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
         name: "UNLINK", arity: -2, flags: [.write, .fast], keys: [KeySpec(1, -1, "RM DELETE")],
@@ -24,7 +24,7 @@ let keyCommands: [Command] = [
         group: "generic",
         complexity:
             "O(1) per key, or O(N) for a collection of N elements that still holds metadata for concurrent writes.",
-        conflict: "removes what it had seen; a write it had not seen survives",
+        conflict: "removes only the writes that this node has received; a concurrent write survives",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
         name: "EXISTS", arity: -2, flags: [.readOnly, .fast], keys: [KeySpec(1, -1, "RO")],
@@ -39,7 +39,7 @@ let keyCommands: [Command] = [
         summary:
             "Marks keys as recently used for eviction, and replies with how many of them are present.",
         since: "3.2.1", group: "generic", complexity: "O(1) per key.",
-        conflict: "access times stay on their node", tips: "request_policy:multi_shard response_policy:agg_sum",
+        conflict: "access times are not replicated", tips: "request_policy:multi_shard response_policy:agg_sum",
         handler: touch),
     Command(
         name: "TYPE", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",
@@ -53,7 +53,7 @@ let keyCommands: [Command] = [
         complexity:
             "O(1) for a string. A collection is rewritten: O(N) for a hash or set of N elements, O(N log N) for a list, sorted set or stream.",
         conflict:
-            "the destination is a new write of the source's value; a write to the source that it had not seen stays there",
+            "the destination is a new write of the source's value; a concurrent write to the source survives under the old key",
         handler: rename),
     Command(
         name: "RENAMENX", arity: 3, flags: [.write, .copiesElements, .fast],
@@ -62,7 +62,7 @@ let keyCommands: [Command] = [
         since: "1.0.0", group: "generic",
         complexity:
             "O(1) for a string. A collection is rewritten: O(N) for a hash or set of N elements, O(N log N) for a list, sorted set or stream.",
-        conflict: "NX looks at this node; of two strings the later wins, the elements of two collections add up",
+        conflict: "NX is checked on this node only; at the destination, the later string wins and collections merge",
         handler: renameIfAbsent),
     Command(
         name: "COPY", arity: -3, flags: [.write, .copiesElements, .denyOutOfMemory],
@@ -73,7 +73,7 @@ let keyCommands: [Command] = [
         since: "6.2.0", group: "generic",
         complexity:
             "O(1) for a string, O(N) for a hash or set of N elements, O(N log N) for a list, sorted set or stream.",
-        conflict: "a new write: of two strings the later wins, the elements of two collections add up", handler: copy),
+        conflict: "counts as a new write: the later string wins, and collections merge", handler: copy),
     Command(
         name: "MOVE", arity: 3, flags: [.write, .copiesElements, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key db",
@@ -83,7 +83,7 @@ let keyCommands: [Command] = [
         complexity:
             "O(1) for a string. A collection is rewritten: O(N) for a hash or set of N elements, O(N log N) for a list, sorted set or stream.",
         conflict:
-            "the destination is a new write of the source's value; a write to the source that it had not seen stays there",
+            "the destination is a new write of the source's value; a concurrent write to the source survives under the old key",
         handler: move),
     Command(
         name: "OBJECT", arity: -2, summary: "Groups the subcommands that show a key's encoding and access statistics.",
@@ -100,7 +100,7 @@ let keyCommands: [Command] = [
                 name: "FREQ", arity: 3, flags: [.readOnly], keys: [.one("RO", at: 2)], arguments: "key",
                 summary: "Reports the counter by which LFU eviction ranks a key. Requires an LFU maxmemory-policy.",
                 since: "4.0.0",
-                group: "generic", conflict: "accesses are counted on their node", tips: "nondeterministic_output",
+                group: "generic", conflict: "access counts are not replicated", tips: "nondeterministic_output",
                 handler: objectFrequency),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
@@ -111,7 +111,7 @@ let keyCommands: [Command] = [
                 summary:
                     "Reports for how many seconds a key has been unused on this node. Fails under an LFU maxmemory-policy.",
                 since: "2.2.3",
-                group: "generic", conflict: "access times stay on their node", tips: "nondeterministic_output",
+                group: "generic", conflict: "access times are not replicated", tips: "nondeterministic_output",
                 handler: objectIdleTime),
             Command(
                 name: "REFCOUNT", arity: 3, flags: [.readOnly], keys: [.one("RO", at: 2)], arguments: "key",

@@ -24,7 +24,7 @@ let payloadCommands: [Command] = [
         since: "2.6.0", group: "generic",
         complexity:
             "O(N) for a payload of N bytes, plus O(M log M) for a list, sorted set or stream of M elements.",
-        conflict: "a new write: of two strings the later wins, the elements of two collections add up",
+        conflict: "counts as a new write: the later string wins, and collections merge",
         categories: "@dangerous", handler: restore),
     Command(
         name: "A2.RESTORE", arity: -4, flags: [.write, .denyOutOfMemory, .noMulti, .noScript],
@@ -33,7 +33,7 @@ let payloadCommands: [Command] = [
         summary: "Works like RESTORE, but concurrent writes on other nodes take precedence over the restored value.",
         since: "0.1.0", group: "a2", complexity: "The same as RESTORE.",
         conflict:
-            "a value or field that another node writes at the same time wins, earlier or later; increments add up",
+            "a concurrently written value or field wins regardless of timestamps; increments add up",
         categories: "@keyspace @dangerous", handler: restoreYielding),
 ]
 

@@ -31,20 +31,22 @@ let walkCommands: [Command] = [
             "Empties the selected database on every node, one partition at a time. ASYNC and SYNC behave the same.",
         since: "1.0.0", group: "server",
         complexity: "O(N) for a database of N keys.",
-        conflict: "removes what it had seen; writes it had not seen survive", categories: "@keyspace @dangerous",
+        conflict: "removes only the writes that this node has received; concurrent writes survive",
+        categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushDatabase),
     Command(
         name: "FLUSHALL", arity: -1, flags: [.write, .walks], arguments: "[ASYNC | SYNC]",
         summary: "Empties every database on every node, one partition at a time. ASYNC and SYNC behave the same.",
         since: "1.0.0", group: "server",
         complexity: "O(N) for N keys in total.",
-        conflict: "removes what it had seen; writes it had not seen survive", categories: "@keyspace @dangerous",
+        conflict: "removes only the writes that this node has received; concurrent writes survive",
+        categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushAll),
     Command(
         name: "SWAPDB", arity: 3, flags: [.write, .fast], arguments: "index1 index2",
         summary: "Always fails, because concurrent writes on other nodes could end up in either database.",
         since: "4.0.0",
-        group: "server", complexity: "O(1)", conflict: "refused on every node",
+        group: "server", complexity: "O(1)", conflict: "rejected on every node",
         categories: "@keyspace @dangerous", handler: swapDatabases),
 ]
 

@@ -48,7 +48,7 @@ let blockingCommands: [Command] = [
 ]
 
 private let byTurns: StaticString =
-    "regions take turns (pop-turn-ms), so one gets each element; while their link is cut both may"
+    "regions take turns (pop-turn-ms) so that only one gets each element; during a network partition both may get it"
 
 private func popOne(_ name: StaticString, _ type: ValueType, _ end: ListEnd, _ summary: StaticString) -> Command {
     Command(

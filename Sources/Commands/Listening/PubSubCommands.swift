@@ -74,7 +74,9 @@ private func subscription(
         name: name, arity: begins ? -2 : -1, flags: always.union([.noScript, .subscribes]), arguments: arguments,
         summary: summary, since: kind == .shardChannel ? "7.0.0" : "2.0.0", group: "pubsub",
         complexity: "O(1) per channel or pattern.",
-        conflict: begins ? "hears all regions; what another publishes within one lag of this call may be missed" : ""
+        conflict: begins
+            ? "receives messages from all regions, but may miss those published within the replication lag of this call"
+            : ""
     ) { (call) throws(CommandError) in
         for index in 1..<call.arguments.count where kind == .pattern && begins { _ = try call.arguments.pattern(index) }
         call.effect = .host(
@@ -92,7 +94,7 @@ private func publishing(
         since: kind == .shardChannel ? "7.0.0" : "2.0.0", group: "pubsub",
         complexity: "O(S + P) for S receivers and P subscribed patterns.",
         conflict:
-            "reaches all regions at most once, behind what was written before it; each other node counts as one receiver"
+            "delivered to all regions at most once, after this node's earlier writes; each peer counts as one receiver"
     ) { call in
         let channel = Topic(kind, call.arguments[1].array)
         let count = call.node.channels.receiverCount(of: channel) + call.node.interest.peerCount(listeningTo: channel)

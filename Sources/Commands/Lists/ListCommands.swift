@@ -54,7 +54,7 @@ let listCommands: [Command] = [
         since: "1.0.0", group: "list",
         complexity:
             "O(log N) at any position of a list of N elements.",
-        conflict: "the later of two values stays; a concurrent pop or removal of the element wins", handler: set
+        conflict: "the later value wins; a concurrent pop or removal of the element wins over both", handler: set
     ),
     Command(
         name: "LINSERT", arity: 5, flags: [.write, .denyOutOfMemory], keys: [.one("RW INSERT")],
@@ -64,7 +64,7 @@ let listCommands: [Command] = [
         since: "2.2.0", group: "list",
         complexity:
             "O(P + log N) for a pivot at position P of a list of N elements.",
-        conflict: "both elements stay, at the same place, in the order of their time", handler: insert),
+        conflict: "both elements are inserted at that position, in timestamp order", handler: insert),
     Command(
         name: "LREM", arity: 4, flags: [.write], keys: [.one("RW DELETE")], arguments: "key count element",
         summary:
@@ -81,7 +81,7 @@ let listCommands: [Command] = [
         handler: trim),
 ]
 
-private let removal: StaticString = "removes what it had seen; elements pushed elsewhere at the same time stay"
+private let removal: StaticString = "concurrently pushed elements survive"
 
 private func push(
     _ name: StaticString, _ summary: StaticString, _ since: StaticString, _ end: ListEnd, needsList: Bool = false
@@ -91,7 +91,7 @@ private func push(
         arguments: "key element [element ...]", summary: summary, since: since, group: "list",
         complexity:
             "O(log N) per element, for a list of N elements.",
-        conflict: "both elements stay, in the order of their time"
+        conflict: "all pushed elements are kept, in timestamp order"
     ) { (call) throws(CommandError) in try push(&call, end, needsList: needsList) }
 }
 

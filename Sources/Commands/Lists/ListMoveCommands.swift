@@ -35,7 +35,7 @@ let listMoveCommands: [Command] = [
 
 let moveKeys = [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "RW INSERT")]
 private let moveConflict: StaticString =
-    "an element moved by both regions stands in the destination twice; BLMOVE takes turns"
+    "an element that both regions move appears twice in the destination; BLMOVE takes turns"
 
 extension ListEnd {
     init?(_ arguments: Arguments, _ index: Int) {

@@ -13,7 +13,7 @@ let configurationCommands: [Command] = [
         name: "CONFIG", arity: -2, summary: "Groups the subcommands that read and change this node's settings.",
         since: "2.0.0",
         group: "server", complexity: "See each subcommand.",
-        conflict: "settings are each node's own; nothing of them is replicated",
+        conflict: "settings apply to this node only and are not replicated",
         subcommands: [
             Command(
                 name: "GET", arity: -3, flags: flags, arguments: "parameter [parameter ...]",

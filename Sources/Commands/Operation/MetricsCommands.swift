@@ -79,17 +79,17 @@ private struct Metrics {
     init(_ report: InfoReport) {
         let sections: [InfoSection] = [.server, .clients, .memory, .persistence, .stats, .replication, .cpu]
         let fields = Dictionary(sections.flatMap(report.fields)) { first, _ in first }
-        add("redis_up", "The node answers.", 1)
+        add("redis_up", "Always 1.", 1)
         for (name, field) in Self.repeated { add(name, "\(field) of INFO.", fields[field]) }
         let names = [
             ("version", Version.number), ("node", report.node.name), ("region", report.settings.text(.region)),
         ]
-        add("a2_build_info", "What runs here.", each: [(Self.labels(names), 1)])
+        add("a2_build_info", "Build information.", each: [(Self.labels(names), 1)])
         let role = [("role", "master"), ("redis_version", Version.redisLevel)]
-        add("redis_instance_info", "What clients are told.", each: [(Self.labels(role), 1)])
+        add("redis_instance_info", "Role and Redis version reported to clients.", each: [(Self.labels(role), 1)])
         let databases = report.survey.databases.enumerated().map { (Self.labels([("db", "db\($0)")]), $1) }
         add("redis_db_keys", "Keys.", each: databases.map { ($0, $1.keys) })
-        add("redis_db_keys_expiring", "Keys with a deadline.", each: databases.map { ($0, $1.volatileKeys) })
+        add("redis_db_keys_expiring", "Keys with a TTL.", each: databases.map { ($0, $1.volatileKeys) })
         addCommands(report.node)
         addReplication(report)
         addTroubles(report)
@@ -107,10 +107,14 @@ private struct Metrics {
         }
         add("redis_commands_total", "Calls.", each: used.map { ($0, $1.calls) })
         add(
-            "redis_commands_duration_seconds_total", "Their time.",
+            "redis_commands_duration_seconds_total", "Total execution time of calls.",
             each: used.map { ($0, Double(node.microseconds($1.ticks)) / 1e6) })
-        add("redis_commands_rejected_calls_total", "Calls that did not run.", each: used.map { ($0, $1.rejected) })
-        add("redis_commands_failed_calls_total", "Calls that ran into an error.", each: used.map { ($0, $1.failed) })
+        add(
+            "redis_commands_rejected_calls_total", "Calls rejected before execution.",
+            each: used.map { ($0, $1.rejected) })
+        add(
+            "redis_commands_failed_calls_total", "Calls that failed during execution.",
+            each: used.map { ($0, $1.failed) })
     }
 
     private mutating func addReplication(_ report: InfoReport) {
@@ -119,24 +123,28 @@ private struct Metrics {
         let uptime = report.nowMilliseconds - report.node.identity.startMilliseconds
         func seconds(_ milliseconds: Int64?) -> Double { Double(milliseconds ?? uptime) / 1000 }
         add(
-            "a2_peer_up", "Both links with the peer work.",
+            "a2_peer_up", "1 if the links to and from the peer are both up.",
             each: peers.map { ($0, $1.isLinked && !$1.isSilent ? 1 : 0) })
         add(
             "a2_replication_lag_seconds", "How far this node is behind the peer.",
             each: peers.map { ($0, seconds($1.behindMilliseconds)) })
         add(
-            "a2_member_silent_seconds", "Since anything came from the peer.",
+            "a2_member_silent_seconds", "Time since the last message from the peer.",
             each: peers.map { ($0, seconds($1.silentMilliseconds)) })
-        add("a2_replication_pending_frames", "Sent, and not acknowledged.", each: peers.map { ($0, $1.pendingFrames) })
-        add("a2_replication_sent_bytes_total", "To the peer.", each: peers.map { ($0, $1.bytesSent) })
-        add("a2_replication_received_bytes_total", "From the peer.", each: peers.map { ($0, $1.bytesReceived) })
         add(
-            "a2_repaired_keys_total", "Keys that came from the peer by repair.",
+            "a2_replication_pending_frames", "Frames that the peer has not acknowledged.",
+            each: peers.map { ($0, $1.pendingFrames) })
+        add("a2_replication_sent_bytes_total", "Bytes sent to the peer.", each: peers.map { ($0, $1.bytesSent) })
+        add(
+            "a2_replication_received_bytes_total", "Bytes received from the peer.",
+            each: peers.map { ($0, $1.bytesReceived) })
+        add(
+            "a2_repaired_keys_total", "Keys received from the peer by resync or anti-entropy.",
             each: peers.map { ($0, $1.keysRepaired) })
         add(
-            "a2_stability_lag_seconds", "Every member has the writes that are older.",
+            "a2_stability_lag_seconds", "All members have applied every write older than this.",
             seconds(report.stableMilliseconds))
-        add("a2_window_bytes", "Recent writes in memory.", report.backlogBytes)
+        add("a2_window_bytes", "Bytes in the replication backlog.", report.backlogBytes)
         add("a2_antientropy_rounds_total", "Comparisons of digests with peers.", report.cluster.digestRounds)
         add(
             "a2_diverged_keys_total", "Keys that differed although both nodes had the same writes.",
@@ -146,14 +154,16 @@ private struct Metrics {
     private mutating func addTroubles(_ report: InfoReport) {
         let (node, denials) = (report.node, report.node.users.log.withLock { $0.counts })
         let refused = [(Self.labels([("reason", "memory")]), node.writesRefused.load(ordering: .relaxed))]
-        add("a2_writes_refused_total", "Writes of clients that were refused.", each: refused)
+        add("a2_writes_refused_total", "Rejected client writes.", each: refused)
         add(
-            "a2_takes_writes", "0 while the disk, the clock or the cluster stops all writes.",
+            "a2_takes_writes", "0 while the node rejects all writes.",
             node.shutGate == nil ? 1 : 0)
         add("a2_cluster_member", "0 while the node waits for a cluster or loads its data.", node.isLoading ? 0 : 1)
-        add("a2_cluster_conflicts_total", "Meetings with nodes of another cluster id.", report.cluster.clusterConflicts)
         add(
-            "a2_acl_denied_total", "What ACL has refused.",
+            "a2_cluster_conflicts_total", "Contacts with nodes that have another cluster id.",
+            report.cluster.clusterConflicts)
+        add(
+            "a2_acl_denied_total", "Requests denied by ACL.",
             each: AccessLog.Reason.allCases.map { (Self.labels([("reason", $0.rawValue)]), denials[$0] ?? 0) })
         add(
             "a2_tls_certificate_expiry_timestamp_seconds", "When the certificate for clients expires.",
@@ -162,7 +172,7 @@ private struct Metrics {
 
     private mutating func addDisk(_ disk: PersistenceReport) {
         guard disk.isDurable else { return }
-        add("a2_log_bytes", "The log on disk.", disk.logEnd &- disk.logStart)
+        add("a2_log_bytes", "Size of the write-ahead log.", disk.logEnd &- disk.logStart)
         let (name, syncs) = ("a2_fsync_duration_seconds", disk.syncDurations)
         text += "# HELP \(name) Syncs of the log.\n# TYPE \(name) histogram\n"
         for (bound, count) in zip(DurationHistogram.boundsMicroseconds, syncs.counts) {

@@ -23,7 +23,7 @@ let persistenceCommands: [Command] = [
         summary: "Starts a snapshot, like BGSAVE. In a2, snapshots are how the write-ahead log is compacted.",
         since: "1.0.0", group: "server",
         complexity: "O(1) for the reply. The snapshot takes O(N) for N keys and elements.",
-        conflict: "writes a snapshot of this node, which takes the place of the log before it", handler: rewriteLog),
+        conflict: "writes a snapshot of this node, which replaces the older part of the log", handler: rewriteLog),
     Command(
         name: "LASTSAVE", arity: 1, flags: [.loading, .stale, .fast],
         summary: "Reports when this node last completed a snapshot, in Unix seconds, or its start time if it has none.",

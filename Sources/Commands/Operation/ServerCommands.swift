@@ -20,14 +20,14 @@ let serverCommands: [Command] = [
         name: "ROLE", arity: 1, flags: [.noScript, .loading, .stale, .fast],
         summary: "Replies master, as every node does, with this node's replication offset and its connected peers.",
         since: "2.8.12", group: "server", complexity: "O(N) for N peers.",
-        conflict: "every node is a master: all take writes", categories: "@admin @dangerous", handler: role),
+        conflict: "every node is a master and accepts writes", categories: "@admin @dangerous", handler: role),
     Command(
         name: "SHUTDOWN", arity: -1, flags: [.admin, .noScript, .loading, .stale, .noMulti, .allowBusy],
         arguments: "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
         summary:
             "Stops this node after giving its peers time to receive its writes; NOW skips that wait. SAVE and NOSAVE have no effect, because the write-ahead log holds the data.",
         since: "1.0.0",
-        group: "server", conflict: "the other nodes go on, and wait for this one to come back",
+        group: "server", conflict: "the other nodes keep serving, and this node remains a member",
         handler: shutdown),
     Command(
         name: "TIME", arity: 1, flags: [.loading, .stale, .fast],

@@ -11,7 +11,8 @@ let quotaCommands: [Command] = [
         arguments: "key limit seconds [FIXED | BUCKET burst] [APPROX]",
         summary:
             "Defines a quota of limit tokens per window of seconds, shared by all regions; 0 seconds defines a budget that never refills. APPROX denies only when this node knows that the limit is reached, so the cluster can exceed it by the replication lag, or by one limit per region during a network partition.",
-        since: "0.1.0", group: "quota", conflict: "two of one name are one quota, with the later rule", handler: set),
+        since: "0.1.0", group: "quota", conflict: "quotas with the same name merge, and the later definition wins",
+        handler: set),
     Command(
         name: "QUOTAGET", arity: -2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key [DETAILS]",
         summary:
@@ -21,7 +22,7 @@ let quotaCommands: [Command] = [
         name: "QUOTADEL", arity: 2, flags: [.write, .fast], keys: [.one("RM DELETE")], arguments: "key",
         summary: "Deletes a quota. Deleting and redefining it does not make spent tokens available any sooner.",
         since: "0.1.0", group: "quota",
-        conflict: "a concurrent QUOTASET stays"
+        conflict: "a concurrent QUOTASET survives"
     ) { call in
         call.reply.integer(call.key(1).type == .quota && call.key(1).deleteAndNotify() ? 1 : 0)
     },

@@ -9,8 +9,8 @@ import RESP
 private let reads: CommandFlags = [.noScript, .managesScripts]
 private let adds: CommandFlags = [.noScript, .managesScripts, .write, .denyOutOfMemory]
 private let laterStays: StaticString =
-    "of two texts of a library the later stays; of two libraries' functions with one name the later runs"
-private let removal: StaticString = "removes what it had seen; a library loaded elsewhere at the same time stays"
+    "the later version of a library wins; if two libraries define the same function, the later one runs"
+private let removal: StaticString = "a concurrently loaded library survives"
 
 let functionCommands: [Command] = [
     Command(

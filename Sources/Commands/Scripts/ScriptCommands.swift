@@ -6,7 +6,7 @@ import NodeState
 import RESP
 
 private let conflict: StaticString =
-    "each region runs it on what it has, so a check may pass in both; what it writes merges as the single commands do"
+    "each region runs it on its own data, so a check may pass in both; its writes merge like those of the individual commands"
 
 let scriptCommands: [Command] = [
     row(
@@ -54,7 +54,8 @@ let scriptCommands: [Command] = [
                 summary: "Deletes the scripts of SCRIPT LOAD on all nodes, and those cached by EVAL on this node.",
                 since: "2.6.0",
                 group: "scripting", complexity: "O(N) for N scripts.",
-                conflict: "removes the loaded scripts it had seen from all nodes, and those of EVAL from this one",
+                conflict:
+                    "removes the loaded scripts that this node knows from all nodes, and scripts cached by EVAL from this node only",
                 handler: flush),
             Command(
                 name: "HELP", arity: 2, flags: [.loading, .stale],
@@ -70,7 +71,7 @@ let scriptCommands: [Command] = [
                 summary: "Compiles a script, stores it on all nodes, and replies with its SHA-1 for EVALSHA.",
                 since: "2.6.0", group: "scripting",
                 complexity: "O(N) for N bytes of source.",
-                conflict: "all nodes know the scripts of both", handler: load),
+                conflict: "scripts loaded on any node reach all nodes", handler: load),
         ]),
 ]
 

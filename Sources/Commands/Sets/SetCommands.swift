@@ -17,13 +17,13 @@ let setCommands: [Command] = [
         group: "set",
         complexity:
             "O(1) per member.",
-        conflict: "an addition wins over a removal that had not seen it", handler: add),
+        conflict: "an addition wins over a concurrent removal", handler: add),
     Command(
         name: "SREM", arity: -3, flags: [.write, .fast], keys: [.one("RW DELETE")],
         arguments: "key member [member ...]",
         summary: "Takes members out of a set and replies with how many were present. An empty set ceases to exist.",
         since: "1.0.0", group: "set", complexity: "O(1) per member.",
-        conflict: "removes what it had seen; a member added elsewhere at the same time stays", handler: remove),
+        conflict: "a concurrently added member survives", handler: remove),
     Command(
         name: "SMOVE", arity: 4, flags: [.write, .fast],
         keys: [KeySpec(1, 1, "RW ACCESS DELETE"), KeySpec(2, 2, "RW INSERT")],

@@ -18,7 +18,7 @@ let sortedSetCommands: [Command] = [
         complexity:
             "O(log N) per member, for a sorted set of N members.",
         conflict:
-            "of two scores the later wins, or the higher if the later has GT and the lower if it has LT; an addition wins over a removal",
+            "the later score wins, or the higher if the later write used GT, or the lower if it used LT; an addition wins over a removal",
         handler: add),
     Command(
         name: "ZINCRBY", arity: 4, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
@@ -27,7 +27,7 @@ let sortedSetCommands: [Command] = [
         since: "1.2.0", group: "sorted-set",
         complexity: "O(log N) for a sorted set of N members.",
         conflict:
-            "both increments count, also beside a ZADD, to 17 decimals; a sum below 1e-6 or above 9e18 may count as a ZADD",
+            "increments add up to 17 decimal places, also on top of a concurrent ZADD; a sum below 1e-6 or above 9e18 may merge like a ZADD",
         handler: increment),
     Command(
         name: "ZREM", arity: -3, flags: [.write, .fast], keys: [.one("RW DELETE")],
@@ -37,7 +37,7 @@ let sortedSetCommands: [Command] = [
         since: "1.2.0", group: "sorted-set",
         complexity:
             "O(log N) per member, for a sorted set of N members.",
-        conflict: "removes what it had seen; what was added to a score elsewhere at the same time stays",
+        conflict: "a concurrent ZADD or increment of the member survives",
         handler: remove),
     Command(
         name: "ZCARD", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO")], arguments: "key",

@@ -32,7 +32,7 @@ let sortedSetPopCommands: [Command] = [
         tips: "nondeterministic_output", handler: randomMember),
 ]
 
-private let popConflict: StaticString = "both regions may get the same member; BZPOPMIN and its kin take turns"
+private let popConflict: StaticString = "both regions may get the same member; BZPOPMIN, BZPOPMAX and BZMPOP take turns"
 
 private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) -> Command {
     Command(

@@ -98,7 +98,7 @@ private func removal(
         since: since, group: "sorted-set",
         complexity:
             "O(log N) per member deleted, for a sorted set of N members.",
-        conflict: "removes what it had seen; members added elsewhere at the same time stay"
+        conflict: "concurrently added members survive"
     ) { (call) throws(CommandError) in
         let range = try MemberRange(kind, call.arguments[2], call.arguments[3])
         guard let members = try call.collectionToTakeFrom(1, .sortedSet, elements: 2) else {

@@ -17,13 +17,13 @@ let groupCommands: [Command] = [
                 "key group id [MKSTREAM] [ENTRIESREAD entries-read]",
                 "Adds a group that reads the entries after an ID; $ means the current end of the stream.",
                 complexity: "O(W log N) for a stream of N entries written by W nodes.",
-                conflict: "two of one name are one group; it gets the entries that neither region had seen"
+                conflict: "groups with the same name merge; the group receives the entries that neither region had seen"
             ) { (call) throws(CommandError) in try start(&call, creates: true) },
             streamRow(
                 "CREATECONSUMER", 5, [.write, .denyOutOfMemory], .one("RW INSERT", at: 2), "key group consumer",
                 "Registers a consumer name in a group. Replies 0 if the group already has it.",
                 complexity: "O(log N) for a stream of N entries.", since: "6.2.0",
-                conflict: "two of one name are one consumer"
+                conflict: "consumers with the same name merge"
             ) { (call) throws(CommandError) in
                 let (group, name) = (try call.namedGroup(), call.arguments[4].array)
                 try call.checkNames(4..<5)
@@ -35,7 +35,8 @@ let groupCommands: [Command] = [
                 "DELCONSUMER", 5, [.write], .one("RW DELETE", at: 2), "key group consumer",
                 "Removes a consumer, drops its pending entries, and replies with their number.",
                 complexity: "O(C log C + P log N) for C consumers and P pending entries, in a stream of N entries.",
-                conflict: "a consumer that reads elsewhere at the same time stays, with what it got there"
+                conflict:
+                    "a consumer that reads concurrently in another region survives, with the entries delivered there"
             ) { (call) throws(CommandError) in
                 let pending = try call.namedGroup().remove(consumer: call.arguments[4].array)
                 if pending != nil { call.notify(.stream, "xgroup-delconsumer", at: 2) }
@@ -46,7 +47,7 @@ let groupCommands: [Command] = [
                 "Removes a group with its consumers and pending entries. The stream keeps its entries.",
                 complexity: "O(log N) per consumer and pending entry, for a stream of N entries.",
                 conflict:
-                    "beats reading and CREATE; a group that is set, or destroyed and created, elsewhere at the same time stays"
+                    "wins over concurrent reads and CREATE; a concurrent SETID, or a concurrent DESTROY followed by CREATE, keeps the group"
             ) { (call) throws(CommandError) in
                 guard let stream = try call.streamToChange(2) else { throw needsStream }
                 guard stream.group(call.arguments[3]) != nil else { return call.reply.integer(0) }
@@ -59,7 +60,7 @@ let groupCommands: [Command] = [
                 "SETID", -5, [.write], .one("RW UPDATE", at: 2), "key group id [ENTRIESREAD entries-read]",
                 "Repositions a group, so that it next reads the entries after an ID.",
                 complexity: "O(W log N) for a stream of N entries written by W nodes.",
-                conflict: "the later stays; what other regions read at the same time is offered again"
+                conflict: "the later id wins; entries that other regions read concurrently are delivered again"
             ) { (call) throws(CommandError) in try start(&call, creates: false) },
         ])
 ]

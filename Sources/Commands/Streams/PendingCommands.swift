@@ -10,7 +10,7 @@ let pendingCommands: [Command] = [
         "XACK", -4, [.write, .fast], .one("RW UPDATE"), "key group id [id ...]",
         "Marks delivered entries as processed, so that they are no longer pending in the group. Replies with how many were pending.",
         complexity: "O(log N) per ID, for a stream of N entries.",
-        conflict: "beats a claim; a delivery that this node has not heard of yet stays pending"
+        conflict: "wins over a concurrent claim; a delivery that has not reached this node yet stays pending"
     ) { (call) throws(CommandError) in
         guard let group = try call.streamToChange(1)?.group(call.arguments[2]) else { return call.reply.integer(0) }
         call.reply.integer(try call.arguments.streamIDs(3..<call.arguments.count).count { group.acknowledge($0) })
@@ -26,7 +26,7 @@ let pendingCommands: [Command] = [
         "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
         "Reassigns the named pending entries to a consumer if they have been idle for at least min-idle-time milliseconds.",
         complexity: "O(W log N) per ID, for a stream of N entries written by W nodes.",
-        conflict: "both consumers get the entry, and the later owns it", claim),
+        conflict: "both consumers get the entry, and the later claim owns it", claim),
     streamRow(
         "XAUTOCLAIM", -6, [.write, .fast], .one("RW DELETE"),
         "key group consumer min-idle-time start [COUNT count] [JUSTID]",

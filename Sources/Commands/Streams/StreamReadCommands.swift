@@ -20,7 +20,8 @@ let streamReadCommands: [Command] = [
         "Delivers entries to a consumer of a group: undelivered ones for the ID >, otherwise the consumer's pending ones. With BLOCK, waits for new entries.",
         complexity:
             "O(log N) per entry delivered, for a stream of N entries. CLAIM, or an ID other than >, also scans the group's pending entries.",
-        conflict: "regions take turns (pop-turn-ms), so one gets each entry; while their link is cut both may",
+        conflict:
+            "regions take turns (pop-turn-ms) so that only one gets each entry; during a network partition both may get it",
         readAsGroup),
 ]
 

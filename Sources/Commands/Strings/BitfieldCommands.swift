@@ -17,7 +17,7 @@ let bitfieldCommands: [Command] = [
         summary: "Reads, writes and increments integers of up to 64 bits at any bit offset of a string.",
         since: "3.2.0", group: "bitmap",
         complexity: "O(1) per operation, plus the bytes by which the string grows.",
-        conflict: "byte by byte the later change wins, INCRBY too; a concurrent SET of the value replaces them",
+        conflict: "the later change of each byte wins, also for INCRBY; a concurrent SET replaces all changes",
         handler: bitfield),
     Command(
         name: "BITFIELD_RO", arity: -2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")],

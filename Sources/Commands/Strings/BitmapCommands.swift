@@ -14,7 +14,7 @@ let bitmapCommands: [Command] = [
             "Writes one bit of a string, extending the string with zero bytes if needed, and replies with the old bit.",
         since: "2.2.0", group: "bitmap", complexity: "O(1), plus the bytes by which the string grows.",
         conflict:
-            "of each bit the later change wins; different bits all stay; a concurrent SET of the value replaces them",
+            "the later change of each bit wins; changes of different bits all apply; a concurrent SET replaces them",
         handler: setBit),
     Command(
         name: "GETBIT", arity: 3, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key offset",

@@ -5,7 +5,7 @@ import NodeState
 import RESP
 
 private let incrementConflict: StaticString =
-    "increments add up; a concurrent SET or DEL takes away only those it had seen"
+    "increments add up, and survive a concurrent SET or DEL"
 
 let counterCommands: [Command] = [
     Command(

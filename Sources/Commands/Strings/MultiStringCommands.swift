@@ -17,7 +17,7 @@ let multiStringCommands: [Command] = [
         arguments: "key value [key value ...]",
         summary: "Stores several strings. Clients of this node see all of the new values or none.", since: "1.0.1",
         group: "string", complexity: "O(1) per key.",
-        conflict: "decided key by key as for SET; a peer applies each partition's part at once",
+        conflict: "each key merges as for SET; a peer applies the command atomically within each partition",
         tips: "request_policy:multi_shard response_policy:all_succeeded", handler: setMany),
     Command(
         name: "MSETNX", arity: -3, flags: [.write, .denyOutOfMemory], keys: [KeySpec(1, -1, step: 2, "OW INSERT")],
@@ -25,7 +25,7 @@ let multiStringCommands: [Command] = [
         summary:
             "Stores several strings if every one of the keys is missing on this node. Otherwise stores nothing and replies 0.",
         since: "1.0.1", group: "string", complexity: "O(1) per key.",
-        conflict: "both regions may see 1; the later value of each key stays",
+        conflict: "may succeed in both regions; the later value of each key wins",
         tips: "request_policy:multi_shard response_policy:agg_min", handler: setManyIfAbsent),
 ]
 

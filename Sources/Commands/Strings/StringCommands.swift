@@ -22,42 +22,42 @@ let stringCommands: [Command] = [
             "Stores a string under a key, replacing a value of any type. Clears the TTL unless an option sets or keeps one.",
         since: "1.0.0", group: "string",
         conflict:
-            "the later SET wins; increments that no SET has seen survive it; with NX, as for a lock, two regions may both succeed within the lag or a cut",
+            "the later SET wins; concurrent increments are added to it; with NX, two regions may both succeed within the replication lag or during a network partition",
         handler: set),
     Command(
         name: "SETNX", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("OW INSERT")],
         arguments: "key value",
         summary: "Stores a string if the key is missing on this node. Replies 1 if it was stored, otherwise 0.",
-        since: "1.0.0", group: "string", conflict: "both regions may see 1; the later value stays",
+        since: "1.0.0", group: "string", conflict: "may succeed in both regions; the later value wins",
         handler: setIfAbsent),
     Command(
         name: "SETEX", arity: 4, flags: [.write, .denyOutOfMemory], keys: [.one("OW UPDATE")],
         arguments: "key seconds value",
         summary: "Stores a string with a TTL in seconds, like SET with EX.",
-        since: "2.0.0", group: "string", conflict: "as SET; the time to live belongs to its value",
+        since: "2.0.0", group: "string", conflict: "merges like SET; the TTL belongs to the value",
         handler: setExpiringSeconds),
     Command(
         name: "PSETEX", arity: 4, flags: [.write, .denyOutOfMemory], keys: [.one("OW UPDATE")],
         arguments: "key milliseconds value",
         summary:
             "Stores a string with a TTL in milliseconds, like SET with PX.",
-        since: "2.6.0", group: "string", conflict: "as SET; the time to live belongs to its value",
+        since: "2.6.0", group: "string", conflict: "merges like SET; the TTL belongs to the value",
         handler: setExpiringMilliseconds),
     Command(
         name: "GETSET", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments: "key value",
         summary: "Replaces a string, clears its TTL, and replies with the old value or null.", since: "1.0.0",
-        group: "string", conflict: "as SET; both regions may be told the same previous value", handler: getSet),
+        group: "string", conflict: "merges like SET; both regions may get the same previous value", handler: getSet),
     Command(
         name: "GETDEL", arity: 2, flags: [.write, .fast], keys: [.one("RW ACCESS DELETE")], arguments: "key",
         summary: "Reads a string and deletes its key in one step.", since: "6.2.0", group: "string",
-        conflict: "deletes what it has seen; both regions may get the value", handler: getDelete),
+        conflict: "both regions may get the value; a concurrent write survives", handler: getDelete),
     Command(
         name: "GETEX", arity: -2, flags: [.write, .fast], keys: [.one("RW ACCESS UPDATE")],
         arguments:
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
         summary: "Reads a string, and sets or clears its TTL in the same step.", since: "6.2.0",
-        group: "string", conflict: "the longest time to live wins, PERSIST over all", handler: getExpiring),
+        group: "string", conflict: "the later expiry time wins, and PERSIST wins over any TTL", handler: getExpiring),
 ]
 
 @Sendable

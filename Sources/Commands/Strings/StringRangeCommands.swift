@@ -18,7 +18,7 @@ let stringRangeCommands: [Command] = [
         complexity:
             "Amortized O(M) for M appended bytes: a large string grows with spare capacity.",
         conflict:
-            "all appended pieces stay, in the order of their time; one that would make the value longer than 512 MB is left out; a concurrent SET of the value replaces them",
+            "all appends apply in timestamp order, except one that would exceed 512 MB; a concurrent SET replaces them",
         handler: append),
     Command(
         name: "GETRANGE", arity: 4, flags: [.readOnly], keys: [.one("RO ACCESS")], arguments: "key start end",
@@ -36,7 +36,7 @@ let stringRangeCommands: [Command] = [
             "Writes bytes into a string at an offset, padding any gap with zero bytes, and replies with the new size.",
         since: "2.2.0", group: "string", complexity: "O(M) for M bytes written, padding included.",
         conflict:
-            "byte by byte the later change wins; different bytes all stay; a concurrent SET of the value replaces them",
+            "the later change of each byte wins; changes of different bytes all apply; a concurrent SET replaces them",
         handler: setRange),
 ]
 
