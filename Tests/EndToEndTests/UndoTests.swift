@@ -83,7 +83,7 @@ extension EndToEnd {
             let undo = "snapshot restore --until flush --into \(mesh.address(0))"
             let digest = try clients[0].call("A2.DIGEST")
             try tool(
-                undo + " --dry-run", says: "a flush on node 1", "left alone without --overwrite: 101",
+                undo + " --dry-run", says: "a flush on node 1", "skipped without --overwrite: 101",
                 "would be written")
             #expect(try clients[0].call("A2.DIGEST") == digest)
 
@@ -191,7 +191,7 @@ extension EndToEnd {
             let history = try tool("inspect history brief --data-dir \(directory.file("data"))").components(
                 separatedBy: "  ")
             let written = try #require(history.dropFirst(2).first.flatMap { Int($0.prefix(13)) })
-            try tool("\(undo) \(written + 1) --key brief", says: "stay gone: 1", "nothing to write")
+            try tool("\(undo) \(written + 1) --key brief", says: "expired, not restored: 1", "nothing to write")
             try client.run(all: ["CONFIG SET maxmemory 1"])
             try tool("\(undo) flush", status: 1, says: "maxmemory", "Nothing was changed")
 

@@ -34,12 +34,12 @@ struct UndoReport {
 
     private func heading(_ verdict: UndoPlan.Verdict) -> String {
         switch verdict {
-        case .gone: "gone, to be put back"
+        case .gone: "missing, to be restored"
         case .writtenSince:
-            plan.overwrites ? "written since, to be overwritten" : "written since, left alone without --overwrite"
-        case .expired: "past their deadline, stay gone"
-        case .same: "the same"
-        case .tooLarge: "beyond proto-max-bulk-len, left out (--data-dir restores them)"
+            plan.overwrites ? "written since, to be overwritten" : "written since, skipped without --overwrite"
+        case .expired: "expired, not restored"
+        case .same: "unchanged"
+        case .tooLarge: "larger than proto-max-bulk-len, skipped (--data-dir restores them)"
         }
     }
 
