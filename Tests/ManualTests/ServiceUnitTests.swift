@@ -30,7 +30,7 @@ import Testing
         let secret = #expect(throws: UsageError.self) { try unit(["--requirepass", "x"]) }
         #expect(secret?.description.contains("--password-file") == true)
         let path = #expect(throws: UsageError.self) { try unit(["--config", "a2.toml"]) }
-        #expect(path?.description == "a unit needs the whole path: --config=/...")
+        #expect(path?.description == "a unit needs an absolute path: --config=/...")
     }
 
     @Test("systemd, where it is, understands every line", .blocking)

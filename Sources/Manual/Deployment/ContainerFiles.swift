@@ -3,9 +3,9 @@ import Options
 
 public enum ContainerFiles {
     public static let dockerfile = #"""
-        # Beside a binary from `swift build -c release --static-swift-stdlib`:  docker build -t a2:\#(Version.number) .
+        # Next to a binary from `swift build -c release --static-swift-stdlib`:  docker build -t a2:\#(Version.number) .
         FROM debian:12-slim
-        # No versions: each build is to get Debian's security updates.
+        # Versions are not pinned, so that each build gets Debian's security updates.
         # hadolint ignore=DL3008
         RUN apt-get update \
             && apt-get install -y --no-install-recommends curl libedit2 libluajit-5.1-2 libssl3 \
@@ -27,7 +27,7 @@ public enum ContainerFiles {
     private static let regions = ["eu", "us", "asia"]
 
     public static let compose = """
-        # Three regions with TLS. Build the image of `a2 generate dockerfile`, and then, beside this file:
+        # Three regions with TLS. Build the image of `a2 generate dockerfile`, and then, in this file's directory:
         #   mkdir -m 700 secrets
         #   openssl rand -hex 32 > secrets/peers
         #   openssl rand -hex 32 > secrets/password
@@ -38,7 +38,7 @@ public enum ContainerFiles {
         #   a2 console -p 7001 --cacert secrets/ca.crt --password-file secrets/password
         # The containers' user has to read these files, and the directory's mode keeps other users out.
         # Metrics: http://localhost:9121/metrics, and ports 9122 and 9123.
-        # To cut a region off: docker network disconnect a2_between a2-eu-1
+        # To simulate a network partition: docker network disconnect a2_between a2-eu-1
         name: a2
         services:
         \(regions.indices.map(service).joined(separator: "\n"))
@@ -95,7 +95,7 @@ public enum ContainerFiles {
         metadata: {name: a2}
         spec:
           serviceName: a2-peers
-          # Before this is lowered, run A2.LEAVE on the last node. If it returns with its old volume, it joins anew.
+          # Before scaling down, run A2.LEAVE on the last node. If it returns with its old volume, it joins as a new node.
           replicas: 3
           ordinals: {start: 1}
           # No pod of a new cluster is ready before all of them run.
@@ -106,7 +106,7 @@ public enum ContainerFiles {
               labels: {app: a2}
               annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9121"}
             spec:
-              # The links of the service a2 would set A2_PORT.
+              # Service links for the service a2 would set A2_PORT.
               enableServiceLinks: false
               automountServiceAccountToken: false
               terminationGracePeriodSeconds: 90
@@ -158,7 +158,7 @@ public enum ContainerFiles {
         metadata: {name: a2-peers, labels: {app: a2}}
         spec:
           clusterIP: None
-          # Nodes meet before they are ready.
+          # Nodes have to reach each other before they are ready.
           publishNotReadyAddresses: true
           selector: {app: a2}
           ports: [{name: peers, port: 16379}, {name: http, port: 9121}]

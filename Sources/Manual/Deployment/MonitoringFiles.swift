@@ -4,29 +4,30 @@ public enum MonitoringFiles {
     private static let rules: [(name: String, condition: String, minutes: Int, severity: String, summary: String)] = [
         (
             "NodeDown", "up == 0 and on (job, instance) last_over_time(a2_build_info[1d])", 1, "critical",
-            "does not answer."
+            "is down or unreachable."
         ),
         (
             "TwoClusters", "increase(a2_cluster_conflicts_total[5m]) > 0", 0, "critical",
-            "meets a node of another cluster id. Its log names both, and how to copy the keys."
+            "was contacted by a node with another cluster id. Its log names both clusters and explains how to "
+                + "copy the keys."
         ),
         (
             "NotJoined", "a2_cluster_member == 0", 10, "critical",
-            "waits for a cluster or for its data. Its log says why."
+            "has not joined a cluster or is still loading its data. See a2_waiting_for in INFO."
         ),
         ("PeerDown", "a2_peer_up == 0", 2, "warning", "has no link with node {{ $labels.peer }}. A2.PEERS says why."),
         ("Lag", "a2_replication_lag_seconds > 10", 1, "warning", "is more than 10 s behind node {{ $labels.peer }}."),
         (
             "StabilityFrozen", "a2_stability_lag_seconds > 120", 1, "warning",
-            "keeps history for a silent member. Bring that back, or run A2.EXPEL."
+            "cannot discard merge metadata because a member is down. Restart that member, or run A2.EXPEL."
         ),
         (
             "DigestsDiffer", "increase(a2_diverged_keys_total[1h]) > 0", 0, "critical",
-            "has differed from a peer with the same writes. Run a2 inspect digest."
+            "had keys that differed from a peer with the same writes. Run a2 inspect digest."
         ),
         (
             "WritesRefused", "a2_takes_writes == 0 or rate(a2_writes_refused_total[5m]) > 0", 1, "critical",
-            "refuses writes. Its log says why."
+            "rejects writes. See a2_write_gate in INFO and the log."
         ),
         (
             "MemoryFull", "redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9 and a2_window_bytes", 5,
@@ -61,12 +62,12 @@ public enum MonitoringFiles {
 
     /// `@` stands for the chosen instances.
     private static let panels: [(title: String, unit: String, query: String, legend: String)] = [
-        ("Lag", "s", "a2_replication_lag_seconds@", "{{instance}} behind {{peer}}"),
+        ("Replication lag", "s", "a2_replication_lag_seconds@", "{{instance}} behind {{peer}}"),
         ("Links", "bool_on_off", "a2_peer_up@", "{{instance}} with {{peer}}"),
-        ("Writes are on all nodes after", "s", "a2_stability_lag_seconds@", "{{instance}}"),
+        ("Stability lag", "s", "a2_stability_lag_seconds@", "{{instance}}"),
         ("Commands", "ops", "sum by (cmd) (rate(redis_commands_total@[2m]))", "{{cmd}}"),
         (
-            "Time of a command", "s",
+            "Mean command latency", "s",
             "sum by (cmd) (rate(redis_commands_duration_seconds_total@[2m])) / sum by (cmd) (rate(redis_commands_total@[2m]))",
             "{{cmd}}"
         ),
@@ -79,7 +80,7 @@ public enum MonitoringFiles {
         ),
         ("Sent to peers", "Bps", "rate(a2_replication_sent_bytes_total@[2m])", "{{instance}} to {{peer}}"),
         ("Keys repaired", "ops", "rate(a2_repaired_keys_total@[5m])", "{{instance}} from {{peer}}"),
-        ("Refused by ACL", "ops", "sum by (reason) (rate(a2_acl_denied_total@[5m]))", "{{reason}}"),
+        ("Denied by ACL", "ops", "sum by (reason) (rate(a2_acl_denied_total@[5m]))", "{{reason}}"),
     ]
 
     public static var dashboard: String {

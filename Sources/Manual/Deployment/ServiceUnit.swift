@@ -14,7 +14,7 @@ public enum ServiceUnit {
                     "every user may read a unit: give a password with --password-file, not \(flag.spelling)")
             }
             if row.kind == .path, !flag.value.hasPrefix("/"), !flag.value.hasPrefix("%"), !flag.value.isEmpty {
-                throw UsageError("a unit needs the whole path: \(flag.spelling)=/...")
+                throw UsageError("a unit needs an absolute path: \(flag.spelling)=/...")
             }
             let isNegated = flag.spelling == "--no-\(row.name)"
             command.append(isNegated ? flag.spelling : "\(flag.spelling)=\(flag.value)")
@@ -63,10 +63,10 @@ public enum ServiceUnit {
         WatchdogSec=30
         Restart=on-failure
         RestartSec=1
-        # What no second start makes better: arguments, damaged data, configuration.
+        # A restart cannot fix invalid arguments, corrupt data or an invalid configuration.
         RestartPreventExitStatus=2 5 6
 
-        # A user of the machine named a2 where there is one, otherwise one that exists while a2 runs.
+        # Runs as the user a2 if it exists, and otherwise as a dynamic user.
         User=a2
         DynamicUser=yes
         StateDirectory=a2
@@ -75,10 +75,10 @@ public enum ServiceUnit {
         ConfigurationDirectory=a2
         ConfigurationDirectoryMode=0755
         UMask=0077
-        # A file that only root may read: then --password-file=%d/password, or peer-secret-file likewise.
+        # To keep a secret readable only by root, load it here and pass --password-file=%d/password.
         #LoadCredential=password:/etc/a2/password
 
-        # Each client, peer and file is a descriptor.
+        # Each client, peer link and open file needs a file descriptor.
         LimitNOFILE=65536
 
         NoNewPrivileges=yes

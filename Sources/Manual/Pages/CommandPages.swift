@@ -1,4 +1,4 @@
-/// a2-commands(7): the rows as people read them. The repository keeps the output.
+/// a2-commands(7), generated from the command table.
 import Commands
 import NodeState
 
@@ -26,9 +26,9 @@ enum CommandPages {
         case "generic": "Keys"
         case "pubsub": "Publish and subscribe"
         case "hyperloglog": "HyperLogLog"
-        case "geo": "Places"
+        case "geo": "Geospatial indexes"
         case "connection": "Connections"
-        case "a2": "a2's own"
+        case "a2": "Commands specific to a2"
         case let name: name.prefix(1).uppercased() + name.dropFirst()
         }
     }
@@ -43,19 +43,22 @@ enum CommandPages {
     }
 
     static var manual: String {
-        var text = Mdoc.head("a2-commands", "7", "commands that a2 serves")
+        var text = Mdoc.head("a2-commands", "7", "command reference of a2")
         text += ".Sh DESCRIPTION\n"
-        text += "The commands of Redis that a2 knows, and those of its own, as the server's COMMAND DOCS tells them.\n"
+        text +=
+            "This page lists the Redis commands that a2 implements and its own commands, as COMMAND DOCS "
+            + "describes them.\n"
         text += Mdoc.text(
-            "Where nothing is said of concurrent use, a command reads what its node has, or concerns that node alone.")
+            "A note that starts with Concurrently describes the result when several regions use a key at the "
+                + "same time; a2-replication(7) has the general rules. A command without such a note only reads "
+                + "local data or affects only the local node.")
         text += "\n.Pp\n"
         text += Mdoc.text(
-            "While a node takes no writes, every command that writes is refused with the reason, which INFO shows as "
-                + "a2_write_gate.")
+            "While a node rejects writes, every write command fails with the reason that INFO shows as a2_write_gate.")
         text += "\n.Pp\n"
         text += Mdoc.text(
-            "These look at all partitions one after the other, with commands of other clients in between unless they "
-                + "stand inside MULTI: \(walks.joined(separator: ", ")).")
+            "Outside MULTI, the following commands scan one partition at a time, and commands of other clients can run "
+                + "in between: \(walks.joined(separator: ", ")).")
         text += "\n"
         for (title, commands) in groups {
             text += ".Ss \(title)\n.Bl -tag -width Ds\n"

@@ -6,7 +6,7 @@ public enum Help {
     public static var overview: String {
         let commands = Subcommand.visible
         return """
-            a2 — a Redis-compatible database that every region writes to at once
+            a2 — a Redis-compatible active-active database
 
             Usage: a2 SUBCOMMAND [ARGUMENTS]
 
@@ -16,13 +16,13 @@ public enum Help {
             \(columns([
                 ("a2 serve --ephemeral", "serve 127.0.0.1:6379, data in memory only"),
                 Subcommand.console.isHidden
-                    ? ("redis-cli SET greeting hello", "talk to it with any Redis client")
-                    : ("a2 console SET greeting hello", "talk to it, as any Redis client can"),
-                ("a2 help serve", "every option of serve"),
-                ("a2 help bench run", "a subcommand may have verbs, each with help of its own"),
+                    ? ("redis-cli SET greeting hello", "connect with any Redis client")
+                    : ("a2 console SET greeting hello", "send a command; any Redis client works too"),
+                ("a2 help serve", "list all options of serve"),
+                ("a2 help bench run", "show help for one verb of a subcommand"),
             ]))
 
-            a2 --version prints the version. Exit statuses and more are in the manual: man a2.
+            a2 --version prints the version. See man a2 for exit statuses and further pages.
 
             """
     }
@@ -35,7 +35,7 @@ public enum Help {
         }
         if !subcommand.visibleVerbs.isEmpty {
             text += "\nVerbs:\n" + columns(subcommand.visibleVerbs.map { ($0.name, $0.summary) }) + "\n"
-            text += "\nFlags of a verb are shown by 'a2 help \(subcommand.name) VERB'.\n"
+            text += "\nRun 'a2 help \(subcommand.name) VERB' for the flags of a verb.\n"
         }
         for (heading, flags) in CommandFlag.sections(subcommand.allFlags) {
             text += "\n\(heading):\n" + columns(flags.map { ($0.spelling, $0.summary) }) + "\n"

@@ -24,11 +24,11 @@ public enum ManualPages {
     }
 
     private static var overview: String {
-        var text = Mdoc.head("a2", "1", "Redis-compatible database that every region writes to at once")
+        var text = Mdoc.head("a2", "1", "Redis-compatible active-active database")
         text += ".Sh SYNOPSIS\n.Nm a2\n.Ar subcommand\n.Op Ar verb\n.Op Ar arguments\n.Sh DESCRIPTION\n"
         text +=
-            "Every value of a2 is a conflict\\-free replicated data type, every node accepts every write, and nodes\n"
-        text += "that have seen the same writes show the same data.\nThe subcommands are:\n"
+            "Every node of an a2 cluster accepts writes.\nValues are conflict\\-free replicated data types (CRDTs), so nodes\n"
+        text += "that have received the same writes hold the same data.\nThe subcommands are:\n"
         text += ".Bl -tag -width completions\n"
         for command in Subcommand.visible {
             text += ".It Cm \(command.name)"
@@ -37,10 +37,11 @@ public enum ManualPages {
             let verbs = command.visibleVerbs.map(\.name)
             if !verbs.isEmpty { text += Mdoc.text("Its verbs are \(verbs.joined(separator: ", ")).") + "\n" }
         }
-        text += ".El\n.Pp\nFlags are written\n.Fl \\-name Ar value ,\n.Fl \\-name Ns = Ns Ar value\nor, where there "
-        text += "is a letter,\n.Fl l Ar value .\nOf a flag given twice the last counts, unless it may be repeated;\n"
+        text += ".El\n.Pp\nFlags are written\n.Fl \\-name Ar value ,\n.Fl \\-name Ns = Ns Ar value\nor, if the flag "
+        text +=
+            "has a short form,\n.Fl l Ar value .\nIf a flag is given twice, the last value is used, unless the flag is repeatable;\n"
         text += ".Fl \\-\nends the flags.\n"
-        text += ".Sh EXIT STATUS\nThe same for every subcommand:\n.Bl -tag -width Ds -compact\n"
+        text += ".Sh EXIT STATUS\nAll subcommands use these exit statuses:\n.Bl -tag -width Ds -compact\n"
         for (status, meaning) in ExitStatus.meanings { text += ".It \(status)\n\(Mdoc.text(meaning))\n" }
         text += ".El\n.Sh EXAMPLES\n" + Mdoc.examples(Subcommand.visible.flatMap { $0.examples.prefix(2) })
         let pages = (generated + handwritten).filter { $0 != "a2.1" }
@@ -52,8 +53,8 @@ public enum ManualPages {
         let command = Subcommand.serve
         var text = Mdoc.head("a2-serve", "8", "run a node of a2")
         text += ".Sh SYNOPSIS\n.Nm a2 serve\n.Op Fl \\-config Ar file\n.Op Ar flags\n.Sh DESCRIPTION\n"
-        text += Mdoc.text(command.description) + "\n.Pp\nFlags of its own:\n" + ToolPages.list(command.allFlags)
-        text += ".Pp\nOptions:\n.Bl -tag -width Ds\n"
+        text += Mdoc.text(command.description) + "\n.Pp\nFlags:\n" + ToolPages.list(command.allFlags)
+        text += ".Pp\nConfiguration options:\n.Bl -tag -width Ds\n"
         for row in OptionTable.rows {
             text += ".It Fl \\-\(row.name) Ar \(Mdoc.argument(row.kind.placeholder))\n"
             text += facts(of: row)
@@ -61,14 +62,17 @@ public enum ManualPages {
         text += ".El\n"
         var signals = ".Sh SIGNALS\n.Bl -tag -width SIGTERM -compact\n"
         for (signal, meaning) in [
-            ("SIGTERM", "Stop: no more connections, what is running ends, then exit. A second one exits at once."),
-            ("SIGINT", "The same."),
+            (
+                "SIGTERM",
+                "Shut down cleanly: stop accepting connections, finish running work and exit. A second signal "
+                    + "exits immediately."
+            ),
+            ("SIGINT", "Same as SIGTERM."),
             (
                 "SIGHUP",
-                "Read the configuration and password-file again and take over what changed in them; a bad one is "
-                    + "reported and not used."
+                "Reload the configuration and password-file. An invalid configuration is logged and ignored."
             ),
-            ("SIGUSR1", "Open the log file again."),
+            ("SIGUSR1", "Reopen the log file."),
         ] { signals += ".It Dv \(signal)\n\(Mdoc.text(meaning))\n" }
         let statuses = [
             ExitStatus.success, ExitStatus.usage, ExitStatus.network, ExitStatus.corruptData, ExitStatus.configuration,
@@ -83,22 +87,22 @@ public enum ManualPages {
             text += Mdoc.text("One of " + words.joined(separator: ", ") + ".") + "\n"
         }
         if !row.defaultText.isEmpty { text += "The default is\n.Ql \(row.defaultText.mdocEscaped) .\n" }
-        if row.isChangeable { text += "CONFIG SET can change it.\n" }
-        if let alias = row.alias { text += "Redis calls it\n.Ql \(alias) .\n" }
+        if row.isChangeable { text += "CONFIG SET can change it at runtime.\n" }
+        if let alias = row.alias { text += "Its name in Redis is also accepted:\n.Ql \(alias) .\n" }
         return text
     }
 
     private static var configuration: String {
         var text = Mdoc.head("a2.toml", "5", "configuration of a2 serve")
-        text += ".Sh DESCRIPTION\nThe file is TOML: tables of keys, comments after\n.Ql # .\n"
+        text += ".Sh DESCRIPTION\nThe file is in TOML format.\nComments start with\n.Ql # .\n"
         text += "A file whose name ends in .json is JSON with the same structure.\n"
-        text += "A key stands in its table, or without a table at the top.\n"
+        text += "Put each key in its table, or at the top of the file before any table.\n"
         text += "An unknown key, or one set twice, is an error.\n.Pp\n"
         text +=
-            "Sizes are whole numbers of bytes, or texts with a unit: b, kb, mb, gb for powers of 1024, k, m, g for\n"
-        text += "powers of 1000.\nLists are arrays of texts, or one text with spaces.\n.Pp\n"
+            "Sizes are integers in bytes, or strings with a unit: b, kb, mb, gb for powers of 1024, k, m, g for\n"
+        text += "powers of 1000.\nLists are arrays of strings, or one string of space\\-separated items.\n.Pp\n"
         text +=
-            "CONFIG REWRITE keeps comments and order: it changes values that differ and adds keys that CONFIG SET gave.\n"
+            "CONFIG REWRITE updates changed values and adds missing keys, and preserves comments and order.\n"
         for section in OptionTable.sections {
             text += ".Ss [\(section)]\n.Bl -tag -width Ds\n"
             for row in OptionTable.rows where row.section == section && !row.isCommandLineOnly {
@@ -112,9 +116,10 @@ public enum ManualPages {
         }
         text += ".Ss [console.nodes]\n"
         text += Mdoc.text(
-            "Nodes by name, for a2 console: a key is a name, its value a text, redis:// URI or host:port. a2 console NAME "
-                + "connects there, @NAME COMMAND sends it there, @all COMMAND to all of them. Not for the server; a user who "
-                + "reads the file reads the passwords of URIs in it.")
+            "Named nodes for a2 console; the server ignores this table. Each key is a name, and its value is "
+                + "a redis:// URI or host:port. a2 console NAME connects to that node, @NAME COMMAND sends it a "
+                + "command, and @all COMMAND sends one to all nodes. Any user who can read the file can read "
+                + "passwords in these URIs.")
         text += "\n"
         text += ".Sh EXAMPLES\n.Bd -literal -offset indent\n"
         text += "[network]\nbind = [\"10.0.0.5\", \"127.0.0.1\"]\n\n[memory]\nmaxmemory = \"4gb\"\n"

@@ -7,7 +7,7 @@ enum ToolPages {
         var text = Mdoc.head("a2-" + tool.name, "1", Mdoc.phrase(tool.summary)) + ".Sh SYNOPSIS\n"
         for command in verbs.isEmpty ? [tool] : verbs { text += synopsis(command) }
         text += ".Sh DESCRIPTION\n" + Mdoc.text(tool.description.isEmpty ? tool.summary : tool.description) + "\n"
-        if let name = tool.defaultVerb { text += ".Pp\nWithout a verb,\n.Cm \(Mdoc.text(name))\nis meant.\n" }
+        if let name = tool.defaultVerb { text += ".Pp\nWithout a verb,\n.Cm \(Mdoc.text(name))\nis assumed.\n" }
         let shared = sharedFlags(verbs)
         if verbs.isEmpty {
             text += ".Sh FLAGS\n" + sections(tool.allFlags)

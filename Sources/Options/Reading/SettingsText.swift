@@ -29,7 +29,7 @@ extension Settings {
     public static var generatedConfiguration: String {
         var text = """
             # Configuration of a2 serve. Lines commented out show the defaults.
-            # Flags win over A2_ variables, those over this file. See a2.toml(5).
+            # Flags override A2_ variables, which override this file. See a2.toml(5).
 
             """
         for section in OptionTable.sections {

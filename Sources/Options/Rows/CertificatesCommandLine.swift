@@ -2,25 +2,32 @@
 
 extension Subcommand {
     public static let certificates = Subcommand(
-        "certificates", "Make certificates for TLS.",
+        "certificates", "Create TLS certificates.",
         flags: [
-            CommandFlag("dir", value: "DIR", "Where the files are. Default: ./certificates."),
-            CommandFlag("days", value: "N", "For how long it is valid. Default: 365, and 3650 for the authority."),
+            CommandFlag("dir", value: "DIR", "Directory of the certificates and keys. Default: ./certificates."),
+            CommandFlag("days", value: "N", "Validity in days. Default: 365, or 3650 for the CA."),
             SharedFlags.json, SharedFlags.quiet,
         ],
         verbs: [
             Subcommand(
-                "authority", "Make ca.crt and ca.key, which sign the others.",
-                examples: [("a2 certificates authority", "once; clients and nodes get ca.crt, and never ca.key")]),
+                "authority", "Create the CA: ca.crt and ca.key.",
+                examples: [("a2 certificates authority", "run once; distribute ca.crt and keep ca.key secret")]),
             Subcommand(
-                "server", "Make NAME.crt and NAME.key for a node.", operands: "NAME...", operandsMin: 1,
+                "server", "Create NAME.crt and NAME.key for a node.", operands: "NAME...", operandsMin: 1,
                 operandsMax: .max,
-                examples: [("a2 certificates server localhost 127.0.0.1", "every name and address that clients dial")]),
+                examples: [
+                    (
+                        "a2 certificates server localhost 127.0.0.1",
+                        "list every name and address that clients connect to"
+                    )
+                ]),
             Subcommand(
-                "client", "Make client.USER.crt and client.USER.key.", operands: "USER", operandsMin: 1, operandsMax: 1,
-                examples: [("a2 certificates client shop", "logs in as shop where tls-auth-clients-user is CN")]),
+                "client", "Create client.USER.crt and client.USER.key.", operands: "USER", operandsMin: 1,
+                operandsMax: 1,
+                examples: [("a2 certificates client shop", "authenticate as shop if tls-auth-clients-user is CN")]),
         ],
         description:
-            "Keys are on P-256, and only their owner can read them. No file is overwritten. Links between nodes need "
-            + "no certificates. a2-replication(7) has a cluster with TLS and users from start to end.")
+            "Private keys use the P-256 curve and are readable only by their owner. Existing files are never "
+            + "overwritten. Links between nodes need no certificates. a2-replication(7) has a complete example "
+            + "with TLS and users.")
 }

@@ -142,12 +142,12 @@ public struct Subcommand: Sendable {
         Subcommand(
             "completions", "Print completions for a shell.", operands: "bash|zsh|fish", operandsMin: 1, operandsMax: 1,
             operandWords: ["bash", "zsh", "fish"],
-            description: "Prints a script for the shell named.",
+            description: "Prints the completion script for the given shell.",
             examples: [("a2 completions bash > /usr/share/bash-completion/completions/a2", "install for bash")]),
         Subcommand("version", "Print the version.", examples: [("a2 version", "print the version")]),
         Subcommand(
             "help", "Show help for a subcommand.", operands: "[SUBCOMMAND [VERB]]", operandsMax: 2,
-            examples: [("a2 help serve", "every option of serve")]),
+            examples: [("a2 help serve", "list all options of serve")]),
         Subcommand(
             "man", "Print a generated manual page.", operands: "PAGE", operandsMin: 1, operandsMax: 1, isHidden: true),
     ]

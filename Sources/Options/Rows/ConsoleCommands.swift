@@ -25,58 +25,64 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand("help", "[COMMAND | @GROUP | :COMMAND]", "Shows help."),
         ConsoleCommand(
             "set", "[OPTION ...]",
-            "Shows or changes how the console behaves: hints, menu, keys, pager, status, timing, color, readonly, ask, or one of "
-                + "the formats pretty, typed (as redis-cli), raw, json, csv, table; 'no' in front of one of the former switches it off."
+            "Shows or changes console settings: hints, menu, keys, pager, status, timing, color, readonly and "
+                + "ask; the prefix 'no' turns one off. Also selects the output format: pretty, typed (like "
+                + "redis-cli), raw, json, csv or table."
         ),
         ConsoleCommand(
             "connect", "NODE | HOST PORT | URI",
-            "Connects to another server; where that fails, the current connection stays."),
+            "Connects to another server. If that fails, the current connection stays open."),
         ConsoleCommand(
-            "node", "NODE", "The same: a node by its name in the views or in [console.nodes], its id or its address."),
+            "node", "NODE", "Connects to a node by its id, its address, or its name in the views or in [console.nodes]."
+        ),
         ConsoleCommand(
             "function", "edit LIBRARY | load FILE ...",
-            "Opens a library of functions in $EDITOR, shows what changed and loads it; or loads libraries from files."),
+            "Edits a function library in $EDITOR, shows the changes and loads it; or loads libraries from files."),
         ConsoleCommand(
             "show", "KEY [--json]",
-            "Shows a key of every type with its size and time to live; of a collection up to 1000 elements."),
+            "Shows a key of any type with its size and TTL, and up to 1000 elements."),
         ConsoleCommand(
             "edit", "KEY",
-            "Opens a string, hash, list, set or sorted set in $EDITOR and writes it under WATCH. The key keeps its time "
-                + "to live. Where it has changed meanwhile, asks whether to merge, overwrite or drop."),
-        ConsoleCommand("more", "[all]", "Shows the next screen of a long reply, or all that is left of it."),
+            "Edits a string, hash, list, set or sorted set in $EDITOR and writes it back under WATCH, keeping "
+                + "its TTL. If the key has changed in the meantime, asks whether to merge, overwrite or drop the "
+                + "edit."),
+        ConsoleCommand("more", "[all]", "Shows the next screen of a long reply, or the whole rest."),
         ConsoleCommand(
             "watch", "TIME [N] COMMAND",
-            "Runs a command or a view every TIME, until Ctrl-C or N times, and marks what has changed."),
-        ConsoleCommand("named", "Lists the nodes that have a name."),
-        ConsoleCommand("timing", "Switches the time of every reply on or off."),
+            "Repeats a command or view every TIME, N times or until Ctrl-C, and highlights changes."),
+        ConsoleCommand("named", "Lists the named nodes."),
+        ConsoleCommand("timing", "Turns the display of reply times on or off."),
         ConsoleCommand("history", "[N]", "Shows the last lines of the history."),
-        ConsoleCommand("quit", "Ends the console."),
+        ConsoleCommand("quit", "Exits the console."),
     ]
 
     /// Views of the cluster: the node that is asked tells of the others. All take --json and --timeout.
     public static let views: [ConsoleCommand] = [
         ConsoleCommand(
             "top", "[--interval TIME]",
-            "Shows all nodes at once, live: what is wrong, since when and why, then rates, lag and events. The keys 1 to "
-                + "7 choose a pane, r repairs, w saves the screen, ? lists the others. In a script it prints once."),
+            "Shows a live overview of all nodes: problems with their start and cause, rates, lag and events. "
+                + "Press 1 to 7 to select a pane, r to repair, w to save the screen and ? for help. In a script it "
+                + "prints once."),
         ConsoleCommand("nodes", "Lists the nodes with their state, keys, load and memory."),
         ConsoleCommand(
-            "lag", "[--watch TIME]", "Shows how far each node is behind each other, in time and frames."),
+            "lag", "[--watch TIME]", "Shows the replication lag between each pair of nodes, in time and in frames."),
         ConsoleCommand(
             "digest", "[--partitions] [--all]",
-            "Compares what the nodes show, down to the keys that differ. Of Redis and Valkey it reads every key: "
-                + "name the primary and each replica with --node."),
-        ConsoleCommand("diff", "KEY", "Shows a key as the nodes have it, side by side."),
+            "Compares the data of the nodes and lists the keys that differ. On Redis and Valkey it reads "
+                + "every key; name the primary and each replica with --node."),
+        ConsoleCommand("diff", "KEY", "Shows the value of a key on each node, side by side."),
         ConsoleCommand(
-            "meta", "KEY [--all]", "Shows what is remembered of a key: stamps, parts by replica, deadline, size."),
-        ConsoleCommand("map", "[--dot]", "Shows the links between the nodes, a line for each direction."),
+            "meta", "KEY [--all]",
+            "Shows the CRDT metadata of a key: timestamps, each replica's contribution, expiry time and size."),
+        ConsoleCommand("map", "[--dot]", "Shows the links between nodes, with one line for each direction."),
         ConsoleCommand(
             "probe", "[--from NODE] [--limit TIME]",
-            "Writes a marker on each node and measures when the others show it."),
+            "Writes a marker on each node and measures when it becomes visible on the others."),
         ConsoleCommand(
-            "versions", "Shows the vector clocks: the latest write of each replica that each node has applied."),
+            "versions", "Shows the version vectors: the latest write of each replica that each node has applied."),
         ConsoleCommand("past", "[--since TIME]", "Shows the last hour of each node: rates, lag, memory, clients."),
-        ConsoleCommand("events", "[--since TIME] [--all]", "Shows the notices and slow commands of all nodes by time."),
+        ConsoleCommand(
+            "events", "[--since TIME] [--all]", "Shows the log messages and slow commands of all nodes in time order."),
         ConsoleCommand(
             "slow", "[--since TIME] [--all]", "Shows the slow logs of all nodes, the slowest command first."),
         ConsoleCommand(
@@ -84,17 +90,17 @@ public struct ConsoleCommand: Sendable {
             "Shows the clients of all nodes, and what the blocked ones wait for. In :top, k closes a connection."),
         ConsoleCommand(
             "memory", "[--limit TIME] [--all]",
-            "Shows what fills the database, by prefix: a guess at once, refined until every key is measured, TIME is over "
-                + "or Ctrl-C is pressed. Of a Redis Cluster it adds up all shards."),
+            "Shows memory use by key prefix. It starts with an estimate and refines it until all keys are "
+                + "measured, TIME has passed or you press Ctrl-C. On a Redis Cluster it adds up all shards."),
         ConsoleCommand(
             "hot", "[--monitor TIME] [--all]",
-            "Shows the keys used most in the last seconds. Redis and Valkey do not keep them: --monitor listens to "
-                + "MONITOR for TIME, which can halve their throughput meanwhile."),
+            "Shows the most used keys of the last seconds. For Redis and Valkey, --monitor samples MONITOR "
+                + "for TIME, which can halve their throughput."),
         ConsoleCommand(
             "groups", "KEY",
-            "Shows the consumer groups of a stream: what is pending with which consumer, as each node knows it."),
+            "Shows the consumer groups of a stream, and each consumer's pending entries on each node."),
         ConsoleCommand(
-            "quota", "KEY", "Shows what each node holds of a quota, and how much of that is free or resting."),
+            "quota", "KEY", "Shows each node's share of a quota, and how much of it is available or spent (resting)."),
     ]
 
     public static func named(_ name: String) -> ConsoleCommand {
@@ -106,20 +112,22 @@ public struct ConsoleCommand: Sendable {
 
     /// For the manual and `:help lines`.
     public static let lineNotes: [String] = [
-        "A line is a command of the server, or one of these:",
-        "help COMMAND or help @GROUP shows what a command does; connect HOST PORT goes elsewhere; clear and "
-            + "quit do what they say.",
-        "N COMMAND runs a command N times. COMMAND | SHELL sends the reply, or a view, through a shell command.",
-        "VIEW > FILE saves a view, VIEW >> FILE appends it. A view is JSON where it goes to jq or to a file named .json.",
-        "A line goes on while a quote is open. Ctrl-X Ctrl-E opens it in the editor. Grey text behind the cursor "
-            + "is the syntax, or a line of the history, which the right arrow takes.",
-        "The down arrow enters the menu below the line. Return or Tab takes the chosen word.",
-        "The prompt has the colour of its node: in [console.nodes] write prod = { uri = \"10.0.0.1\", color = "
-            + "\"red\" }. There are red, green, yellow, blue, magenta and cyan.",
-        "@NODE COMMAND runs it on another node: its name in the views or in [console.nodes], its id or its "
-            + "address. @all COMMAND runs it on every node that the views show.",
-        "Tab completes commands, their words and keys; Ctrl-R searches the history, Ctrl-C drops the line or "
-            + "ends what runs. What is pasted waits: one line for Return, several for an answer.",
+        "A line is a server command, or has one of these forms:",
+        "help COMMAND and help @GROUP describe commands. connect HOST PORT switches to another server. "
+            + "clear clears the screen, and quit exits.",
+        "N COMMAND runs a command N times. COMMAND | SHELL pipes the reply or view to a shell command.",
+        "VIEW > FILE saves a view, and VIEW >> FILE appends it. A view is printed as JSON if it goes to "
+            + "jq or to a .json file.",
+        "A line continues while a quote is open. Ctrl-X Ctrl-E opens it in the editor. Grey text after "
+            + "the cursor shows the syntax, or a suggestion from the history that the right arrow accepts.",
+        "The down arrow enters the completion menu. Return or Tab accepts the selected word.",
+        "To give a node's prompt a color, write prod = { uri = \"10.0.0.1\", color = \"red\" } in "
+            + "[console.nodes]. The colors are red, green, yellow, blue, magenta and cyan.",
+        "@NODE COMMAND runs a command on another node, given by its id, its address, or its name in the "
+            + "views or in [console.nodes]. @all COMMAND runs it on every node that the views show.",
+        "Tab completes commands, options and keys. Ctrl-R searches the history. Ctrl-C discards the line "
+            + "or interrupts the running command. A pasted line waits for Return, and several pasted lines need "
+            + "confirmation.",
     ]
 
     /// For the manual.
@@ -127,13 +135,13 @@ public struct ConsoleCommand: Sendable {
         func lines(_ rows: [ConsoleCommand]) -> [String] { rows.map { $0.usage + ": " + $0.summary } }
         return [
             ("Lines", lineNotes),
-            ("Commands of the console", lines(own)),
+            ("Console commands", lines(own)),
             (
-                "Views of the cluster",
+                "Cluster views",
                 [
-                    "One node is enough: the others are learned from it. With --json each prints a document. A script "
-                        + "that asks with -c ends with 0 when all is well, 1 when something is diverged, down or "
-                        + "missing, 3 when no node answers."
+                    "Connect to one node; the views discover the others. With --json a view prints a JSON document. "
+                        + "With -c the exit status is 0 if the cluster is healthy, 1 if something is diverged, down or "
+                        + "missing, and 3 if no node answers."
                 ] + lines(views)
             ),
         ]

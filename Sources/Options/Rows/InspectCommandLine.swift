@@ -2,7 +2,7 @@
 
 extension Subcommand {
     public static let inspect = Subcommand(
-        "inspect", "Look into logs, snapshots and running nodes.",
+        "inspect", "Inspect write-ahead logs, snapshots and running nodes.",
         flags: [SharedFlags.json, SharedFlags.quiet],
         verbs: [
             inspectLog, inspectSegments, inspectSnapshot, inspectKey, inspectHistory, inspectDigest, inspectVersions,
@@ -10,15 +10,15 @@ extension Subcommand {
             inspectNode, inspectDoctor,
         ],
         description:
-            "What reads a data directory changes nothing there, unless it is asked to by --fix, and shares its "
-            + "lock. While a node serves from it only log and history read there.",
+            "Verbs that read a data directory take a shared lock and change nothing, except with --fix. While "
+            + "a node is running, only log and history can read its directory.",
         manual: ManualNotes(
             exitStatuses: [
                 (
                     ExitStatus.negative,
-                    "Nodes differ, a key is not there, a node is not well, or doctor found something."
+                    "Nodes differ, a key does not exist, a node is unhealthy, or doctor found a problem."
                 ),
-                (ExitStatus.corruptData, "The log or the snapshot is damaged; what could be read has been printed."),
+                (ExitStatus.corruptData, "The log or the snapshot is corrupt. The readable part has been printed."),
             ],
             environment: [SharedFlags.passwordVariable]))
 
@@ -27,88 +27,94 @@ extension Subcommand {
     private static let online = SharedFlags.nodes + SharedFlags.credentials
 
     private static let inspectLog = Subcommand(
-        "log", "Print what the log has, entry by entry.", operands: "[SEGMENT...]", operandsMax: .max,
+        "log", "Print the entries of the write-ahead log.", operands: "[SEGMENT...]", operandsMax: .max,
         flags: [
             directory,
-            CommandFlag("from", value: "STAMP", "Frames from here on; a stamp, or Unix milliseconds."),
-            CommandFlag("to", value: "STAMP", "Frames up to here."),
-            CommandFlag("key", value: "GLOB", "Only records of such keys."),
-            CommandFlag("replica", value: "NODE", "Only frames this replica wrote: a node, or NODE.GENERATION."),
-            CommandFlag("partition", value: "N", "Only what concerns this partition."),
+            CommandFlag("from", value: "TIMESTAMP", "Start at this HLC timestamp or Unix time in milliseconds."),
+            CommandFlag("to", value: "TIMESTAMP", "Stop at this timestamp."),
+            CommandFlag("key", value: "GLOB", "Only records of keys that match this pattern."),
+            CommandFlag(
+                "replica", value: "NODE", "Only frames written by this replica, given as NODE or NODE.GENERATION."),
+            CommandFlag("partition", value: "N", "Only entries of this partition."),
             CommandFlag(
                 "type", words: ["clear", "set", "increment", "deadline", "patch", "flush"],
-                "Only records that do this."),
-            CommandFlag("limit", value: "N", "So many entries at most."),
-            CommandFlag("follow", "Go on as the node writes, until stopped; takes no lock."),
+                "Only records of this type."),
+            CommandFlag("limit", value: "N", "Print at most N entries."),
+            CommandFlag("follow", "Keep printing new entries until interrupted. Takes no lock."),
             CommandFlag("stats", "Print counts instead of entries."),
-            CommandFlag("fix", "Cut off an incomplete end, keeping the file as it was under a name ending in .bak."),
+            CommandFlag("fix", "Truncate an incomplete last batch. The original file is kept with the suffix .bak."),
         ],
-        description: "Segments are named by number or file name; without any, all are read. With --quiet frames are "
-            + "printed without their records; with --json each entry is one line.",
+        description: "Reads the segments given by number or file name, or all of them. --quiet prints frames without "
+            + "their records, and --json prints one entry per line.",
         examples: [
-            ("a2 inspect log --data-dir /var/lib/a2 --key 'user:*' --limit 20", "the first writes to some keys"),
-            ("a2 inspect log --data-dir /var/lib/a2 --stats", "what the log consists of"),
+            ("a2 inspect log --data-dir /var/lib/a2 --key 'user:*' --limit 20", "print the first writes to some keys"),
+            ("a2 inspect log --data-dir /var/lib/a2 --stats", "count the entries of the log"),
         ])
 
     private static let inspectSegments = Subcommand(
         "segments", "List the segments of the log, and the snapshots.", flags: [directory],
-        examples: [("a2 inspect segments --data-dir /var/lib/a2", "sizes and what they cover")])
+        examples: [("a2 inspect segments --data-dir /var/lib/a2", "list the files with their sizes and ranges")])
 
     private static let inspectSnapshot = Subcommand(
-        "snapshot", "Print what a snapshot has.", operands: "FILE", operandsMin: 1, operandsMax: 1,
+        "snapshot", "Print the contents of a snapshot.", operands: "FILE", operandsMin: 1, operandsMax: 1,
         flags: [CommandFlag("keys", "Print every key.")],
-        examples: [("a2 inspect snapshot today.a2s --keys", "every key with its metadata")])
+        examples: [("a2 inspect snapshot today.a2s --keys", "print every key with its metadata")])
 
     private static let inspectKey = Subcommand(
-        "key", "Print all that is known of a key.", operands: "KEY", operandsMin: 1, operandsMax: 1,
-        flags: [directory, CommandFlag("db", value: "N", "Its database. Default: 0.")] + online,
+        "key", "Print the value and CRDT metadata of a key.", operands: "KEY", operandsMin: 1, operandsMax: 1,
+        flags: [directory, CommandFlag("db", value: "N", "Database of the key. Default: 0.")] + online,
         examples: [
-            ("a2 inspect key user:1 --node localhost:6379", "stamps, parts by replica, time to live"),
-            ("a2 inspect key user:1 --data-dir /var/lib/a2", "the same of a node that is down"),
+            ("a2 inspect key user:1 --node localhost:6379", "show timestamps, each replica's contribution and the TTL"),
+            ("a2 inspect key user:1 --data-dir /var/lib/a2", "read the key from a stopped node"),
         ])
 
     private static let inspectHistory = Subcommand(
         "history", "Print every version of a key that the log still holds.", operands: "KEY", operandsMin: 1,
         operandsMax: 1,
         flags: [
-            directory, CommandFlag("db", value: "N", "Its database. Default: 0."),
+            directory, CommandFlag("db", value: "N", "Database of the key. Default: 0."),
             CommandFlag(
-                "from", value: "TIME", "Only versions from then on: 10m (ago), 02:14Z, or as a line prints it."),
+                "from", value: "TIME", "Only versions since this time: 10m (ago), 02:14Z, or a time from the output."),
         ],
         description:
-            "A line has the time, the node that wrote, the stamp, the command's keyspace event and what the key "
-            + "was afterwards. Lines stand in the order in which this node applied the writes. The node may be running. "
-            + "The event is told from the change, so commands with the same effect share one: LPOP shows as lrem. "
-            + "a2 snapshot restore --until takes the time or the stamp.",
+            "Each line shows the time, the writing node, the HLC timestamp, the keyspace event and the "
+            + "resulting value, in the order in which this node applied the writes. The node may be running. "
+            + "The event is inferred from the change, so LPOP appears as lrem, for example. Pass the time or "
+            + "the timestamp to a2 snapshot restore --until.",
         examples: [
-            ("a2 inspect history cart:17 --data-dir /var/lib/a2", "when it was deleted, where, and what it held")
+            (
+                "a2 inspect history cart:17 --data-dir /var/lib/a2",
+                "find when and where a key was deleted, and its last value"
+            )
         ])
 
     private static let inspectDigest = Subcommand(
-        "digest", "Compare the digests of nodes, down to keys.",
+        "digest", "Compare the data of nodes and list the keys that differ.",
         flags: [
             CommandFlag(
                 "depth", words: ["root", "partition", "bucket", "key"],
-                "How far to go down where they differ. Default: key.")
+                "Level of detail for differences. Default: key.")
         ] + online,
-        examples: [("a2 inspect digest --node paris:6379 --node tokyo:6379", "whether two nodes are equal")])
+        examples: [("a2 inspect digest --node paris:6379 --node tokyo:6379", "check that two nodes hold the same data")]
+    )
 
     private static let inspectVersions = Subcommand(
-        "versions", "Print what nodes have seen of each other.", flags: online,
-        examples: [("a2 inspect versions --node localhost:6379", "the latest write seen, by replica")])
+        "versions", "Print the version vectors of nodes.", flags: online,
+        examples: [("a2 inspect versions --node localhost:6379", "show the latest applied write of each replica")])
 
     private static let inspectPeers = Subcommand(
         "peers", "Print the links between nodes.", flags: online,
-        examples: [("a2 inspect peers --node localhost:6379", "state and lag of every link")])
+        examples: [("a2 inspect peers --node localhost:6379", "show the state and lag of every link")])
 
     private static let inspectNode = Subcommand(
-        "node", "Print the health of a node on one page.", operands: "[URI]", operandsMax: 1, flags: online,
-        examples: [("a2 inspect node localhost:6379", "memory, links, lag, alarms")])
+        "node", "Print a health summary of a node.", operands: "[URI]", operandsMax: 1, flags: online,
+        examples: [("a2 inspect node localhost:6379", "show memory, links, lag and alarms")])
 
     private static let inspectDoctor = Subcommand(
-        "doctor", "Look for what will become a problem.", flags: [directory] + online,
+        "doctor", "Check nodes and this machine for likely problems.", flags: [directory] + online,
         description:
-            "Of the nodes named: clocks, versions, numbers, links. Of this machine: limits, and with --data-dir "
-            + "how much room its disk has and how fast it syncs, for which a small file is written and removed.",
-        examples: [("a2 inspect doctor --node paris:6379 --node tokyo:6379", "check nodes and what they run on")])
+            "Checks the clocks, versions, node ids and links of the given nodes, and the resource limits of "
+            + "this machine. With --data-dir it also checks free disk space, and measures fsync latency with a "
+            + "small temporary file.",
+        examples: [("a2 inspect doctor --node paris:6379 --node tokyo:6379", "check two nodes and this machine")])
 }

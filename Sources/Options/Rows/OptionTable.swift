@@ -74,277 +74,316 @@ public enum OptionTable {
     private static let identityRows = [
         OptionRow(
             .config, section: "identity", .path, "", commandLineOnly: true,
-            "Configuration file: TOML, or JSON by extension. Also A2_CONFIG."),
+            "Configuration file in TOML, or in JSON if its name ends in .json. Also read from A2_CONFIG."),
         OptionRow(
             .nodeID, section: "identity", .integer(0...255), "0",
-            "Number of this node, unique in its cluster; 0 lets the cluster assign one."),
+            "Id of this node, unique in its cluster. With 0 the cluster assigns one."),
         OptionRow(
             .name, section: "identity", .text, "",
-            "Name of this node; an assigned id belongs to it. When empty: node-N with a node-id, else the advertised address."
+            "Name of this node, for which an assigned id is reserved. Defaults to node-N if node-id is set, "
+                + "otherwise to the advertised address."
         ),
-        OptionRow(.region, section: "identity", .text, "", "Where this node stands, for people."),
         OptionRow(
-            .cluster, section: "identity", .text, "a2", "Name of the cluster. Nodes of different clusters never link."),
+            .region, section: "identity", .text, "", "Region of this node. CLUSTER SLOTS lists the nodes of one region."
+        ),
+        OptionRow(
+            .cluster, section: "identity", .text, "a2",
+            "Name of the cluster. Nodes with different cluster names never connect."),
         OptionRow(
             .ephemeral, section: "identity", .flag, "no",
-            "Keep data in memory only: nothing is written to data-dir, and a restart begins empty."),
+            "Keep data in memory only. Nothing is written to data-dir, and the node restarts empty."),
     ]
 
     private static let networkRows = [
         OptionRow(
             .bind, section: "network", .list, "127.0.0.1 -::1",
-            "Addresses to listen on for clients; * is all of IPv4, ::* all of IPv6. One after a '-' may be missing."),
+            "Addresses to listen on: * for all IPv4 addresses, ::* for all IPv6 addresses. An address with "
+                + "the prefix '-' is skipped if it is unavailable."),
         OptionRow(
             .port, section: "network", .integer(0...65535), "6379",
-            "TCP port for clients; 0 lets the system choose, or opens none where there is a tls-port."),
+            "TCP port for clients. With 0 the system picks a free port, unless tls-port is set: then no "
+                + "plaintext port is opened."),
         OptionRow(
-            .tcpBacklog, section: "network", .integer(natural), "511", "Connections that may wait to be accepted."),
+            .tcpBacklog, section: "network", .integer(natural), "511",
+            "Length of the queue of connections that have not been accepted yet."),
         OptionRow(
             .tcpKeepalive, section: "network", .integer(natural), "300", changeable: true,
-            "Seconds of silence before a client is probed; 0 never probes."),
+            "Idle seconds before TCP keepalive probes are sent to a client. 0 disables them."),
         OptionRow(
             .timeout, section: "network", .integer(natural), "0", changeable: true,
-            "Seconds after which an idle client is disconnected; 0 never."),
+            "Idle seconds after which a client is disconnected. 0 disables the timeout."),
         OptionRow(
             .maxclients, section: "network", .integer(1...Int(UInt32.max)), "10000", changeable: true,
-            "Connections served at once."),
-        OptionRow(.threads, section: "network", .integer(0...256), "0", "Event loops; 0 is one per core."),
+            "Maximum number of connected clients."),
+        OptionRow(
+            .threads, section: "network", .integer(0...256), "0", "Number of event loop threads. 0 starts one per core."
+        ),
         OptionRow(
             .http, section: "network", .text, "",
-            "Where to serve metrics, probes, commands and a status page over HTTP, such as 127.0.0.1:9121."),
-        OptionRow(.httpTLS, section: "network", .flag, "no", "Serve that over TLS, with the settings of tls-port."),
+            "HTTP address for metrics, health probes, commands and the status page, such as 127.0.0.1:9121."),
+        OptionRow(
+            .httpTLS, section: "network", .flag, "no",
+            "Serve HTTP over TLS, with the same certificate and settings as tls-port."),
         OptionRow(
             .httpCommands, section: "network", .flag, "yes",
             "Serve commands and the status page over HTTP. With no, only /metrics, /health and /ready are served."),
         OptionRow(
             .readyLagSeconds, section: "network", .integer(natural), "0", changeable: true,
-            "Lag or silence of a peer at which /ready fails; 0 never. A cut between regions then stops all nodes."),
+            "Fail /ready if a peer lags or is unreachable for this many seconds. A network partition then "
+                + "fails the probe on both sides. 0 disables the check."),
         OptionRow(
             .clusterEnabled, section: "network", .flag, "no", changeable: true,
-            "Say cluster_enabled:1 in INFO, which some cluster clients insist on. CLUSTER answers either way."),
+            "Report cluster_enabled:1 in INFO, which some Redis Cluster clients require. The CLUSTER commands "
+                + "work either way."),
         OptionRow(
             .clusterAnnounceIP, section: "network", .text, "",
-            "Address that cluster clients are told; the host of advertise when empty."),
-        OptionRow(.clusterAnnounceHostname, section: "network", .text, "", "Name that they are told in its place."),
+            "IP address that CLUSTER replies give for this node. Defaults to the host of advertise."),
         OptionRow(
-            .clusterAnnouncePort, section: "network", .integer(0...65535), "0", "Port that they are told; 0 is port."),
+            .clusterAnnounceHostname, section: "network", .text, "",
+            "Host name that CLUSTER replies give instead of the IP address."),
+        OptionRow(
+            .clusterAnnouncePort, section: "network", .integer(0...65535), "0",
+            "Port that CLUSTER replies give for this node. 0 uses the value of port."),
         OptionRow(
             .clusterAnnounceTLSPort, section: "network", .integer(0...65535), "0",
-            "The same for clients with TLS; 0 is tls-port."),
+            "Port that CLUSTER replies give to TLS clients. 0 uses the value of tls-port."),
     ]
 
     private static let peerRows = [
         OptionRow(
             .peer, section: "peers", .list, "",
-            "Another node of the cluster, as host:port; may be repeated. One is enough: it knows the others."),
+            "Peer address of another node, as host:port. May be repeated. List all initial nodes to form a "
+                + "cluster; one member is enough to join it."),
         OptionRow(
             .peerPort, section: "peers", .integer(0...65535), "16379",
-            "TCP port for links between nodes, open once this or another option of this section is given; 0 lets the "
-                + "system choose."),
+            "TCP port for links between nodes. It is opened only if this or another peer option is set. With "
+                + "0 the system picks a free port."),
         OptionRow(
             .advertise, section: "peers", .text, "",
-            "Address under which other nodes reach this one, as host:port; where it listens for them when empty."),
+            "Address at which peers reach this node, as host:port. Defaults to the address on which it "
+                + "listens for peers."),
         OptionRow(
             .peerSecretFile, section: "peers", .path, "",
-            "File whose first line, of 16 bytes or more, is the secret all nodes of the cluster share. Further lines are "
-                + "secrets that this node accepts as well."),
+            "File whose first line is the cluster's shared secret, at least 16 bytes long. Secrets on further "
+                + "lines are also accepted, which allows rotation."),
         OptionRow(
             .peerPlaintext, section: "peers", .flag, "no",
-            "Dial other nodes without encryption, and accept their links with or without it."),
+            "Connect to peers without encryption, and accept both encrypted and unencrypted links."),
         OptionRow(
             .peerBufferBytes, section: "peers", .bytes(1 << 20...Int.max), "64mb",
-            "Bytes that may wait for one peer; one that is slower repairs later what it missed."),
+            "Limit of the output buffer for each peer. A peer that falls further behind catches up from the "
+                + "backlog, from the log or by a full resync."),
         OptionRow(
             .stabilityTimeout, section: "peers", .integer(natural), "0",
-            "Seconds after which a silent member is expelled, so that what it has not seen can be tidied; 0 never."),
+            "Expel a member after it has been dead for this many seconds, so that the others can discard "
+                + "merge metadata. Its unreplicated writes are lost. 0 never expels."),
         OptionRow(
             .repairInterval, section: "peers", .integer(1...Int(Int32.max)), "30",
-            "Seconds between two comparisons of all data with a peer."),
+            "Seconds between anti-entropy rounds, which compare all data with a peer."),
     ]
 
     private static let securityRows = [
         OptionRow(
             .protectedMode, section: "security", .flag, "yes", changeable: true,
-            "Without a password, serve only clients of this machine."),
+            "Accept only local clients while the default user has no password."),
         OptionRow(
             .requirepass, section: "security", .text, "", changeable: true, secret: true,
-            "Password clients must give. Prefer password-file."),
+            "Password of the default user on this node. Prefer password-file."),
         OptionRow(
             .passwordFile, section: "security", .path, "",
-            "File whose first line is the password clients must give."),
+            "File whose first line is the password of the default user on this node."),
         OptionRow(
             .enableDebugCommand, section: "security", .choice(["no", "yes", "local"]), "no",
-            "Allow DEBUG and its like: never, always, or from this machine."),
+            "Allow DEBUG, A2.DEBUG and A2.LINK: for no client, for all clients, or for local clients."),
         OptionRow(
             .aclfile, section: "security", .path, "",
-            "File of this node's own users. Without it, users belong to the cluster."),
+            "File with ACL users for this node only. Without it, users are replicated across the cluster."),
         OptionRow(
             .acllogMaxLen, section: "security", .integer(0...Int.max), "128", changeable: true,
-            "Entries that ACL LOG keeps."),
+            "Maximum number of entries in ACL LOG."),
         OptionRow(
             .aclPubsubDefault, section: "security", .choice(["allchannels", "resetchannels"]), "resetchannels",
-            changeable: true, "The channels of a new user: all or none."),
+            changeable: true, "Whether a new ACL user may use all pub/sub channels or none."),
     ]
 
     private static let tlsRows = [
-        OptionRow(.tlsPort, section: "tls", .integer(0...65535), "0", "TCP port for clients with TLS; 0 opens none."),
+        OptionRow(.tlsPort, section: "tls", .integer(0...65535), "0", "TCP port for TLS clients. 0 disables it."),
         OptionRow(
             .tlsCertFile, section: "tls", .path, "", changeable: true,
-            "This node's certificate and its chain. The node takes changed files within 10 seconds."),
+            "This node's certificate chain. Changed files are reloaded within 10 seconds."),
         OptionRow(.tlsKeyFile, section: "tls", .path, "", changeable: true, "The certificate's private key."),
-        OptionRow(.tlsKeyFilePass, section: "tls", .text, "", changeable: true, secret: true, "Password of that key."),
         OptionRow(
-            .tlsCACertFile, section: "tls", .path, "", changeable: true, "Authorities that sign clients' certificates."),
-        OptionRow(.tlsCACertDir, section: "tls", .path, "", changeable: true, "Directory of such authorities."),
+            .tlsKeyFilePass, section: "tls", .text, "", changeable: true, secret: true, "Passphrase of the private key."
+        ),
+        OptionRow(
+            .tlsCACertFile, section: "tls", .path, "", changeable: true,
+            "CA certificates that client certificates are verified against."),
+        OptionRow(
+            .tlsCACertDir, section: "tls", .path, "", changeable: true,
+            "Directory of CA certificates, used like tls-ca-cert-file."),
         OptionRow(
             .tlsAuthClients, section: "tls", .choice(["auto", "yes", "no", "optional"]), "auto", changeable: true,
-            "Whether clients need a certificate; auto is yes where an authority is given."),
+            "Whether clients must present a certificate. With auto they must if a CA is configured."),
         OptionRow(
             .tlsAuthClientsUser, section: "tls", .choice(["off", "cn", "uri"]), "off", changeable: true,
-            "Log a client in as the user that this field of its certificate names."),
-        OptionRow(.tlsProtocols, section: "tls", .text, "", changeable: true, "TLSv1.2 or TLSv1.3; both when empty."),
+            "Authenticate a client as the ACL user named in this field of its certificate."),
+        OptionRow(
+            .tlsProtocols, section: "tls", .text, "", changeable: true,
+            "Allowed protocol versions: TLSv1.2, TLSv1.3, or by default both."),
         OptionRow(
             .tlsCiphers, section: "tls", .text, "", changeable: true,
-            "Ciphers of TLS 1.2; those with ECDHE and AEAD when empty."),
+            "Ciphers for TLS 1.2. By default, those with ECDHE and AEAD."),
         OptionRow(
             .tlsCiphersuites, section: "tls", .text, "", changeable: true,
-            "Cipher suites of TLS 1.3; OpenSSL's when empty."),
+            "Cipher suites for TLS 1.3. By default, those that OpenSSL enables."),
     ]
 
     private static let memoryRows = [
         OptionRow(
             .maxmemory, section: "memory", .bytes(0...Int.max), "0", changeable: true,
-            "Bytes of data and clients' buffers above which writes are refused or keys evicted; 0 is no limit."),
+            "Memory limit for data and client buffers. Above it the node evicts keys or rejects writes. 0 "
+                + "sets no limit."),
         OptionRow(
             .maxmemoryPolicy, section: "memory",
             .choice([
                 "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl", "allkeys-lru", "allkeys-lfu",
                 "allkeys-random", "noeviction",
-            ]), "noeviction", changeable: true, "What goes when memory is full."),
+            ]), "noeviction", changeable: true,
+            "Eviction policy at maxmemory. An eviction deletes the key on all nodes."),
         OptionRow(
             .maxmemorySamples, section: "memory", .integer(1...Int(Int32.max)), "5", changeable: true,
-            "Keys looked at to choose one to evict."),
+            "Number of keys sampled for each eviction."),
         OptionRow(
             .lfuLogFactor, section: "memory", .integer(natural), "10", changeable: true,
-            "How slowly a key's access counter grows."),
+            "Higher values make the LFU access counter of a key grow more slowly."),
         OptionRow(
             .lfuDecayTime, section: "memory", .integer(natural), "1", changeable: true,
-            "Minutes after which an access counter is lowered by one."),
+            "Minutes after which an LFU access counter is decremented."),
         OptionRow(
             .backlogBytes, section: "memory", .bytes(1 << 20...1 << 29), "64mb",
-            "Recent writes kept in memory for peers, and on their way to the log; rounded up to a power of two."),
+            "Size of the replication backlog, which also buffers writes for the write-ahead log. Rounded up "
+                + "to a power of two."),
     ]
 
     private static let persistenceRows = [
         OptionRow(
             .dataDir, section: "persistence", .path, "./a2-data", alias: "dir",
-            "Directory of the log, the snapshots and the node's identity; made when missing."),
+            "Directory for the write-ahead log, the snapshots and the node's identity. Created if it is missing."),
         OptionRow(
             .fsync, section: "persistence", .choice(["always", "everysec", "no"]), "everysec", alias: "appendfsync",
             changeable: true,
-            "When writes must be on disk: before their reply, every second, or when the system likes."),
+            "When to sync the write-ahead log: before each reply, every second, or only every few seconds "
+                + "with no write waiting for it."),
         OptionRow(
             .snapshotAfterBytes, section: "persistence", .bytes(1 << 20...Int.max), "256mb", changeable: true,
-            "A snapshot begins when the log has grown by this and by the size of the last snapshot."),
+            "Take a snapshot when the log has grown by this much, and by at least the size of the last snapshot."),
         OptionRow(
             .snapshotKeep, section: "persistence", .integer(1...1000), "2", changeable: true,
-            "Snapshots kept at least; the log reaches back to the oldest of them."),
+            "Minimum number of snapshots to keep. The log is kept back to the oldest one."),
         OptionRow(
             .snapshotKeepHours, section: "persistence", .integer(0...87_600), "24", changeable: true,
-            "Older snapshots and their log are kept so that an undo reaches this far back."),
+            "Hours for which older snapshots and their log are kept for point-in-time recovery."),
         OptionRow(
             .snapshotKeepDiskPercent, section: "persistence", .integer(0...100), "70", changeable: true,
-            "From this use of the disk on, what only snapshot-keep-hours keeps is deleted, oldest first."),
+            "Disk usage above which snapshots beyond snapshot-keep are deleted early, oldest first."),
         OptionRow(
             .logSegmentBytes, section: "persistence", .bytes(1 << 20...1 << 30), "64mb",
-            "Size of a file of the log. The next one is always allocated ahead."),
+            "Size of a segment file of the write-ahead log. The next segment is always preallocated."),
         OptionRow(
             .repairFromPeers, section: "persistence", .flag, "no", commandLineOnly: true,
-            "Start although the log is damaged: what follows the damage is dropped and taken from peers."),
+            "Start despite a corrupt log: discard it from the corrupt position on, and fetch the missing "
+                + "writes from peers."),
     ]
 
     private static let otherRows = [
-        OptionRow(.databases, section: "server", .integer(1...16), "16", "Logical databases that clients may SELECT."),
         OptionRow(
-            .hz, section: "server", .integer(1...500), "10", changeable: true, "Rounds of background work a second."),
+            .databases, section: "server", .integer(1...16), "16", "Number of databases that clients can SELECT."),
+        OptionRow(
+            .hz, section: "server", .integer(1...500), "10", changeable: true,
+            "How many times per second background tasks run."),
         OptionRow(
             .protoMaxBulkLen, section: "server", .bytes(1 << 20...Limits.bulkBytesMax), "512mb", changeable: true,
-            "Largest argument a client may send. Every node takes values of 512 MB, and none longer ones."),
+            "Maximum size of one argument from a client. Replicated values are accepted up to 512 MB regardless."),
         OptionRow(
             .clientQueryBufferLimit, section: "server", .bytes(1 << 20...Int.max), "1gb", changeable: true,
-            "Largest unfinished request a client may have."),
+            "Maximum size of a client's unprocessed input."),
         OptionRow(
             .clientOutputBufferLimit, section: "server", .outputLimits,
             "normal 0 0 0 slave 256mb 64mb 60 pubsub 32mb 8mb 60", changeable: true,
-            "Replies a client may leave unread: class, hard limit, soft limit, seconds above it. MONITOR counts as pubsub."
+            "Limits on a client's unread replies, as class, hard limit, soft limit and seconds above the soft "
+                + "limit. MONITOR counts as pubsub."
         ),
         OptionRow(
             .scripts, section: "server", .flag, "yes", changeable: true,
-            "Let clients run scripts: EVAL and its kin."),
+            "Allow clients to run Lua scripts."),
         OptionRow(
             .scriptMemoryMax, section: "server", .bytes(1 << 20...Int.max), "256mb", changeable: true,
-            "Memory that the scripts of one thread may take."),
+            "Memory limit for the Lua scripts of each thread."),
         OptionRow(
             .scriptTimeLimit, section: "server", .integer(0...natural.upperBound), "60000", changeable: true,
-            "Milliseconds after which the node ends a script and takes back its writes; 0 for never. Replication waits for a script that holds keys."
+            "Milliseconds after which a script is aborted and its writes are rolled back. Replication pauses "
+                + "while a script holds keys. 0 sets no limit."
         ),
         OptionRow(
             .busyReplyThreshold, section: "server", .integer(0...natural.upperBound), "5000", alias: "lua-time-limit",
             changeable: true,
-            "Milliseconds of a script after which PING, and commands that need its keys, get BUSY."),
+            "Milliseconds that a script may run before PING and commands that need its keys fail with BUSY."),
         OptionRow(
             .quotaWait, section: "server", .integer(0...3_600_000), "300", changeable: true,
-            "Milliseconds that a request for tokens may wait while this node asks a peer for them; 0 for never."),
+            "Milliseconds that a quota request may wait for a transfer of tokens from a peer. With 0 it never waits."),
         OptionRow(
             .quotaIsolation, section: "server", .integer(2...31_536_000), "600",
-            "Seconds without a majority after which a node denies strict rates, and the others may have an expelled node's share."
+            "Seconds without a majority after which a node denies requests to strict rate limits. The "
+                + "majority waits this long to take over an expelled node's share."
         ),
         OptionRow(
             .popTurnMilliseconds, section: "server", .integer(0...3_600_000), "1000", changeable: true,
-            "Where several nodes hand out one queue, how long an element belongs to each; 0 for no turns. The same on all nodes."
+            "Length of each node's turn to deliver an element when clients on several nodes wait on one "
+                + "queue. Use the same value on all nodes. 0 disables turns."
         ),
         OptionRow(
             .notifyKeyspaceEvents, section: "server", .text, "", changeable: true,
-            "Which changes of keys this node tells its subscribers, in Redis' letters: KEA for all."),
+            "Classes of keyspace notifications to send, in the letters that Redis uses. KEA enables the usual ones."),
         OptionRow(
             .notifyFromPeers, section: "server", .flag, "yes", changeable: true,
-            "Send keyspace notifications also for what other nodes have written."),
+            "Also send keyspace notifications for writes replicated from peers."),
         OptionRow(
             .trackingTableMaxKeys, section: "server", .integer(0...Int.max), "1000000", changeable: true,
-            "Keys remembered for CLIENT TRACKING; beyond that the node invalidates some. 0 for no limit."),
+            "Maximum number of keys tracked for CLIENT TRACKING. Above it the node invalidates keys early. 0 "
+                + "sets no limit."),
         OptionRow(
             .streamNodeMaxEntries, section: "server", .integer(0...1 << 30), "100", changeable: true,
-            "Entries that XADD and XTRIM with ~ remove at a time."),
+            "Number of entries that XADD and XTRIM remove at a time when they trim with ~."),
         OptionRow(
             .streamRead, section: "server", .choice(["auto", "eager", "ordered"]), "auto", changeable: true,
-            "When XREAD holds an entry back until no other node can add one before it: auto does so for streams that "
-                + "several nodes write, ordered for all, eager for none."),
+            "Whether XREAD delays an entry until no peer can add one with a lower id: auto for streams with "
+                + "several writing nodes, ordered for all streams, eager for none."),
         OptionRow(
             .streamOrderedWait, section: "server", .integer(0...natural.upperBound), "5000", changeable: true,
-            "Milliseconds for which an ordered XREAD waits for a silent region."),
+            "Milliseconds that an ordered XREAD waits for an unreachable peer."),
         OptionRow(
             .slowlogLogSlowerThan, section: "monitoring", .integer(-1...Int.max), "10000", changeable: true,
-            "Microseconds from which a command is in SLOWLOG; -1 for none, 0 for all."),
+            "Record commands that take at least this many microseconds in SLOWLOG. 0 records all, and -1 none."),
         OptionRow(
             .slowlogMaxLen, section: "monitoring", .integer(0...Int.max), "128", changeable: true,
-            "Commands SLOWLOG remembers."),
+            "Maximum number of entries in SLOWLOG."),
         OptionRow(
             .latencyMonitorThreshold, section: "monitoring", .integer(0...Int.max), "0", changeable: true,
-            "Milliseconds from which an event is in LATENCY; 0 turns it off."),
+            "Record events that take at least this many milliseconds for LATENCY. 0 disables the monitor."),
         OptionRow(
             .latencyTracking, section: "monitoring", .flag, "yes", changeable: true,
             "Keep a latency histogram of each command."),
         OptionRow(
             .latencyPercentiles, section: "monitoring", .percentiles, "50 99 99.9", changeable: true,
-            "Percentiles in INFO latencystats."),
+            "Percentiles that INFO latencystats reports."),
         OptionRow(
             .logLevel, section: "logging", .choice(["trace", "debug", "info", "notice", "warning", "error"]), "notice",
-            alias: "loglevel", changeable: true, "Least severity that is logged."),
+            alias: "loglevel", changeable: true, "Minimum severity of log messages."),
         OptionRow(
             .logFormat, section: "logging", .choice(["auto", "pretty", "json", "plain"]), "auto",
-            "Form of log lines; auto is plain under systemd's journal, else pretty."),
+            "Format of log messages. With auto it is plain under the systemd journal, and pretty otherwise."),
         OptionRow(
             .logFile, section: "logging", .path, "", alias: "logfile",
-            "File the log is appended to, reopened on SIGUSR1; standard error when empty."),
+            "File to append log messages to, instead of standard error. Reopened on SIGUSR1."),
     ]
 }

@@ -5,14 +5,16 @@ public enum SharedFlags {
     public static let connection: [CommandFlag] =
         [
             CommandFlag(
-                "host", letter: "h", value: "HOST", section: "Connection", "Server to talk to. Default: 127.0.0.1."),
-            CommandFlag("port", letter: "p", value: "PORT", section: "Connection", "Its TCP port. Default: 6379."),
+                "host", letter: "h", value: "HOST", section: "Connection",
+                "Host name or address of the server. Default: 127.0.0.1."),
+            CommandFlag(
+                "port", letter: "p", value: "PORT", section: "Connection", "TCP port of the server. Default: 6379."),
             CommandFlag(
                 "socket", letter: "s", value: "FILE", section: "Connection",
-                "Its Unix socket, instead of host and port."),
+                "Unix socket of the server, instead of host and port."),
             CommandFlag(
                 "uri", letter: "u", value: "URI", section: "Connection",
-                "All of it as redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]."),
+                "Server and credentials as redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]."),
         ] + login + encryption(keyAliases: ["key"])
 
     /// As whom, for tools whose --key is a key of the database.
@@ -22,8 +24,8 @@ public enum SharedFlags {
         CommandFlag("user", value: "NAME", section: "Connection", "User to authenticate as. Default: default."),
         CommandFlag(
             "password", letter: "a", value: "PASSWORD", aliases: ["pass"], section: "Connection",
-            "Password, visible to every user who sees this machine's processes: prefer --askpass, --password-file or the "
-                + "variable REDISCLI_AUTH."),
+            "Password. Other local users can see it in the process list, so prefer --askpass, --password-file "
+                + "or REDISCLI_AUTH."),
         CommandFlag("askpass", section: "Connection", "Ask for the password on the terminal."),
         CommandFlag(
             "password-file", value: "FILE", section: "Connection", "File whose first line is the password."),
@@ -34,16 +36,21 @@ public enum SharedFlags {
         [
             CommandFlag(
                 "tls", section: "TLS",
-                "Speak TLS to every server. The other flags of TLS imply it, except for a redis:// URI beside a rediss:// one."
+                "Use TLS for every server. The other TLS flags imply it, except for a redis:// URI that is given "
+                    + "together with a rediss:// one."
             ),
             CommandFlag(
-                "sni", value: "NAME", section: "TLS", "Name that the server's certificate must bear. Default: the host."
+                "sni", value: "NAME", section: "TLS",
+                "Server name to verify the certificate against. Default: the host."
             ),
             CommandFlag(
-                "cacert", value: "FILE", section: "TLS", "Authority to verify the server with. Default: the system's."),
-            CommandFlag("cacertdir", value: "DIR", section: "TLS", "Directory of such authorities."),
-            CommandFlag("cert", value: "FILE", section: "TLS", "Certificate to show the server."),
-            CommandFlag("cert-key", value: "FILE", aliases: keyAliases, section: "TLS", "Its private key."),
+                "cacert", value: "FILE", section: "TLS",
+                "CA certificate to verify the server against. Default: the system's CAs."),
+            CommandFlag("cacertdir", value: "DIR", section: "TLS", "Directory of CA certificates."),
+            CommandFlag("cert", value: "FILE", section: "TLS", "Client certificate."),
+            CommandFlag(
+                "cert-key", value: "FILE", aliases: keyAliases, section: "TLS", "Private key of the client certificate."
+            ),
             CommandFlag("insecure", section: "TLS", "Do not verify the server's certificate."),
         ]
     }
@@ -52,7 +59,7 @@ public enum SharedFlags {
     public static let nodes: [CommandFlag] = [
         CommandFlag(
             "node", value: "URI", isRepeatable: true, section: "Connection",
-            "A node to talk to, as host:port or redis:// URI; may be repeated.")
+            "Node to connect to, as host:port or a redis:// URI. May be repeated.")
     ]
 
     public static let json = CommandFlag("json", section: "Output", "Print JSON.")
@@ -64,21 +71,21 @@ public enum SharedFlags {
         json,
         CommandFlag(
             "color", words: ["auto", "always", "never"], section: "Output",
-            "Whether to color: auto does on a terminal, unless NO_COLOR is set. Default: auto."),
+            "When to use color. With auto, only on a terminal and without NO_COLOR. Default: auto."),
         quiet,
     ]
 
     /// How what destroys data asks.
     public static let asking: [CommandFlag] = [
-        CommandFlag("yes", section: "Asking", "Take every question as answered with yes."),
-        CommandFlag("no-input", section: "Asking", "Never ask; what would have needed an answer is refused."),
+        CommandFlag("yes", section: "Confirmation", "Answer yes to every prompt."),
+        CommandFlag("no-input", section: "Confirmation", "Never prompt; fail if an action needs confirmation."),
     ]
 
-    public static let passwordVariable = (name: "REDISCLI_AUTH", meaning: "The password, where no flag gives one.")
+    public static let passwordVariable = (name: "REDISCLI_AUTH", meaning: "The password, unless a flag sets one.")
 
     /// Variables that every tool with a connection and colors reads.
     public static let connectionEnvironment: [(name: String, meaning: String)] = [
         passwordVariable,
-        ("NO_COLOR", "When not empty, nothing is colored unless asked for with --color=always."),
+        ("NO_COLOR", "If not empty, disables color except with --color=always."),
     ]
 }

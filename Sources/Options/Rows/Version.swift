@@ -23,12 +23,12 @@ extension ExitStatus {
     /// For the manual; a tool may put one in its own words.
     public static let meanings: [(status: Int32, meaning: String)] = [
         (success, "Success."),
-        (negative, "The answer is no, or the server replied with an error."),
-        (usage, "The arguments make no sense."),
-        (network, "Cannot connect or listen, or it took too long."),
-        (authentication, "The server does not know this user or password."),
-        (corruptData, "Data is damaged."),
-        (configuration, "A configuration that is not accepted."),
-        (internalError, "A bug of a2."),
+        (negative, "A check failed, or the server replied with an error."),
+        (usage, "Invalid arguments."),
+        (network, "Cannot connect or listen, or an operation timed out."),
+        (authentication, "Authentication failed."),
+        (corruptData, "Data is corrupt."),
+        (configuration, "Invalid configuration."),
+        (internalError, "Internal error. Please report it."),
     ]
 }
