@@ -12,7 +12,7 @@ struct IntendedDifference: Sendable {
 
     static let all: [IntendedDifference] = [
         IntendedDifference(
-            commands: "HELLO, INFO, LOLWUT", difference: "`version` and `redis_version` are another release's.",
+            commands: "HELLO, INFO, LOLWUT", difference: "`version` and `redis_version` name another release.",
             reason: "a2 follows Redis 7.2, and the redis-server compared with may be 7.0.",
             allows: { command, _, _ in command.names("LOLWUT") }),
         IntendedDifference(
@@ -32,31 +32,32 @@ struct IntendedDifference: Sendable {
             }),
         IntendedDifference(
             commands: "CLIENT ID, HELLO", difference: "Connection ids are compared as integers only.",
-            reason: "Their numbering is the server's own."),
+            reason: "Each server numbers its connections differently."),
         IntendedDifference(
             commands: "INFO, CLIENT LIST, CLIENT INFO, SLOWLOG, LATENCY, ROLE, TIME, LOLWUT",
             difference: "Replies are compared by type, not by content.",
-            reason: "They report on the process, its moment and its history."),
+            reason: "They describe the state and history of the process."),
         IntendedDifference(
             commands: "… HELP, COMMAND DOCS", difference: "The texts differ, and are compared by type.",
             reason: "They describe how a2 behaves and what its data structures cost."),
         IntendedDifference(
             commands: "COMMAND COUNT, COMMAND LIST",
-            difference: "Only the commands that both servers are to have are compared.",
+            difference: "Only the commands that both servers implement are compared.",
             reason: "a2 has commands of its own and not all of Redis'."),
         IntendedDifference(
             commands: "COMMAND INFO",
             difference:
                 "Name, arity, flags and key positions are equal; ACL categories, tips, key specifications and "
                 + "subcommands are compared by type.",
-            reason: "Redis changes these from release to release, and no client of the foundation reads them."),
+            reason: "Redis changes these from release to release, so exact values are not compared."),
         IntendedDifference(
             commands: "OBJECT ENCODING", difference: "`embstr` and `raw` count as equal.",
-            reason: "The difference is how Redis allocated the string, which a2 does otherwise."),
+            reason: "They describe how Redis allocates a string, and a2 allocates differently."),
         IntendedDifference(
             commands: "OBJECT ENCODING of a collection",
             difference: "What Redis 7.2 would choose for the elements that are there now.",
-            reason: "a2 keeps them all alike. Redis stays with the larger form when elements go, and 7.0 had one less.",
+            reason:
+                "The name does not reflect a2's storage. Redis keeps the larger encoding when elements are removed.",
             allows: { command, expected, actual in
                 let names = ["intset", "listpack", "hashtable", "quicklist", "skiplist"].map {
                     Reply.bulk(Array($0.utf8))
@@ -86,7 +87,7 @@ struct IntendedDifference: Sendable {
         IntendedDifference(
             commands: "XSETID below the highest deleted id", difference: "Refused.", reason: "a2 follows Redis 7.4."),
         IntendedDifference(
-            commands: "A blocked XREADGROUP whose stream or group goes",
+            commands: "A blocked XREADGROUP whose stream or group is deleted",
             difference: "Gets the error of a new XREADGROUP: NOGROUP or WRONGTYPE.", reason: "a2 follows Redis 7.4."),
         IntendedDifference(
             commands: "CLIENT TRACKING with scripts",
@@ -101,12 +102,12 @@ struct IntendedDifference: Sendable {
         IntendedDifference(
             commands: "SRANDMEMBER, HRANDFIELD and ZRANDMEMBER with a count below -10,000,000",
             difference: "Refused as out of range.",
-            reason: "Redis answers until its memory is full, and no other client meanwhile."),
+            reason: "Redis builds the reply until it runs out of memory, and blocks other clients meanwhile."),
         IntendedDifference(
             commands: "OBJECT REFCOUNT, MEMORY USAGE", difference: "Any integer.",
             reason: "They describe the server's own memory layout."),
         IntendedDifference(
-            commands: "HGETALL, HKEYS, HVALS, SMEMBERS", difference: "The order is free, also for a small key.",
+            commands: "HGETALL, HKEYS, HVALS, SMEMBERS", difference: "The order is unspecified, also for a small key.",
             reason: "Redis promises none, and regions add elements in different orders."),
         IntendedDifference(
             commands: "ZINCRBY on a node with peers",
@@ -116,16 +117,18 @@ struct IntendedDifference: Sendable {
             commands: "SWAPDB", difference: "Refused.", reason: "Other nodes write to both databases meanwhile."),
         IntendedDifference(
             commands: "CONFIG SET save, appendonly, proc-title-template", difference: "Refused.",
-            reason: "a2 has a log and snapshots of its own in place of RDB and AOF files, and leaves its title alone."),
+            reason:
+                "a2 has a log and snapshots of its own in place of RDB and AOF files, and does not set its process title."
+        ),
         IntendedDifference(
             commands: "Commands of two connections, sent at the same moment", difference: "Either may run first.",
-            reason: "Connections live on several threads."),
+            reason: "Several threads serve connections."),
         IntendedDifference(
-            commands: "PFCOUNT", difference: "Does not write. GET shows a HyperLogLog whose kept count is unknown.",
-            reason: "A write that says nothing would go to every region."),
+            commands: "PFCOUNT", difference: "Does not write. GET shows a HyperLogLog whose cached count is invalid.",
+            reason: "Updating the cached count would replicate a write to every region."),
         IntendedDifference(
             commands: "SORT by numbers", difference: "Succeeds where Redis may fail to convert a score.",
-            reason: "Redis takes a failure of an earlier command, such as ZADD of 1e400, for one of this.",
+            reason: "Redis reports a conversion error left over from an earlier command, such as ZADD of 1e400.",
             allows: { command, expected, actual in
                 let failure = Reply.error(Array("ERR One or more scores can't be converted into double".utf8))
                 return (command.names("SORT") || command.names("SORT_RO")) && expected == failure && !actual.isError
@@ -136,16 +139,16 @@ struct IntendedDifference: Sendable {
             reason: "Compression and integer encoding are the writer's choice."),
         IntendedDifference(
             commands: "SETBIT, BITFIELD of a watched key, changing no bit",
-            difference: "EXEC is refused, where Redis takes it; the run starts anew after that.",
-            reason: "The bits are written all the same: against another region's change of them, the later one counts."),
+            difference: "EXEC fails where it succeeds in Redis; the comparison restarts after that.",
+            reason: "The bits are still written, so that they win over an earlier concurrent change in another region."),
         IntendedDifference(
             commands: "BITFIELD SET and INCRBY of a field that ends beyond 512 MB; proto-max-bulk-len above 512 MB",
             difference: "Refused, where Redis makes the longer value.",
-            reason: "Every node has to read what any other writes, so one limit holds for all."),
+            reason: "Every node must accept the writes of every other, so all have the same limit."),
         IntendedDifference(
-            commands: "CLIENT LIST, CLIENT INFO in a transaction that also says HELLO",
+            commands: "CLIENT LIST, CLIENT INFO in a transaction that also contains HELLO",
             difference: "They show the connection as it is after the transaction.",
-            reason: "Other loops' connections are asked once the transaction's partitions are free again."),
+            reason: "Connections on other threads are listed after the transaction has released its locks."),
         IntendedDifference(
             commands: "EVAL, FCALL", difference: "The order of `pairs` varies, and there is no implicit `arg`.",
             reason: "Scripts run in LuaJIT, which gets the security fixes that Debian's Lua 5.1 does not."),
@@ -158,17 +161,18 @@ struct IntendedDifference: Sendable {
             difference:
                 "A first line that begins with `#!` has at most 4 KB, and a library about 16,000 functions. "
                 + "A transaction cannot both edit users and use EVAL, FCALL, SCRIPT or FUNCTION.",
-            reason: "Every node has to load what one has accepted. Lua can be taken back, and edits of users cannot."),
+            reason:
+                "Every node has to load what one has accepted. Scripts can be rolled back, and edits of users cannot."),
         IntendedDifference(
-            commands: "A script that takes long",
+            commands: "A long-running script",
             difference:
-                "Only PING and commands that need its keys get BUSY. SCRIPT KILL also ends one that has written, and takes back all of an EXEC around it.",
-            reason: "It runs on a thread of its own, and its writes can be taken back."),
+                "Only PING and commands that need its keys get BUSY. SCRIPT KILL also ends one that has written, and rolls back an enclosing transaction.",
+            reason: "It runs on a thread of its own, and its writes can be rolled back."),
         IntendedDifference(
             commands: "FCALL",
             difference:
-                "A library's variables are each thread's own, and a function may run more than once for one call.",
-            reason: "Scripts run side by side; one that meets another's keys is taken back and run again."),
+                "Each thread has its own copy of a library's variables, and a function may run more than once for one call.",
+            reason: "Scripts run in parallel; one that needs locked keys is rolled back and run again."),
         IntendedDifference(
             commands: "XINFO",
             difference:
@@ -176,10 +180,10 @@ struct IntendedDifference: Sendable {
             reason: "Entries from other regions come between those already read, so a2 counts what is left."),
         IntendedDifference(
             commands: "XADD, XTRIM with `~`",
-            difference: "`stream-node-max-entries` go at a time, whatever their size.",
-            reason: "a2 keeps no nodes."),
+            difference: "`stream-node-max-entries` entries are removed at a time, whatever their size.",
+            reason: "a2 does not store entries in radix tree nodes."),
         IntendedDifference(
-            commands: "KEYS, SCAN, RANDOMKEY", difference: "The order is free, and cursors are opaque.",
+            commands: "KEYS, SCAN, RANDOMKEY", difference: "The order is unspecified, and cursors are opaque.",
             reason: "Redis promises neither."),
         IntendedDifference(
             commands: "SSCAN, HSCAN, ZSCAN with a cursor that no reply has given",
@@ -190,20 +194,20 @@ struct IntendedDifference: Sendable {
                 return ["SSCAN", "HSCAN", "ZSCAN"].contains { command.names($0) } && command[2] != Array("0".utf8)
             }),
         IntendedDifference(
-            commands: "DBSIZE", difference: "A key whose deadline has passed is looked at before keys are counted.",
-            reason: "Redis counts it until something looks at it; a2 need not."),
+            commands: "DBSIZE", difference: "The comparison accesses expired keys before it counts.",
+            reason: "Redis counts an expired key until it is accessed or swept; a2 may not."),
         IntendedDifference(
             commands: "TTL, PTTL, EXPIRETIME, PEXPIRETIME, OBJECT IDLETIME",
             difference: "Equal within 2 s (idle time: 5 s).", reason: "Two servers read two clocks at two moments."),
         IntendedDifference(
-            commands: "INCRBYFLOAT", difference: "Results equal to 12 digits pass; the run starts anew after them.",
+            commands: "INCRBYFLOAT", difference: "Results equal to 12 digits pass; the comparison restarts after them.",
             reason: "The last digits depend on the platform's long double."),
     ]
 
     static var page: String {
         var lines = [
             "# Intended differences from Redis", "",
-            "Everything the random comparison does not hold a2 to, and why. Rendered from",
+            "Where the differential test allows a2 to differ from Redis, and why. Generated from",
             "`Difference/IntendedDifferences.swift` by `A2_REWRITE=1 swift test --filter RandomCommands`;",
             "everything else is compared byte for byte.", "", "| commands | difference | reason |", "|---|---|---|",
         ]
