@@ -34,6 +34,12 @@ import Testing
         }
     }
 
+    @Test("A retired term is found in any case and across lines, but not inside another word")
+    func retiredWords() {
+        let page = SourceFile(path: "man/a.1", text: "A timestamp.\nStamps, and the repair\nladder.\nA cutoff.\n")
+        #expect(TextRules.retiredWords(page).map(\.line) == [2, 2])
+    }
+
     @Test("Lines are taken apart where they vary")
     func planted() {
         #expect(

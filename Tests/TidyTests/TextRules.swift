@@ -47,6 +47,33 @@ enum TextRules {
         return false
     }
 
+    /// Terms that the documentation once used, each with the term of Redis or the literature that replaces it.
+    private static let retiredTerms: KeyValuePairs = [
+        "repair ladder": "catch-up or anti-entropy", "the cut": "causal stability", "a cut": "a network partition",
+        "is cut": "is down", "cut off": "unreachable", "its window": "its backlog", "of the window": "of the backlog",
+        "behind the window": "behind the backlog", "repairs from state": "needs a full resync",
+        "stamp": "timestamp", "stamps": "timestamps", "settled": "causally stable", "vector clocks": "version vectors",
+        "its past": "its earlier writes", "own past": "earlier writes", "gift": "transfer",
+        "stranger": "unauthenticated client", "take back": "roll back or undo", "takes back": "rolls back",
+        "taking back": "undoing", "takes writes": "accepts writes", "takes no writes": "rejects writes",
+        "goes on": "continues", "go on": "continue", "stands in": "is in", "stand in": "are in",
+        "tells": "reports or sends",
+        "its kin": "the names of the commands", "somebody": "the actor's name", "whoever": "the actor's name",
+    ]
+
+    /// A term may span lines, and is reported on the line where it begins.
+    static func retiredWords(_ file: SourceFile) -> [Violation] {
+        let terms = Dictionary(grouping: retiredTerms) { $0.key.prefix { $0 != " " } }
+        let words = file.lines.enumerated().flatMap { index, line in
+            line.lowercased().split { !isWordCharacter($0) }.map { (text: $0, line: index + 1) }
+        }
+        return words.indices.flatMap { start in
+            terms[words[start].text, default: []]
+                .filter { words[start...].lazy.map(\.text).starts(with: $0.key.split(separator: " ")) }
+                .map { Violation(file, words[start].line, "'\($0.key)': write \($0.value)") }
+        }
+    }
+
     private static let machineFolders = ["work", "home", "root", "Users", "mnt", "workspace"]
 
     /// Absolute paths of somebody's machine; those of any Linux, such as /proc and /tmp, are no business of it.

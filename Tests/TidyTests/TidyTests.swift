@@ -22,6 +22,10 @@ import Testing
         check(SourceTree.all, TextRules.machinePaths)
     }
 
+    @Test("The manual and README use the terms of Redis and the literature") func retiredWords() {
+        check(SourceTree.all.filter { $0.path.hasPrefix("man/") || $0.path == "README.md" }, TextRules.retiredWords)
+    }
+
     @Test("Nothing is unwrapped by force") func forcedUnwraps() {
         check(SourceTree.swift, CodeRules.forcedUnwraps)
     }
