@@ -30,6 +30,7 @@ import Testing
         let (far, near) = (try ahead.connect(), try server.connect())
         #expect(try poll(forSeconds: 30) { try far.call("SET", "key", "1") == .ok })
         #expect(try poll(forSeconds: 30) { try near.call("GET", "key").string == "1" })
+        #expect(try poll(forSeconds: 30) { try near.call("A2.READY") == .ok })
         let written = try #require(try near.increment("key"))
         #expect(written > nowMilliseconds() + 10_000, "the peer's clock is not ahead")
         #expect(try directory.leaseMilliseconds() > written)

@@ -13,6 +13,7 @@ extension EndToEnd {
                 first = try OperatedServer.serving(["--node-id", "1"] + extra)
                 let port = try #require(try Pair.peerPort(first))
                 second = try OperatedServer.serving(["--node-id", "2", "--peer", "127.0.0.1:\(port)"] + extra)
+                try second.waitUntilReady()
             }
 
             private static func peerPort(_ server: OperatedServer) throws -> Int? {

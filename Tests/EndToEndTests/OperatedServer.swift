@@ -52,6 +52,12 @@ final class OperatedServer {
 
     func connect() throws -> RESPClient { try RESPClient(port: port) }
 
+    /// A node that was given a peer listens at once, but answers LOADING until it has joined, even to PING.
+    func waitUntilReady() throws {
+        let isReady = try poll(forSeconds: 40) { try connect().call("A2.READY") == .ok }
+        guard isReady else { throw TestSupportError("the node is not ready:\n\(log)") }
+    }
+
     /// SIGHUP, and the line that tells what came of it.
     func reload(_ configuration: String? = nil, says text: String = "configuration reloaded") throws {
         if let configuration { _ = try directory.write(configuration, to: "a2.toml") }

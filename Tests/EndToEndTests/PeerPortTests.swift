@@ -83,6 +83,7 @@ extension EndToEnd {
             let first = try OperatedServer.serving(["--node-id", "1"])
             let port = try #require(try info(first, "a2_peer_port"))
             let second = try OperatedServer.serving(["--node-id", "2", "--peer", "127.0.0.1:\(port)"])
+            try second.waitUntilReady()
             #expect(poll(forSeconds: 40) { (try? info(first, "a2_peers")) == "1" })
             for server in [first, second] {
                 let reply = try server.connect().call("CONFIG", "SET", "requirepass", "x").string
