@@ -256,6 +256,7 @@ extension Cluster {
                 let left = one.core.view(key, at: start + later)
                 let right = other.core.view(key, at: start + later)
                 if left != right {
+                    for node in [one, other] { noteCells(of: key, at: node) }
                     fail(
                         "\(when), \(text(key)) at +\(later): node \(one.replica) shows \(text(left)), node "
                             + "\(other.replica) \(text(right)), both at \(one.versions(partition))")
@@ -264,6 +265,13 @@ extension Cluster {
                 if left.deadline == nil, right.deadline == nil { break }
             }
         }
+    }
+
+    func noteCells(of key: [UInt8], at node: ClusterNode) {
+        #if DEBUG
+            let partition = node.core.partition(key.withView { Slots.partition(of: $0) })
+            for cell in partition.pointee.describeCells(of: key) { note("\(node.replica) stores \(cell)") }
+        #endif
     }
 
     /// The cut of a node is nowhere ahead of what those it counts have applied, once they had it.

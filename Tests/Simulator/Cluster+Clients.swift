@@ -100,6 +100,7 @@ extension Cluster {
             let shown = node.core.view(key, at: model.now)
             let wanted = model.keys[key] ?? KeyView()
             if shown != wanted {
+                noteCells(of: key, at: node)
                 fail("after \(command) at \(slots[index].number), \(text(key)) is \(text(shown)), not \(text(wanted))")
             }
         }

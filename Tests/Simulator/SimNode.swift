@@ -318,7 +318,9 @@ public final class SimNode {
                 packs += delta.packs.map { (key, $0.first...$0.last) }
             }
         }
-        if Set(keys).count != keys.count { failures.append("two records of one key in \(header)") }
+        if Set(keys).count != keys.count {
+            failures.append("two records of one key in frame \(header.stamp) of partition \(header.partition): \(keys)")
+        }
         sent.append(SentFrame(position: readPosition, number: number, header: header, keys: keys, packs: packs))
         stamps[header.partition, default: []].insert(header.stamp)
     }

@@ -1,5 +1,6 @@
 /// Clients of a cluster replace and delete values that no other write makes. However a value had come to a node, by its frame
 /// or by a state that ran ahead of it: where a client's remove of it has been applied, it never shows again.
+import Glibc
 import TestSupport
 import Testing
 
@@ -22,13 +23,15 @@ import Testing
 
     private func failures(_ seed: UInt64) -> [String] {
         let cluster = Cluster(seed: seed, plan: Self.plan)
+        if getenv("A2_SIM_TRACE") != nil { cluster.trace = { print($0) } }
         cluster.run()
         return cluster.failures
     }
 
     @Test("What a client has removed does not come back")
     func agreement() {
-        for seed in 0..<max(ClusterTests.seeds / 3, 1) {
+        let asked = getenv("A2_SIM_SEED").flatMap { UInt64(String(cString: $0)) }
+        for seed in asked.map({ $0..<$0 + 1 }) ?? 0..<max(ClusterTests.seeds / 3, 1) {
             for failure in failures(seed).prefix(5) { Issue.record("seed \(seed): \(failure)") }
         }
     }

@@ -48,6 +48,7 @@ import Testing
             if !replacing.failures.isEmpty {
                 failed += 1
                 Issue.record("replaced values, seed \(seed): \(replacing.failures.prefix(5).joined(separator: "\n"))")
+                Issue.record("replay: A2_SIM_SEED=\(seed) swift test --filter ReplacedValueTests")
             }
             for members in 1...4 {
                 var simulation = Simulation(seed: seed, plan: SimulationPlan(members: members))

@@ -29,18 +29,34 @@
     }
 
     extension Partition {
+        /// The stored state of each cell of a key, for the simulator's reports.
+        public mutating func describeCells(of key: [UInt8]) -> [String] {
+            cells(of: 0).filter { $0.key == key }.sorted().compactMap { cell in
+                cell.withPlace { entry(at: $0) }.map { "\(cell.type) \(cell.element) \($0.kind) \(state(of: $0))" }
+            }
+        }
+
+        /// A read may free expired keys, and a rollback does not restore them. So a witness first frees all that reads can.
+        /// That takes several passes: an expired value is kept until the other types under its key have been freed.
+        private mutating func reclaimByReading(_ database: Int, _ context: inout ExecutionContext) {
+            var entryBytes: Int
+            repeat {
+                entryBytes = arena.liveBytes
+                for key in cells(of: database) {
+                    withHandle(DatabaseKey(database: database, key: key.key), &context) { _ = $0.isCollection }
+                    withHandle(key, &context) { _ = $0.exists }
+                }
+                settleTouched(.zero)
+            } while arena.liveBytes < entryBytes
+        }
+
         /// To be taken while nothing is being drafted.
         public mutating func witness(_ context: inout ExecutionContext) -> DraftWitness {
             var counts: [Int] = []
             var found: [DraftWitness.Key] = []
             var (overflowBytes, bucketBytes) = (0, 0)
             for database in 0..<databaseCount {
-                // A read may free what has expired, and that is not taken back.
-                for key in cells(of: database) {
-                    withHandle(DatabaseKey(database: database, key: key.key), &context) { _ = $0.isCollection }
-                    withHandle(key, &context) { _ = $0.exists }
-                }
-                settleTouched(.zero)
+                reclaimByReading(database, &context)
                 var cells: [(DatabaseKey, SlotPosition)] = []
                 var position: UInt64? = 0
                 while let at = position {
