@@ -72,7 +72,59 @@ import NodeState
             #expect(try resumes(desk, at: endAtOpening) != hasFix)
         }
 
+        // MARK: Frames
+
+        @Test("A frame that replaces a collection, known only from a state, has one record of its lifetime marks")
+        func replacedMarks() throws {
+            let scenario = Scenario([[1, 2], [0, 2], [0, 1]]) { plan in
+                plan.slowPipesPercent = 100
+                plan.outputBytesMax = 300
+                plan.stateMessageBytesMax = 256
+            }
+            for node in [1, 2] { scenario.runUntilTaken(node, "SADD {a}source new") }
+            scenario.part(1, 2)
+            let partition = scenario.node(1).core.partition(Slots.partition("{a}"))
+            var count = 0
+            while !partition.pointee.showsMore, count < 3000 {
+                scenario.run(2, "SADD {a}\(count) old", later: 5)
+                count += 1
+            }
+            let showsMore = partition.pointee.showsMore
+            try #require(showsMore)
+            for key in 0..<count { scenario.run(1, "COPY {a}source {a}\(key) REPLACE", later: 0) }
+            scenario.join(1, 2)
+            #expect(scenario.rest() == [])
+        }
+
         // MARK: Recovery
+
+        @Test("Nodes agree after a backup is restored that holds a write which all of them had lost")
+        func backupBelowFence() {
+            let scenario = Scenario([[1], [0]], .disks) { $0.walkMilliseconds = 1 << 40 }
+            let cluster = scenario.cluster
+            func backUp(_ node: Int) -> ClusterDisk? {
+                scenario.pass(8000)
+                cluster.copyDisk(node)
+                return cluster.slots[node].copy
+            }
+            func restore(_ copies: [ClusterDisk?]) {
+                for node in 0..<2 {
+                    scenario.crash(node)
+                    cluster.slots[node].copy = copies[node]
+                    cluster.restoreDisk(node)
+                }
+                for node in 0..<2 { cluster.start(node, seeds: [1 - node]) }
+            }
+            let early = [backUp(0), backUp(1)]
+            scenario.runUntilTaken(0, "SET {a}k lost")
+            let withWrite = backUp(1)
+            restore(early)
+            restore([backUp(0), withWrite])
+            // Anti-entropy runs every 30 seconds.
+            scenario.pass(70_000)
+            #expect(scenario.rest() == [])
+            #expect(scenario.shown("{a}k").count == 1)
+        }
 
         @Test("A replay brings back no expired value that a lone node had freed", arguments: [true, false])
         func freedValue(hasFix: Bool) {

@@ -79,7 +79,7 @@ public final class JoinWalk {
         case .beginning:
             known = partition.pointee.causal.stateContext
             start = Stamp(tick: partition.pointee.causal.clock.tick, replica: partition.pointee.replica)
-            phase = known.coversAll(of: document.head.context) ? .done : .ownCells(CellCursor())
+            phase = known.hasApplied(document.head.context) ? .done : .ownCells(CellCursor())
         case .ownCells(var cursor):
             var left = cellsMax
             while left > 0, !cursor.isAtEnd(partition) {

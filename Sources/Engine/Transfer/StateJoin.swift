@@ -14,6 +14,12 @@ public enum StateJoinOutcome: Equatable, Sendable {
     case ahead(Stamp)
 }
 
+extension StateContext {
+    /// Fences do not count here. A restored backup can hold a write that the whole cluster had lost, below a later fence.
+    /// Joining its state makes the version vectors equal, which lets anti-entropy find and repair the keys that differ.
+    func hasApplied(_ other: StateContext) -> Bool { versions.covers(other.versions) }
+}
+
 extension Partition {
     /// Joins a state that `StateExport` wrote, head and all slices.
     /// `limit`: stamps beyond it are not followed, because a clock that has seen one never goes back.

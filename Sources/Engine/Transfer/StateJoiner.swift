@@ -40,7 +40,7 @@ struct StateJoiner {
         if document.latestStamp > limit { return .ahead(document.latestStamp) }
         // Nothing is written here any more at or below the sender's cut.
         partition.pointee.causal.clock.observe(document.latestWrite)
-        if known.coversAll(of: document.head.context) { return .joined(keysChanged: 0) }
+        if known.hasApplied(document.head.context) { return .joined(keysChanged: 0) }
         if meetsStrangers { partition.pointee.causal.postponeSettling() }
         var joiner = StateJoiner(document.head, known, keepsNames: keepsNames, partition, context)
         joiner.raisesCut = joiner.mayRaiseCut(to: document.head, known)
