@@ -85,11 +85,11 @@ import NodeState
             scenario.part(1, 2)
             let partition = scenario.node(1).core.partition(Slots.partition("{a}"))
             var count = 0
-            while !partition.pointee.showsMore, count < 3000 {
+            while !partition.pointee.causal.showsMore, count < 3000 {
                 scenario.run(2, "SADD {a}\(count) old", later: 5)
                 count += 1
             }
-            let showsMore = partition.pointee.showsMore
+            let showsMore = partition.pointee.causal.showsMore
             try #require(showsMore)
             for key in 0..<count { scenario.run(1, "COPY {a}source {a}\(key) REPLACE", later: 0) }
             scenario.join(1, 2)

@@ -126,6 +126,8 @@ struct CollectionLifetime {
         let marks = cell(.empty, collection.pointee.table.deadlineHash)
         let position = collection.marksCell
         if position == nil, deadline == nil, !isBirth { return }
+        // `replaceMarks` has written the record.
+        if collection.pointee.isFlushed, position?.entry.stamp == partition.pointee.draftStamp { return }
         let isPartlyExpired = collection.horizon(at: context.pointee.nowMilliseconds) != 0
         if isPartlyExpired { removeExpiredElements() }
         if isStandalone, deadline == nil, !isPartlyExpired {
@@ -136,6 +138,17 @@ struct CollectionLifetime {
         collection.pointee.mayHaveMarks = true
         if !isPartlyExpired, !isBirth || position == nil, writePlainly(marks, position, isBirth, deadline) { return }
         marks.compose([.markCollection(isBirth: isBirth, deadline: deadline)])
+    }
+
+    /// For a frame that clears the collection and fills it again, where the former marks have to be removed by name. The
+    /// removal and the new marks share a record, because a frame has only one per cell.
+    func replaceMarks() {
+        let deadline = collection.pointee.draftedDeadline == 0 ? nil : collection.pointee.draftedDeadline
+        let isBirth = !partition.pointee.isStandalone && collection.pointee.database < Limits.databasesMax
+        let mark: [KeyOperation] =
+            isBirth || deadline != nil ? [.markCollection(isBirth: isBirth, deadline: deadline)] : []
+        collection.pointee.mayHaveMarks = true
+        cell(.empty, collection.pointee.table.deadlineHash).compose([.clear] + mark, keepsEpoch: true)
     }
 
     /// The frame has removed the last element without a clear of the whole.

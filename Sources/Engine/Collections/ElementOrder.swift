@@ -17,6 +17,7 @@ struct ElementOrder: ~Copyable {
     var elementsNamed: UInt64 = 0
     /// Of a hash: no reader sees the fields whose deadline is this or earlier.
     var hiddenUpToMilliseconds = Int64.min
+    var survivors = SurvivingFields()
     /// Where names and scores are spelled.
     var text = ByteBuffer(capacity: 32)
 
@@ -129,7 +130,11 @@ extension Partition {
         order.pointee.isKnown = true
         visitCells(of: collection) { place, slot in
             slot.entry.isOrdered = place.part == .element && collection.orders(slot.entry)
-            if slot.entry.isOrdered { order.pointee.tree.insert(collection.item(slot.entry)) }
+            guard slot.entry.isOrdered else { return }
+            order.pointee.tree.insert(collection.item(slot.entry))
+            guard collection.pointee.type == .hash else { return }
+            order.pointee.survivors.note(
+                slot.entry, hash: hash(of: slot.entry.key), at: order.pointee.hiddenUpToMilliseconds)
         }
     }
 }

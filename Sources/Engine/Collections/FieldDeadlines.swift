@@ -38,7 +38,8 @@ extension Partition {
     mutating func hideExpiredFields(_ collection: UnsafeMutablePointer<Collection>, at unixMilliseconds: Int64) {
         guard collection.pointee.type == .hash, let order = collection.pointee.order else { return }
         bringOrderUpToDate(of: collection)
-        let hidden = order.pointee.tree.countBefore(upTo: order.pointee.hiddenUpToMilliseconds)
+        let former = order.pointee.hiddenUpToMilliseconds
+        let hidden = order.pointee.tree.countBefore(upTo: former)
         let expired = order.pointee.tree.countBefore(upTo: unixMilliseconds)
         order.pointee.hiddenUpToMilliseconds = unixMilliseconds
         // After a clock was set back there are fields again that had expired.
@@ -49,6 +50,9 @@ extension Partition {
             }
             return true
         }
+        order.pointee.survivors.takeDue(from: former, to: unixMilliseconds)?.forEach {
+            takeInFields($0, collection, order)
+        }
     }
 
     /// The fields with this hash have changed: one may have a later deadline than before, or none, and be there again.
@@ -56,12 +60,15 @@ extension Partition {
         _ hash: UInt64, _ collection: UnsafeMutablePointer<Collection>, _ order: UnsafeMutablePointer<ElementOrder>
     ) {
         let now = order.pointee.hiddenUpToMilliseconds
+        order.pointee.survivors.remove(hash: hash)
         _ = collection.table.pointee.find(hash) { entry in
-            if entry.isOrdered || entry.isDeletedByDraft || self.hash(of: entry.key) != hash { return false }
+            if entry.isDeletedByDraft || self.hash(of: entry.key) != hash { return false }
             if !entry.isDrafted {
                 collection.table.pointee.setGone(entry, entry.isExpired(at: now) || collection.hides(entry))
             }
             guard entry.hasDeadline else { return false }
+            order.pointee.survivors.note(entry, hash: hash, at: now)
+            if entry.isOrdered { return false }
             entry.isOrdered = true
             order.pointee.tree.insert(collection.item(entry))
             return false

@@ -16,7 +16,11 @@ extension KeyHandle {
         }
         if let shown = partition.pointee.shownCollection(database, name, hash, at: context.pointee.nowMilliseconds) {
             let owner = shown.entry
-            if owner.hasDeadline, owner.deadlineMilliseconds <= context.pointee.nowMilliseconds {
+            // Elements can be flagged before the deadline, if the clock has been set back.
+            if owner.hasDeadline,
+                owner.deadlineMilliseconds <= context.pointee.nowMilliseconds
+                    || owner.collection.pointee.flaggedHorizon != 0
+            {
                 return flagExpiredElements(of: owner.collection) ? shown : nil
             }
             return shown
@@ -110,7 +114,7 @@ extension KeyHandle {
         var elements: [(name: [UInt8], value: [UInt8])] = []
         partition.pointee.visitCells(of: collection) { place, slot in
             if place.part != .element || slot.entry.isGone { return }
-            elements.append((place.element.array, bytes(of: value(of: slot.entry))?.array ?? []))
+            elements.append((place.element.array, bytes(of: shown(slot).value)?.array ?? []))
         }
         return VisibleValue(collection.pointee.type, cells: elements)
     }

@@ -193,6 +193,7 @@ extension UnsafeMutablePointer<Partition> {
         _ key: UnsafeMutablePointer<DraftedKey>, _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
         let entry = key.pointee.entry
+        let hasElements = pointee.collection(of: key.pointee.table).map { $0.count > 0 } ?? false
         let position = putBack(key)
         let wasMadeHere = key.pointee.old?.address != entry.address
         defer { if wasMadeHere { pointee.free(entry) } }
@@ -203,6 +204,9 @@ extension UnsafeMutablePointer<Partition> {
         context.pointee.name.removeAll()
         context.pointee.name.append(position.entry.key)
         let handle = makeHandle(key, context.pointee.name.view, context)
+        if hasElements, handle.name.isEmpty, handle.place.part == .deadline, let collection = handle.collection {
+            return pointee.withLifetime(of: collection, &context.pointee) { $0.replaceMarks() }
+        }
         if !handle.writePlainly(key.pointee, position) { handle.writeInGeneral(key.pointee) }
     }
 

@@ -1,0 +1,41 @@
+/// Faults of expiry that the soak has found, each as a directed scenario.
+import RESP
+import Testing
+
+@testable import Simulator
+
+@Suite struct ExpiryRegressionTests {
+    @Test("A field that outlives one deadline expires at its next")
+    func secondDeadlineOfField() {
+        var regions = Regions(2)
+        for command in ["HSET k y 2", "HINCRBY k x 1", "HPEXPIRE k 100 FIELDS 1 x"] { regions.run(0, command) }
+        regions.run(1, "HINCRBY k x 1", later: 200)
+        regions.run(1, "HPEXPIRE k 300 FIELDS 1 x")
+        regions.synchronize()
+        for node in 0..<2 { #expect(regions.run(node, "HLEN k") == .integer(2)) }
+        for node in 0..<2 { #expect(regions.run(node, "HLEN k", later: 400) == .integer(1)) }
+        #expect(regions.shown() == ["hash {y 2}"])
+    }
+
+    @Test("Of a field's counter, only the increments that outlive its deadline show")
+    func partlyExpiredCounter() {
+        var regions = Regions(2)
+        for command in ["HINCRBY k x 3", "HPEXPIRE k 100 FIELDS 1 x"] { regions.run(0, command) }
+        regions.run(1, "HINCRBY k x 3")
+        regions.run(1, "HINCRBY k x 1", later: 200)
+        regions.synchronize()
+        #expect(regions.shown() == ["hash {x 4}"])
+    }
+
+    @Test("A clock that is set back before a deadline shows the whole collection again")
+    func clockSetBack() {
+        var regions = Regions(2)
+        regions.run(0, "SADD k old")
+        regions.synchronize()
+        regions.run(0, "PEXPIRE k 100")
+        regions.run(1, "SADD k new", later: 200)
+        regions.synchronize()
+        #expect(regions.run(0, "SCARD k") == .integer(1))
+        #expect(regions.run(0, "SCARD k", later: -150) == .integer(2))
+    }
+}
