@@ -6,10 +6,10 @@ public enum Limits {
     public static let bulkBytesMax = 512 * 1024 * 1024
     public static let argumentsMax = 1024 * 1024
     public static let inlineBytesMax = 64 * 1024
-    /// Before AUTH a stranger may send only small things.
+    /// An unauthenticated client may send only small requests.
     public static let bulkBytesMaxUnauthenticated = 16 * 1024
     public static let argumentsMaxUnauthenticated = 10
-    /// The server closes the connection of a stranger who leaves more replies than this unread.
+    /// The server closes the connection of an unauthenticated client that leaves more replies than this unread.
     public static let replyBytesMaxUnauthenticated = 16 * 1024
     public static let queryBufferBytesMax = 1024 * 1024 * 1024
     /// Commands parsed ahead of execution, so that their table slots can be prefetched together.

@@ -59,7 +59,7 @@ extension EndToEnd {
         }
 
         @Test("A client without the password is closed when it does not read its refusals, and takes no memory")
-        func strangerWhoDoesNotRead() throws {
+        func unauthenticatedClientThatDoesNotRead() throws {
             let server = try startSubject(.init(password: "secret", threads: 1))
             let admin = try server.connect()
             let stranger = try RESPClient(port: server.port)

@@ -22,7 +22,12 @@ final class PeerNode {
     private let clientPort: UInt16
     private var hasEnded = false
 
-    init(bufferBytes: Int = 1 << 20, unauthenticatedMax: Int = 512, servesClients: Bool = false) throws {
+    init(
+        bufferBytes: Int = 1 << 20, unauthenticatedMax: Int = 512, servesClients: Bool = false,
+        forwarder: Forwarder? = nil
+    )
+        throws
+    {
         directory = try TemporaryDirectory()
         let logger = try Logger(level: .error, path: directory.file("log"))
         var settings = RuntimeSettings()
@@ -55,7 +60,9 @@ final class PeerNode {
             return
         }
         loop = try Thread.start(name: "test-loop") {
-            do { try EventLoop(index: 0, shared: shared, listeners: [clients]).run() } catch { Issue.record(error) }
+            do { try EventLoop(index: 0, shared: shared, listeners: [clients], forwarder: forwarder).run() } catch {
+                Issue.record(error)
+            }
             Socket.close(clients)
         }
     }
@@ -74,7 +81,7 @@ final class PeerNode {
             shared.mailboxes[0].post(.drain)
             loop.join()
         }
-        shared.peers.post(.end)
+        shared.peers.mailbox.post(.end)
         return secondsTaken { thread.join() }
     }
 

@@ -220,7 +220,7 @@ import Testing
     @Test("Requests arrive, and the thread sleeps while nothing happens")
     func requests() throws {
         let node = try PeerNode()
-        node.shared.peers.post(.request(.link(node: 3, .delay(milliseconds: 5))))
+        node.shared.peers.mailbox.post(.request(.link(node: 3, .delay(milliseconds: 5))))
         node.waitFor("link(node: 3, Commands.LinkPolicy.delay(milliseconds: 5))")
         let turns = node.script.with { $0.turns }
         #expect(turns < 10)

@@ -117,6 +117,17 @@ enum CodeRules {
         return file.tokens.filter { $0.isWord(word) }.map { Violation(file, $0.line, "'\(word)' in an unlisted file") }
     }
 
+    /// A literal that is one of `names`, which are in capitals: as it is written, or in any case where it is compared.
+    static func commandNames(_ names: Set<String>, _ file: SourceFile) -> [Violation] {
+        let tokens = file.tokens
+        return tokens.indices.dropFirst(2).filter { index in
+            let isCompared = ["isWord", "equalsIgnoringCase"].contains(tokens[index - 2].text)
+            let text = isCompared ? tokens[index].text.uppercased() : tokens[index].text
+            return tokens[index].kind == .literal && names.contains(text)
+        }
+        .map { Violation(file, tokens[$0].line, "the command name '\(tokens[$0].text)': use a flag of its row") }
+    }
+
     /// `@unchecked Sendable`, `nonisolated(unsafe)`, `unowned(unsafe)`.
     static func uncheckedSharing(_ file: SourceFile) -> [Violation] {
         guard file.isSwift else { return [] }

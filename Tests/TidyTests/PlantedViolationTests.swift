@@ -23,6 +23,13 @@ import Testing
         SourceFile(path: path, text: text)
     }
 
+    @Test("Command names in literals")
+    func commandNames() {
+        let file = source(
+            "// EXEC\nif name == \"EXEC\" {}\nlog(\"exec\", \"EXEC failed\")\nif name.isWord(\"exec\") {}")
+        #expect(lines(CodeRules.commandNames(["EXEC"], file)) == [2, 4])
+    }
+
     @Test("A package whose targets follow the arrows passes")
     func goodPackage() { #expect(LayerRules(layout: layout).checkPackage() == []) }
 

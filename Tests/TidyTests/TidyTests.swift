@@ -49,6 +49,18 @@ import Testing
         check(SourceTree.swift, except: exemptions) { CodeRules.word("fatal" + "Error", $0) }
     }
 
+    @Test("Core and Server know commands by the flags of their rows, not by name") func commandNames() {
+        let exemptions = Exemptions([
+            "Sources/Server/HTTP/Gateway.swift": "writes the commands that a path stands for, as a client does",
+            "Sources/Core/Replicator/Replicator+Loading.swift": "a log line names the operator's command",
+        ])
+        let files = SourceTree.swift.filter {
+            $0.path.hasPrefix("Sources/Core/") || $0.path.hasPrefix("Sources/Server/")
+        }
+        let names = Set(CommandRow.all.filter { !$0.isSubcommand }.map(\.name))
+        check(files, except: exemptions) { CodeRules.commandNames(names, $0) }
+    }
+
     @Test("Where sharing between threads is promised, not proven") func uncheckedSharing() {
         let exemptions = Exemptions([
             "Sources/RDB/Crc64.swift": "a table that is complete before anybody reads it",

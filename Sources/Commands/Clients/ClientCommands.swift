@@ -17,7 +17,7 @@ private func row(
 
 let clientCommands: [Command] = [
     Command(
-        name: "CLIENT", arity: -2,
+        name: "CLIENT", arity: -2, flags: [.stateful, .managesClients],
         summary: "Groups the subcommands that configure this connection and manage the others on this node.",
         since: "2.4.0",
         group: "connection", complexity: "See each subcommand.",

@@ -34,7 +34,7 @@ let peerCommands: [Command] = [
         summary: "Takes the links to a peer down, brings them up, or delays their incoming messages. Meant for tests.",
         since: "0.1.0", group: "a2", conflict: "affects only this node's end of the links", handler: link),
     Command(
-        name: "A2.PEERS", arity: 1, flags: [.admin, .loading, .stale, .fast],
+        name: "A2.PEERS", arity: 1, flags: [.admin, .loading, .stale, .fast, .informative],
         summary: "Shows each peer's identity, membership, link state, replication lag and unacknowledged writes.",
         since: "0.1.0", group: "a2", complexity: "O(N) for N peers.",
         conflict: "shows the cluster as this node sees it", tips: "nondeterministic_output", handler: peers),

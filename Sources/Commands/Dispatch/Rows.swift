@@ -61,6 +61,9 @@ extension Command.Reference {
 }
 
 extension Transaction {
+    /// A command without keys or effects, for code that needs an `Invocation` while no command runs.
+    public static var placeholder: Transaction { Transaction(words: [Array("PING".utf8)]) }
+
     /// One command that the node issues itself.
     public convenience init(words: [[UInt8]]) {
         guard let command = words[0].withView({ CommandTable.shared.find($0) }) else {

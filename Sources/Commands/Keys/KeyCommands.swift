@@ -34,7 +34,7 @@ let keyCommands: [Command] = [
         group: "generic", complexity: "O(1) per key.",
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: exists),
     Command(
-        name: "TOUCH", arity: -2, flags: [.readOnly, .fast], keys: [KeySpec(1, -1, "RO")],
+        name: "TOUCH", arity: -2, flags: [.readOnly, .fast, .touches], keys: [KeySpec(1, -1, "RO")],
         arguments: "key [key ...]",
         summary:
             "Marks keys as recently used for eviction, and replies with how many of them are present.",

@@ -14,7 +14,7 @@ private let removal: StaticString = "a concurrently loaded library survives"
 
 let functionCommands: [Command] = [
     Command(
-        name: "FUNCTION", arity: -2,
+        name: "FUNCTION", arity: -2, flags: [.managesFunctions],
         summary: "Groups the subcommands that manage Lua libraries, which are replicated to all nodes.", since: "7.0.0",
         group: "scripting",
         complexity: "See each subcommand.",

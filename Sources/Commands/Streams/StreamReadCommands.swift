@@ -7,7 +7,7 @@ import RESP
 
 let streamReadCommands: [Command] = [
     streamRow(
-        "XREAD", -4, [.readOnly, .blocking, .movableKeys], KeySpec(streamsFrom: 1, "RO ACCESS"),
+        "XREAD", -4, [.readOnly, .blocking, .blocksByOption, .movableKeys], KeySpec(streamsFrom: 1, "RO ACCESS"),
         "[COUNT count] [BLOCK milliseconds] [ORDERED] STREAMS key [key ...] id [id ...]",
         "Reads the entries that follow a given ID in each stream. With BLOCK, waits if there are none yet.",
         complexity: "Per stream, the same as XRANGE.",
@@ -15,7 +15,7 @@ let streamReadCommands: [Command] = [
             "a stream that several nodes write is read in id order, about one round trip late; ORDERED does so for any stream",
         read),
     streamRow(
-        "XREADGROUP", -7, [.write, .blocking, .movableKeys], KeySpec(streamsFrom: 4, "RO ACCESS"),
+        "XREADGROUP", -7, [.write, .blocking, .blocksByOption, .movableKeys], KeySpec(streamsFrom: 4, "RO ACCESS"),
         "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]",
         "Delivers entries to a consumer of a group: undelivered ones for the ID >, otherwise the consumer's pending ones. With BLOCK, waits for new entries.",
         complexity:

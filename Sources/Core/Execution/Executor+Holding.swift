@@ -86,37 +86,7 @@ extension Executor {
     /// From now on this executor locks none of these.
     public mutating func keepOut(of partitions: PartitionSet) {
         reserved = partitions
-        copiedKeys = node.copiedKeys.withLock { $0 }
         for (partition, errand) in exchange(&errands, with: []) { run(errand, in: partition) }
-    }
-
-    /// Whether the command has to wait until the partitions are no longer reserved.
-    public func needsReserved(
-        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>
-    ) -> Bool {
-        guard session.pointee.isAuthenticated, command.pointee.accepts(argumentCount: arguments.count) else {
-            return false
-        }
-        if let transaction = session.pointee.transaction {
-            guard command.pointee.flags.contains(.notQueued) else { return false }
-            if command.pointee.name.isWord("exec") {
-                var writesCopied = false
-                transaction.forEach { writesCopied = writesCopied || writesCopiedKey($0, $1) }
-                return writesCopied
-                    || reserved.intersects(transaction.partitions.union(session.pointee.watchedPartitions))
-            }
-        }
-        if writesCopiedKey(command, arguments) { return true }
-        return reserved.intersects(command.pointee.flags.contains(.walks) ? .all : partitions(of: command, arguments))
-    }
-
-    private func writesCopiedKey(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
-        guard !copiedKeys.isEmpty, command.pointee.flags.mayWrite else { return false }
-        var writes = false
-        command.pointee.forEachKey(arguments) { index, _ in
-            writes = writes || copiedKeys.contains(arguments[index].array)
-        }
-        return writes
     }
 
     mutating func run(_ errand: Errand, in partition: Int) {

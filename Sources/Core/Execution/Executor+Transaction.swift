@@ -30,7 +30,7 @@ extension Executor {
             defer { if executor.interruption != nil { effects.removeAll() } }
             reply.pointee.array(transaction.queue.count)
             transaction.forEach { command, arguments in
-                if let refusal = executor.refusal(of: command, arguments, session, in: .exec) {
+                if case .reject(let refusal) = executor.route(command, arguments, session, from: .exec) {
                     return executor.refuse(refusal, reply)
                 }
                 // The client will be disconnected: its writes all take effect, as in Redis, but reading is in vain.

@@ -2,7 +2,7 @@
 ///
 /// One per loop. A command runs where it arrives: the partitions of its keys are acquired in ascending order,
 /// the handler runs, each partition it wrote gets its frame, the partitions are released. What is checked
-/// before that stands in `Executor+Admission`, MULTI in `Executor+Transaction`, walks in `Executor+Walk`.
+/// before that stands in `Admission`, MULTI in `Executor+Transaction`, walks in `Executor+Walk`.
 import Base
 import CRDT
 import Commands
@@ -42,16 +42,12 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     var hasFlushed = false
     /// Partitions that this executor must not lock: on a loop those of a long script, on the script thread all others.
     public internal(set) var reserved = PartitionSet()
-    /// Writes of these keys wait: see `Node.copiedKeys`.
-    var copiedKeys: Set<[UInt8]> = []
     var errands: [(partition: Int, errand: Errand)] = []
     /// Opened by the thread's first script.
     var scripts: (run: ScriptRun, lua: ScriptState)?
     public var longScripts = LongScriptPolicy.runHere
     /// What scripts have called, while a client monitors; nil otherwise.
     public var monitoredCalls: [(database: Int, words: [[UInt8]])]?
-    /// Whether the last dispatched command was let through, to run or to be queued.
-    public internal(set) var hasAdmitted = false
 
     public init(node: Node, locking: Locking, statistics: LoopStatistics, random: SeededRandom) {
         self.node = node

@@ -47,7 +47,7 @@ extension Executor {
         call.scriptState = .passUnretained(lua)
         ticksAtStart = locking.ticks()
         var failure: CommandError?
-        beginLua(call.command.pointee.parent?.isWord("function") == true ? .function : .script, call, host)
+        beginLua(call.command.pointee.flags.contains(.managesFunctions) ? .function : .script, call, host)
         do { try call.command.handler(&call) } catch { failure = error }
         endLua(host)
         conclude(&call, failure)
@@ -155,19 +155,9 @@ extension Executor {
         if outcome == .failed { lua.libraries.unloadIfCrowded() }
     }
 
-    /// Whether CLIENT PAUSE WRITE holds the command up. SCRIPT changes no data, and neither does code that declares `no-writes`.
-    /// The caller holds no partition.
-    public func isPausedAsWrite(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
-        let flags = command.pointee.flags
-        if flags.contains(.managesScripts) { return flags.contains(.write) }
-        guard flags.mayWrite, flags.contains(.runsScript), command.pointee.accepts(argumentCount: arguments.count),
-            let script = try? ScriptCall(command, arguments)
-        else { return flags.mayWrite }
-        return declaredRules(of: script, arguments)?.contains(.noWrites) != true
-    }
-
     /// Nil if they cannot be known without running Lua or waiting for a long script.
-    private func declaredRules(of script: ScriptCall, _ arguments: Arguments) -> ScriptRules? {
+    /// The caller holds no partition.
+    func declaredRules(of script: ScriptCall, _ arguments: Arguments) -> ScriptRules? {
         if case .text(let hash) = script.source { return (try? Script(arguments[1], hash))?.rules }
         if case .hash(let hash) = script.source, let known = node.scripts.find(hash) { return known.rules }
         if reserved.contains(StoredCode.partition) { return nil }
@@ -186,7 +176,7 @@ extension Executor {
 
     /// Lends a call that can read the stored texts, whose partition the caller holds.
     private func withStoredCode(_ read: (borrowing Invocation) -> Void) {
-        Transaction(words: [Array("FUNCTION".utf8)]).forEach { command, arguments in
+        Transaction.placeholder.forEach { command, arguments in
             read(
                 Invocation(
                     arguments: arguments, command: command, reply: scratch.reply, session: scratch.session,

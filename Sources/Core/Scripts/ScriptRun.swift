@@ -156,14 +156,17 @@ extension Executor {
             interruption = reason
         }
         guard interruption == nil else { return false }
-        guard let command = CommandTable.shared.row(of: arguments) else {
-            refuse(.fixed("ERR Unknown Redis command called from script"), reply)
-            return true
-        }
-        do { try admit(command, arguments, &caller) } catch {
-            statistics.countRejected(command.pointee.index)
+        let command = CommandTable.shared.row(of: arguments)
+        let script = Caller.script(isReadOnly: caller.isReadOnly, isShortOfMemory: caller.isShortOfMemory)
+        if case .reject(let error) = route(command, arguments, caller.session, from: script) {
+            if let command { statistics.countRejected(command.pointee.index) }
             refuse(error, reply)
             return true
+        }
+        guard let command else { preconditionFailure("an unknown command was admitted") }
+        // Once a script has written, it runs to its end however full memory is.
+        if caller.isShortOfMemory, command.pointee.flags.contains(.write), !node.admitsPlainly(.write) {
+            caller.isShortOfMemory = false
         }
         guard take(command.pointee.flags.contains(.walks) ? .all : partitions(of: command, arguments)) else {
             return false
@@ -173,35 +176,12 @@ extension Executor {
             != nil
         {
             reply.pointee.truncate(to: reply.pointee.start)
-            refuse(Self.notFromScript, reply)
+            refuse(Admission.notFromScript, reply)
         }
         if reply.pointee.hasOverflowed {
             reply.pointee.removeAll(release: ReplyWriter.release)
             interruption = .failed(.fixed("OOM A command's reply is too large for a script. The script was taken back"))
         }
         return interruption == nil
-    }
-
-    private static var notFromScript: CommandError { .fixed("ERR This Redis command is not allowed from script") }
-
-    private func admit(
-        _ command: Command.Reference, _ arguments: Arguments, _ caller: inout ScriptCaller
-    ) throws(CommandError) {
-        guard command.pointee.accepts(argumentCount: arguments.count) else {
-            throw .fixed("ERR Wrong number of args calling Redis command from script")
-        }
-        let flags = command.pointee.flags
-        if !flags.isDisjoint(with: [.noScript, .protected]) { throw Self.notFromScript }
-        if let refusal = refusal(of: command, arguments, caller.session, in: .script) { throw refusal }
-        if caller.isReadOnly, flags.mayWrite {
-            throw .fixed("ERR Write commands are not allowed from read-only scripts.")
-        }
-        for index in 0..<arguments.count where !Limits.admitsValue(bytes: arguments[index].count) {
-            throw .stringTooLong
-        }
-        guard flags.contains(.write), !node.admitsPlainly(flags) else { return }
-        if let gate = node.shutGate { throw .built(gate.text) }
-        if caller.isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
-        caller.isShortOfMemory = false
     }
 }

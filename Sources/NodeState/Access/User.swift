@@ -62,9 +62,8 @@ public final class Access: Sendable {
         return furthest
     }
 
-    /// Of a command without arguments.
-    public func mayRun(_ name: StaticString) -> Bool {
-        guard let row = selectors[0].commands.table.find(ByteView(name)) else { return false }
+    public var mayMonitor: Bool {
+        guard let row = selectors[0].commands.table.find(ByteView("MONITOR")) else { return false }
         return selectors.contains { $0.commands.rows[row.pointee.index] }
     }
 

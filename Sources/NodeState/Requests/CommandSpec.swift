@@ -6,9 +6,9 @@ import Base
 import Engine
 
 public struct CommandFlags: OptionSet, Sendable {
-    public let rawValue: UInt32
+    public let rawValue: UInt64
 
-    public init(rawValue: UInt32) { self.rawValue = rawValue }
+    public init(rawValue: UInt64) { self.rawValue = rawValue }
 
     public static let write = CommandFlags(rawValue: 1 << 0)
     public static let readOnly = CommandFlags(rawValue: 1 << 1)
@@ -51,6 +51,27 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let copiesElements = CommandFlags(rawValue: 1 << 27)
     /// The reply tells of keys that the call does not name, so the user must be allowed to read all keys.
     public static let readsAllKeys = CommandFlags(rawValue: 1 << 30)
+
+    /// EXEC: it is admitted with the flags and keys of the queued commands.
+    public static let runsTransaction = CommandFlags(rawValue: 1 << 40)
+    /// Updates the access times of its keys even under CLIENT NO-TOUCH.
+    public static let touches = CommandFlags(rawValue: 1 << 41)
+    /// CLIENT: runs during a pause, and does not use up CLIENT CACHING.
+    public static let managesClients = CommandFlags(rawValue: 1 << 42)
+    /// FUNCTION: only FUNCTION KILL ends its Lua code, not SCRIPT KILL.
+    public static let managesFunctions = CommandFlags(rawValue: 1 << 43)
+    /// Allowed on a subscribed RESP2 connection.
+    public static let allowSubscriber = CommandFlags(rawValue: 1 << 44)
+    /// PING: replies BUSY while a script is overdue, so that health checks notice it.
+    public static let reportsBusy = CommandFlags(rawValue: 1 << 45)
+    /// Changes or depends on the state of its connection. Not available over HTTP, where users share connections.
+    public static let stateful = CommandFlags(rawValue: 1 << 46)
+    /// Changes nothing, but has no `readOnly` because it reads no keys.
+    public static let informative = CommandFlags(rawValue: 1 << 47)
+    /// Has `blocking`, but blocks only with the option BLOCK.
+    public static let blocksByOption = CommandFlags(rawValue: 1 << 48)
+    /// Subcommands have these flags if their command has them.
+    static let inherited: CommandFlags = [.managesClients, .managesFunctions]
 
     /// Whether a frame may come of it.
     public var mayWrite: Bool { !isDisjoint(with: [.write, .mayReplicate]) }
@@ -165,7 +186,7 @@ public struct CommandSpec: Sendable {
 
     /// The number of arguments, the name included; negative means "at least".
     public let arity: Int
-    public let flags: CommandFlags
+    public internal(set) var flags: CommandFlags
     public let hasKeys: Bool
     /// One key, at one place: the common case, executed without any bookkeeping. Stored, because another module copies
     /// the whole row to call a getter.
@@ -255,6 +276,11 @@ public struct CommandSpec: Sendable {
         let own = name.description.lowercased()
         guard let parent else { return own }
         return "\(parent.description.lowercased())|\(own)"
+    }
+
+    /// Whether an argument of the call is a secret.
+    public func hasPassword(in arguments: Arguments) -> Bool {
+        (0..<arguments.count).contains { hides($0, of: arguments) }
     }
 
     /// Called through its subcommands.

@@ -19,10 +19,11 @@ public struct CommandTable: Equatable, @unchecked Sendable {
         for var row in specs {
             row.index = index
             index += 1
-            let parent = row.name
+            let (parent, inherited) = (row.name, row.flags.intersection(.inherited))
             for position in row.subcommands.indices {
                 row.subcommands[position].index = index
                 row.subcommands[position].parent = parent
+                row.subcommands[position].flags.formUnion(inherited)
                 index += 1
             }
             row.settleSubcommands()

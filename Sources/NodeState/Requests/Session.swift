@@ -13,10 +13,9 @@ public struct Session: ~Copyable {
     public var isEncrypted = false
     public var database = 0
     public var isAuthenticated: Bool {
-        didSet { if isAuthenticated { isStranger = false } }
+        didSet { if isAuthenticated { hasNeverAuthenticated = false } }
     }
-    /// It has never given the password that the server wants.
-    public private(set) var isStranger: Bool
+    public private(set) var hasNeverAuthenticated: Bool
     public var user = User.unrestricted { didSet { access = user.access } }
     /// That of the user, where the short path finds it with one load.
     public private(set) var access: Access?
@@ -50,7 +49,7 @@ public struct Session: ~Copyable {
         self.id = id
         place = ClientAddress(loop: 0, slot: 0, client: id)
         self.isAuthenticated = isAuthenticated
-        isStranger = !isAuthenticated
+        hasNeverAuthenticated = !isAuthenticated
         needsSlowPath = !isAuthenticated
     }
 

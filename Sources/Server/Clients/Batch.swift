@@ -51,8 +51,8 @@ struct Batch: ~Copyable {
             }
             connection.pointee.query.consume(
                 connection.pointee.parser.finishBatch(&connection.pointee.arguments))
-            if loop.isFloodedByStranger(connection) {
-                loop.reportUnread(connection)
+            if connection.pointee.floodsUnauthenticated {
+                loop.warnings.noteUnread(connection)
                 connection.pointee.closesAfterReply = true
             }
             // Thousands of clients wait or listen for hours.
@@ -87,7 +87,7 @@ struct Batch: ~Copyable {
         guard case .largeBulk(let length, let payloadOffset, let available) = outcome else {
             preconditionFailure("a large argument turned into \(outcome)")
         }
-        loop.startBlock(connection, length: length, payloadOffset: payloadOffset, available: available)
+        connection.pointee.startBlock(length: length, payloadOffset: payloadOffset, available: available, on: loop.node)
         return connection.pointee.blockBytesMissing == 0
     }
 

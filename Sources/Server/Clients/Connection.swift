@@ -4,13 +4,20 @@ import Commands
 import Engine
 import NodeState
 import OS
+import Options
 import RESP
+import Synchronization
 import TLS
+
+#if canImport(Glibc)
+    import Glibc
+#endif
 
 struct Connection: ~Copyable {
     let descriptor: Int32
     var tls: TLSStream?
-    var http: HTTPLayer?
+    /// Nil for RESP, which `Batch` parses in place and whose replies need no translation.
+    private(set) var clientProtocol: (any ClientProtocol)?
     /// Nil on the plain port, and once the handshake is over.
     var handshake: HandshakeStage?
     let address: String
@@ -19,8 +26,13 @@ struct Connection: ~Copyable {
     /// Both stay where they are while a command that points at them runs.
     let session: UnsafeMutablePointer<Session>
     let reply: UnsafeMutablePointer<ReplyWriter>
+    /// The bytes for the socket. With RESP this is `reply` itself.
+    private(set) var output: UnsafeMutablePointer<ReplyWriter>
+    var pendingReplies = ReplyQueue()
 
     var query = ByteBuffer(capacity: 16)
+    /// The socket is not read while `query` holds this much.
+    var queryBytesMax = Int.max
     var parser = RequestParser()
     var arguments = ArgumentList(capacity: 16)
     /// Blocks that hold large arguments of the command being received.
@@ -79,8 +91,10 @@ struct Connection: ~Copyable {
         case paused
         /// A walk is under way.
         case walk(Walk, Transaction)
-        /// Other loops are being asked.
-        case gathering
+        /// Until all of `pendingReplies` are complete.
+        case replies
+        /// The script thread runs its command.
+        case script
         /// DEBUG SLEEP.
         case timer(untilMilliseconds: Int64)
         /// Peers have not acknowledged enough.
@@ -102,12 +116,13 @@ struct Connection: ~Copyable {
             switch self {
             case .timer(let until), .tokens(_, _, let until): until
             case .peers(let wait): wait.untilMilliseconds
-            case .none, .paused, .walk, .gathering, .blocked: nil
+            case .none, .paused, .walk, .replies, .script, .blocked: nil
             }
         }
     }
 
     static let queryBytesKept = 16 * 1024
+    static var receiveBytesMin: Int { 16 * 1024 }
     /// Buffers up to here are every client's, and part of what maxclients costs.
     static let uncountedBytes = 64 * 1024
 
@@ -123,6 +138,12 @@ struct Connection: ~Copyable {
         self.session.initialize(to: session)
         reply = .allocate(capacity: 1)
         reply.initialize(to: ReplyWriter(capacity: 256))
+        output = reply
+    }
+
+    mutating func speak(_ clientProtocol: any ClientProtocol) {
+        self.clientProtocol = clientProtocol
+        (output, queryBytesMax) = (clientProtocol.output, clientProtocol.inputBytesMax)
     }
 
     deinit {
@@ -138,12 +159,52 @@ struct Connection: ~Copyable {
 
     @inline(__always)
     func receive(into bytes: UnsafeMutableRawPointer, count: Int) -> Int {
-        http?.receive(into: bytes, count: count) ?? tls?.receive(into: bytes, count: count)
-            ?? Socket.receive(descriptor, into: bytes, count: count)
+        tls?.receive(into: bytes, count: count) ?? Socket.receive(descriptor, into: bytes, count: count)
+    }
+
+    /// Offers the start of `output` to the socket. The result is that of `Socket.send`.
+    @inline(__always)
+    func send() -> Int { output.pointee.isContiguous ? send(output.pointee.buffer.view) : sendPieces() }
+
+    @inline(__always)
+    private func send(_ bytes: ByteView) -> Int { tls?.send(bytes) ?? Socket.send(descriptor, bytes) }
+
+    private func sendPieces() -> Int {
+        let output = output
+        return withUnsafeTemporaryAllocation(of: OutputPiece.self, capacity: 4) { pieces in
+            let count = output.pointee.gather(into: pieces)
+            guard let start = pieces.baseAddress else { return 0 }
+            if tls != nil, let bytes = start.pointee.start {
+                return send(ByteView(start: bytes.assumingMemoryBound(to: UInt8.self), count: start.pointee.count))
+            }
+            // An output piece is laid out as an iovec.
+            return start.withMemoryRebound(to: iovec.self, capacity: count) {
+                Socket.send(descriptor, parts: UnsafePointer($0), count: count)
+            }
+        }
+    }
+
+    /// Drops all unsent and pending replies, and has the connection closed.
+    mutating func abort() {
+        for writer in [reply, output] { writer.pointee.removeAll { ReplyWriter.release($0) } }
+        pendingReplies.removeAll()
+        unwantedReplies = nil
+        closesAfterReply = true
     }
 
     @inline(__always)
-    func send(_ bytes: ByteView) -> Int { http?.send(bytes) ?? tls?.send(bytes) ?? Socket.send(descriptor, bytes) }
+    var unsentBytes: Int { output.pointee.outputBytes + pendingReplies.bytes }
+
+    /// Whether a client that has never authenticated leaves more error replies unread than it may.
+    @inline(__always)
+    var floodsUnauthenticated: Bool {
+        session.pointee.hasNeverAuthenticated && reply.pointee.outputBytes > Limits.replyBytesMaxUnauthenticated
+    }
+
+    /// MONITOR sends without being asked, like a subscription.
+    func outputLimit(_ limits: OutputLimits) -> OutputLimits.Limit {
+        session.pointee.isMonitor || session.pointee.isSubscribed ? limits.pubsub : limits.normal
+    }
 
     var isHeld: Bool {
         if case .none = hold { return false }
@@ -153,15 +214,17 @@ struct Connection: ~Copyable {
     /// As INFO counts it: not while its own command merely takes more than a turn.
     var countsAsBlocked: Bool {
         switch hold {
-        case .none, .walk, .gathering: false
+        case .none, .walk, .replies, .script: false
         case .paused, .timer, .peers, .blocked, .tokens: true
         }
     }
 
-    /// Waits for other loops' answers, which no client can tell from an ordinary command.
-    var isAsking: Bool {
-        if case .gathering = hold { return true }
-        return false
+    /// To clients this looks like an ordinary command that takes a while.
+    var awaitsAnotherThread: Bool {
+        switch hold {
+        case .replies, .script: true
+        default: false
+        }
     }
 
     @inline(__always)
@@ -169,17 +232,26 @@ struct Connection: ~Copyable {
         if isWithheld || unwantedReplies != nil { return true }
         switch hold {
         case .none, .paused, .blocked, .peers, .tokens: return false
-        case .walk, .gathering, .timer: return true
+        case .walk, .replies, .script, .timer: return true
         }
     }
 
     /// What the connection takes for itself, its buffers and its queued commands.
     var memoryBytes: Int {
         let buffers = query.capacity + reply.pointee.buffer.capacity + arguments.memoryBytes + blocks.bytes
-        let layers = http?.memoryBytes ?? 0
+        let layers = pendingReplies.bytes + (clientProtocol?.memoryBytes ?? 0)
         return buffers + layers + (session.pointee.transaction?.queuedBytes ?? 0) + MemoryLayout<Connection>.size
     }
 
+    /// Updates what the node counts for this client toward maxmemory.
+    @inline(__always)
+    mutating func countMemory(on node: Node) {
+        let bytes = memoryBytes
+        let counted = bytes > Self.uncountedBytes ? bytes : 0
+        if counted == countedBytes { return }
+        node.clientBytes.add(counted - countedBytes, ordering: .relaxed)
+        countedBytes = counted
+    }
 }
 
 /// Shorter, and the only way that compiles for ThreadSanitizer: there the compiler crashes on a change of what a
@@ -187,4 +259,5 @@ struct Connection: ~Copyable {
 extension UnsafeMutablePointer<Connection> {
     @inline(__always) var session: UnsafeMutablePointer<Session> { pointee.session }
     @inline(__always) var reply: UnsafeMutablePointer<ReplyWriter> { pointee.reply }
+    @inline(__always) var output: UnsafeMutablePointer<ReplyWriter> { pointee.output }
 }

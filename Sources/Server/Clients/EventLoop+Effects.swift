@@ -13,91 +13,82 @@ extension EventLoop {
     @inline(__always)
     var isWatched: Bool {
         shared.monitorCount.load(ordering: .relaxed) > 0 || shared.pausedUntil.load(ordering: .relaxed) > 0
-            || holdsWrites || !reservations.isEmpty
+            || holdsWrites || !reservations.isEmpty || forwarder != nil
     }
 
-    /// Runs one command the long way. False when it is held back instead.
+    /// Routes one command and follows the route. False when the command has to wait, and has not run.
     func runSlowPath(
-        _ command: Command.Reference?, _ arguments: Arguments, _ slot: Int,
+        _ found: Command.Reference?, _ arguments: Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>
     ) -> Bool {
-        let session = connection.session
-        var refusal = connection.pointee.refusal.take()
-        if refusal != nil { node.countRefusedWrite() }
-        var subscribes = false
-        if let row = command.map({ CommandTable.shared.resolve($0, arguments) }) {
-            var meetsScript = false
-            if refusal == nil, !reservations.isEmpty {
-                meetsScript = executor.needsReserved(row, arguments, session)
-                // PING is how an operator's checks learn of a script that does not end.
-                if meetsScript || row.pointee.name.isWord("ping") { refusal = busyRefusal }
-                if meetsScript, row.pointee.flags.contains(.managesUsers),
-                    session.pointee.access?.denial(row, arguments) == nil
-                {
-                    node.scripts.kill(ofUsers: arguments.words[2...])
-                    refusal = nil
-                }
-            }
-            if refusal == nil, meetsScript || isHeldBack(row, arguments, session) || brakes(row, arguments, connection)
-            {
-                hold(slot, connection, .paused)
-                return false
-            }
-            connection.pointee.lastCommand = row
-            connection.pointee.commandCount &+= 1
-            subscribes = row.pointee.flags.contains(.subscribes)
-        }
-        // A listener hears of its own command behind the reply, and before the next.
-        let listens = subscribes || session.pointee.isSubscribed || session.pointee.tracking != nil
+        let (session, reply) = (connection.session, connection.reply)
+        let command = found.map { CommandTable.shared.resolve($0, arguments) }
+        let flags = command?.pointee.flags ?? []
+        // A listener gets the events of its own command after the reply, and before the next reply.
+        let listens = flags.contains(.subscribes) || session.pointee.isSubscribed || session.pointee.tracking != nil
         if listens { readLetters() }
-        defer { if listens { readLetters() } else { followUsers() } }
-        executor.monitoredCalls = shared.monitorCount.load(ordering: .relaxed) > 0 ? [] : nil
+        if flags.contains(.noAuth), command?.pointee.hasPassword(in: arguments) == true {
+            warnings.notePassword(from: connection)
+        }
+        let route = route(command, arguments, connection)
+        if case .wait(let reason) = route {
+            // Clients that have given up must not fill maxclients.
+            if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
+            hold(slot, connection, reason == .earlierReplies ? .replies : .paused)
+            return false
+        }
+        if command != nil {
+            connection.pointee.lastCommand = command
+            connection.pointee.commandCount &+= 1
+        }
+        executor.monitoredCalls = monitors.isWanted ? [] : nil
         // EXEC takes the queue away; monitors see its commands when they run, as in Redis.
-        let transaction = session.pointee.transaction
-        let mark = connection.reply.pointee.mark
-        let modeBefore = session.pointee.replyMode
-        let effect: Effect
-        if let refusal {
-            effect = executor.turnAway(refusal, of: command, reply: connection.reply, session: session)
-        } else {
-            effect = executor.dispatch(command, arguments, reply: connection.reply, session: session)
-        }
-        if let command, executor.hasAdmitted, shared.monitorCount.load(ordering: .relaxed) > 0 {
-            feedMonitors(command, arguments, transaction, connection)
-        }
-        if let command {
-            carryOut(effect, command, arguments, slot, connection)
-        } else if case .close = effect {
-            connection.reply.pointee.removeAll { ReplyWriter.release($0) }
-            connection.pointee.closesAfterReply = true
+        let (transaction, mark, modeBefore) = (
+            session.pointee.transaction, reply.pointee.mark, session.pointee.replyMode
+        )
+        let effect = executor.follow(route, command, arguments, reply: reply, session: session)
+        switch (route, found) {
+        case (.run, let found?), (.forward, let found?):
+            if monitors.isWanted {
+                monitors.publish(found, arguments, after: transaction, connection, &executor.monitoredCalls)
+            }
+            carryOut(effect, found, arguments, slot, connection)
+            if case .forward = route {
+                let blocks = modeBefore != .on || connection.pointee.clientProtocol != nil
+                forwarder?.start(arguments.words, reserveReply(slot, connection, blocksPipeline: blocks))
+            }
+        case (.disconnect, _): connection.pointee.abort()
+        default: break
         }
         if modeBefore != .on || session.pointee.replyMode != .on {
-            suppressReply(since: subscribes ? connection.reply.pointee.mark : mark, modeBefore, connection)
+            suppressReply(since: flags.contains(.subscribes) ? reply.pointee.mark : mark, modeBefore, connection)
         }
+        if listens { readLetters() } else { followUsers() }
         return true
+    }
+
+    /// A command that is repeated has been accepted before, so it goes on waiting where a new one gets BUSY.
+    func route(
+        _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>,
+        isRepeated: Bool = false
+    ) -> Route {
+        var loop = LoopConditions()
+        reservations.describe(in: &loop, overdueSinceMilliseconds: steadyMilliseconds - Int64(limits.busyMilliseconds))
+        (loop.pause, loop.waitsForDisk) = (shared.pause(steadyMilliseconds), waitsForDisk)
+        if isRepeated {
+            loop.isScriptOverdue = false
+        } else {
+            loop.refusal = connection.pointee.refusal.take()
+            if loop.refusal != nil { node.countRefusedWrite() }
+            if let forwarder { loop.forwarded = forwarder.partitions }
+            loop.hasPendingReplies = !connection.pointee.pendingReplies.isEmpty
+        }
+        let caller = Caller.client(protocolVersion: connection.reply.pointee.protocolVersion, loop)
+        return executor.route(command, arguments, connection.session, from: caller)
     }
 
     /// Writes wait for the disk. A full one is no reason to wait, but to be told so.
     private var waitsForDisk: Bool { holdsWrites && node.diskGate == nil }
-
-    func isHeldBack(_ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>)
-        -> Bool
-    {
-        if command.pointee.flags.contains([.pubsub, .mayReplicate]), node.post.isCrowded { return true }
-        let pause = shared.pause(steadyMilliseconds)
-        guard pause.isActive || waitsForDisk, !command.pointee.flags.contains(.allowBusy) else { return false }
-        // EXEC writes if anything in its queue does.
-        let queued = command.pointee.name.isWord("exec") ? session.pointee.transaction : nil
-        if waitsForDisk, command.pointee.flags.mayWrite || queued?.hasWrites == true { return true }
-        if !pause.isActive { return false }
-        if pause.writesOnly {
-            var writes = executor.isPausedAsWrite(command, arguments)
-            queued?.forEach { writes = writes || executor.isPausedAsWrite($0, $1) }
-            return writes
-        }
-        // The client that paused must be able to take it back.
-        return !(command.pointee.parent ?? command.pointee.name).isWord("client")
-    }
 
     /// CLIENT REPLY OFF and SKIP: what the command wrote is taken back.
     private func suppressReply(
@@ -168,6 +159,26 @@ extension EventLoop {
         if connection.pointee.mayHaveInput { unread.append(slot) }
         makeReady(slot, connection)
         schedule(slot, connection)
+    }
+
+    /// Reserves the place of a reply that another thread will complete.
+    func reserveReply(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, blocksPipeline: Bool = true)
+        -> PendingReply
+    {
+        let number = connection.pointee.pendingReplies.reserve(in: connection.reply, blocksPipeline: blocksPipeline)
+        if blocksPipeline { hold(slot, connection, .replies) }
+        return PendingReply(client: connection.session.pointee.place, number: number, mailbox: shared.mailboxes[index])
+    }
+
+    func complete(_ pending: PendingReply, with bytes: [UInt8], closes: Bool) {
+        guard let connection = connections[pending.client] else { return }
+        connection.pointee.pendingReplies.complete(pending.number, with: bytes, in: connection.reply)
+        if closes { connection.pointee.closesAfterReply = true }
+        if case .replies = connection.pointee.hold, connection.pointee.pendingReplies.isEmpty {
+            return letGo(pending.client.slot, connection)
+        }
+        connection.pointee.countMemory(on: node)
+        schedule(pending.client.slot, connection)
     }
 
     /// Goes on with the answers that EXEC still owes, one after the other, up to one that has to wait.

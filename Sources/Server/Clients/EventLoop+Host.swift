@@ -14,11 +14,9 @@ extension EventLoop {
     func serve(_ request: HostRequest, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let reply = connection.reply
         switch request {
-        case .clientList(let filter): gather(.list(filter), slot, connection)
-        case .clientKill(let filter, let repliesCount):
-            gather(.kill(filter, repliesCount: repliesCount), slot, connection)
-        case .clientUnblock(let id, let withError):
-            gather(.unblock(id: id, withError: withError), slot, connection)
+        case .clientList(let filter): ask(.list(filter), slot, connection)
+        case .clientKill(let filter, let repliesCount): ask(.kill(filter, repliesCount: repliesCount), slot, connection)
+        case .clientUnblock(let id, let withError): ask(.unblock(id: id, withError: withError), slot, connection)
         case .clientPause(let milliseconds, let writesOnly):
             let (until, overflow) = steadyMilliseconds.addingReportingOverflow(milliseconds)
             // A shorter pause does not cut a longer one, as in Redis.
@@ -30,50 +28,24 @@ extension EventLoop {
             for mailbox in shared.mailboxes { mailbox.post(.resumePaused) }
             reply.pointee.ok()
         case .monitor:
-            if !connection.session.pointee.isMonitor {
-                connection.session.pointee.isMonitor = true
-                connection.session.pointee.refreshNeedsSlowPath()
-                monitors.append(slot)
-                shared.monitorCount.add(1, ordering: .relaxed)
-            }
+            monitors.add(slot, connection.session)
             reply.pointee.ok()
         case .stopListening: stopListening(slot, connection)
-        case .subscribe(let request): subscribe(request, slot, connection)
+        case .subscribe(let request): subscribers.apply(request, slot, connection)
         case .sleep(let milliseconds):
             let until = steadyMilliseconds + Int64(milliseconds)
             hold(slot, connection, .timer(untilMilliseconds: until))
         case .waitForPeers(let request): wait(request, slot, connection)
         case .peers(let request):
-            shared.peers.post(.request(request))
+            shared.peers.mailbox.post(.request(request))
             reply.pointee.ok()
-        case .save(let kind): save(kind, slot, connection)
+        case .save(.background): shared.log?.snapshots.ask()
+        case .save(.andWait):
+            let pending = reserveReply(slot, connection)
+            shared.log?.snapshots.ask(for: pending)
         case .shutdown(let mode): shutdown(mode, connection)
-        case .rewriteConfiguration:
-            hold(slot, connection, .gathering)
-            shared.requestRewrite(connection.session.pointee.place)
+        case .rewriteConfiguration: shared.requestRewrite(reserveReply(slot, connection))
         }
-    }
-
-    /// A client that waited for something done elsewhere.
-    private func conclude(_ asker: ClientAddress, _ failure: String?) {
-        guard let connection = connections[asker.slot], connection.session.pointee.id == asker.client,
-            connection.pointee.isAsking
-        else { return }
-        if let failure {
-            connection.reply.pointee.error(failure)
-        } else {
-            connection.reply.pointee.ok()
-        }
-        letGo(asker.slot, connection)
-    }
-
-    private func save(_ kind: SaveRequest, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        var asker: ClientAddress?
-        if case .andWait = kind {
-            hold(slot, connection, .gathering)
-            asker = connection.session.pointee.place
-        }
-        shared.log?.snapshots.ask(for: asker)
     }
 
     private func shutdown(_ mode: ShutdownMode, _ connection: UnsafeMutablePointer<Connection>) {
@@ -95,18 +67,15 @@ extension EventLoop {
         for message in messages {
             switch message {
             case .adopt(let descriptor, let client): adopt(descriptor, client)
-            case .gather(let gathering):
-                answer(gathering)
-            case .gathered(let gathering): conclude(gathering)
-            case .monitorLine(let line): deliver(line)
+            case .query(let query): answer(query)
+            case .reply(let pending, let bytes, let closes): complete(pending, with: bytes, closes: closes)
+            case .monitorLine(let line): for slot in monitors.slots { push(to: slot) { $0.buffer.append(line) } }
             case .resumePaused: resumePaused()
             case .reloadLimits:
                 limits = shared.limits
                 parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
-            case .configurationRewritten(let asker, let failure): conclude(asker, failure)
             case .peersAcknowledged: lookAfterHeld()
             case .logDurable: break  // Every turn looks at its end.
-            case .saved(let asker, let failure): conclude(asker, failure)
             case .reserve(let partitions, let post): post.deliver(partitions, to: self)
             case .scriptEnded(let job): conclude(job)
             case .drain: drain()

@@ -1,4 +1,4 @@
-/// Reading into the query buffer. `EventLoop+LargeArguments` reads what has a block of its own.
+/// Reading into the query buffer. `LargeArguments` reads what has a block of its own.
 import Base
 import Commands
 import Core
@@ -9,7 +9,6 @@ import RESP
 extension EventLoop {
     /// What one connection may bring in one turn, so that a flooding client leaves room for the others.
     private static var turnBytesMax: Int { 256 * 1024 }
-    static var receiveBytesMin: Int { 16 * 1024 }
 
     /// Reads until the socket is drained or the connection's share of the turn is used up.
     @inline(__always)
@@ -17,7 +16,7 @@ extension EventLoop {
         if connection.pointee.handshake != nil { return }
         // Input of a client that waits stays in the socket; it is the sender's to keep.
         let waits =
-            connection.pointee.isWithheld
+            connection.pointee.isWithheld || connection.pointee.query.count >= connection.pointee.queryBytesMax
             || connection.pointee.isHeld && connection.pointee.query.count > Self.turnBytesMax
         if waits {
             connection.pointee.mayHaveInput = true
@@ -27,7 +26,8 @@ extension EventLoop {
         connection.pointee.mayHaveInput = false
         while true {
             let (got, wanted) =
-                connection.pointee.blockBytesMissing > 0 ? receiveArgument(connection) : receiveIntoQuery(connection)
+                connection.pointee.blockBytesMissing > 0
+                ? connection.pointee.receiveArgument(on: node) : receiveIntoQuery(connection)
             if got <= 0 {
                 if got != -11 { end(slot, connection, got) }
                 break
@@ -35,7 +35,7 @@ extension EventLoop {
             total += got
             // Edge-triggered: a short read means drained, unless the end of the stream is still to come.
             if got < wanted, !connection.pointee.peerHasClosed { break }
-            if total >= Self.turnBytesMax {
+            if total >= Self.turnBytesMax || connection.pointee.query.count >= connection.pointee.queryBytesMax {
                 connection.pointee.mayHaveInput = true
                 unread.append(slot)
                 break
@@ -52,7 +52,7 @@ extension EventLoop {
 
     @inline(__always)
     private func receiveIntoQuery(_ connection: UnsafeMutablePointer<Connection>) -> (got: Int, wanted: Int) {
-        connection.pointee.query.reserve(Self.receiveBytesMin)
+        connection.pointee.query.reserve(Connection.receiveBytesMin)
         let wanted = min(connection.pointee.query.writableCount, Self.turnBytesMax)
         let got = connection.pointee.receive(into: connection.pointee.query.writable, count: wanted)
         if got > 0 { connection.pointee.query.commit(got) }
@@ -75,10 +75,7 @@ extension EventLoop {
         // What it waits for may never happen, and the client would not read the answer.
         abandonWait(slot, connection)
         if case .peers = connection.pointee.hold { connection.pointee.closesAfterReply = true }
-        if result < 0 {
-            connection.pointee.closesAfterReply = true
-            connection.reply.pointee.removeAll { ReplyWriter.release($0) }
-        }
+        if result < 0 { connection.pointee.abort() }
         makeReady(slot, connection)
     }
 }

@@ -20,14 +20,16 @@ extension EventLoop {
     /// clients send a whole pipeline before they read.
     @inline(__always)
     func mustSendFirst(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
-        let waiting = connection.reply.pointee.outputBytes
-        return waiting > Self.replyBytesMax && connection.pointee.query.count < waiting && !isStopping
+        let waiting = connection.pointee.unsentBytes
+        let isAhead = waiting > Self.replyBytesMax && connection.pointee.query.count < waiting
+        return (isAhead || connection.pointee.pendingReplies.isFull) && !isStopping
     }
 
     /// After replies have gone out: the client's requests go on in the next turn.
     @inline(__always)
     func endRest(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         guard connection.pointee.isResting, !mustSendFirst(connection) else { return }
+        if connection.pointee.clientProtocol != nil, connection.output.pointee.hasOutput { return }
         connection.pointee.isResting = false
         rested.append(slot)
     }
@@ -49,7 +51,7 @@ extension EventLoop {
     private func checkLongUnfinished(_ connection: UnsafeMutablePointer<Connection>) {
         let count = connection.pointee.query.count
         if count > limits.queryBufferBytesMax {
-            reportClosed(connection, "its request is too large", bytes: count, limit: .clientQueryBufferLimit)
+            warnings.noteClosed(connection, "its request is too large", bytes: count, limit: .clientQueryBufferLimit)
         } else if !node.hasRoomForArguments {
             node.countRefusedWrite()
             CommandError.outOfMemory.text.withView { connection.reply.pointee.error($0) }
@@ -61,25 +63,12 @@ extension EventLoop {
 
     // MARK: Replies
 
-    /// Whether a client that never gave the password leaves more refusals unread than a stranger may.
-    @inline(__always)
-    func isFloodedByStranger(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
-        connection.session.pointee.isStranger
-            && connection.reply.pointee.outputBytes > Limits.replyBytesMaxUnauthenticated
-    }
-
-    /// MONITOR sends without being asked, like a subscription.
-    private func outputLimit(_ connection: UnsafeMutablePointer<Connection>) -> OutputLimits.Limit {
-        connection.session.pointee.isMonitor || connection.session.pointee.isSubscribed
-            ? limits.output.pubsub : limits.output.normal
-    }
-
     /// Holds the hard output limit and the limit on memory while a reply is being built.
     func limitReplies(of connection: UnsafeMutablePointer<Connection>) {
         connection.reply.pointee.admits = { [unowned self] demand in
-            let hardBytes = outputLimit(connection).hardBytes
-            if hardBytes > 0, demand.outputBytes > hardBytes {
-                reportClosed(
+            let hardBytes = connection.pointee.outputLimit(limits.output).hardBytes
+            if hardBytes > 0, demand.outputBytes + connection.pointee.pendingReplies.bytes > hardBytes {
+                warnings.noteClosed(
                     connection, "it does not read its replies", bytes: demand.outputBytes,
                     limit: .clientOutputBufferLimit)
                 connection.pointee.closesAfterReply = true
@@ -99,15 +88,15 @@ extension EventLoop {
     }
 
     private func reportLargeReply(_ connection: UnsafeMutablePointer<Connection>, bytes: Int) {
-        reportClosed(connection, "its replies need too much memory", bytes: bytes, limit: .maxmemory)
+        warnings.noteClosed(connection, "its replies need too much memory", bytes: bytes, limit: .maxmemory)
         connection.pointee.closesAfterReply = true
     }
 
     /// Messages come whether the client reads or not, so the hard limit holds before the next send.
     @inline(__always)
     func checkPushes(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        let limit = outputLimit(connection).hardBytes
-        guard limit > 0, connection.reply.pointee.outputBytes + connection.pointee.deferredPushes.count > limit else {
+        let limit = connection.pointee.outputLimit(limits.output).hardBytes
+        guard limit > 0, connection.pointee.unsentBytes + connection.pointee.deferredPushes.count > limit else {
             return
         }
         connection.pointee.closesAfterReply = true
@@ -116,11 +105,11 @@ extension EventLoop {
 
     /// The socket is full. Over the client's limits the connection ends; else epoll reports when it goes on.
     func holdBack(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        let pending = connection.reply.pointee.outputBytes + (connection.pointee.http?.unsentBytes ?? 0)
-        countMemory(connection)
+        let pending = connection.pointee.unsentBytes
+        connection.pointee.countMemory(on: node)
         census.noteOutput(bytes: pending)
-        let limit = outputLimit(connection)
-        if isFloodedByStranger(connection) || limit.hardBytes > 0 && pending > limit.hardBytes {
+        let limit = connection.pointee.outputLimit(limits.output)
+        if connection.pointee.floodsUnauthenticated || limit.hardBytes > 0 && pending > limit.hardBytes {
             return giveUp(slot, connection)
         }
         if limit.softBytes == 0 || pending <= limit.softBytes {
@@ -138,32 +127,15 @@ extension EventLoop {
             guard let connection = place, connection.pointee.overSoftLimitSinceMilliseconds != 0 else { continue }
             hasClientOverSoftLimit = true
             let elapsed = steadyMilliseconds - connection.pointee.overSoftLimitSinceMilliseconds
-            if elapsed > Int64(outputLimit(connection).softSeconds) * 1000 { giveUp(slot, connection) }
+            if elapsed > Int64(connection.pointee.outputLimit(limits.output).softSeconds) * 1000 {
+                giveUp(slot, connection)
+            }
         }
         closeDoomed()
     }
 
     private func giveUp(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        reportUnread(connection)
+        warnings.noteUnread(connection)
         doom(slot)
-    }
-
-    func reportUnread(_ connection: UnsafeMutablePointer<Connection>) {
-        reportClosed(
-            connection, "it does not read its replies", bytes: connection.reply.pointee.outputBytes,
-            limit: connection.session.pointee.isStranger ? nil : .clientOutputBufferLimit)
-    }
-
-    /// `limit` is nil for what holds before authentication.
-    private func reportClosed(
-        _ connection: UnsafeMutablePointer<Connection>, _ reason: StaticString, bytes: Int, limit: Option?
-    ) {
-        guard let withheld = reports.closed.note(nowMilliseconds: steadyMilliseconds) else { return }
-        shared.logger.warning(
-            "client closed: \(reason); check that client, or raise the limit",
-            [
-                "address": .text(connection.pointee.address), "bytes": .number(bytes),
-                "limit": .text(limit?.name ?? "before authentication"), "closed-before": .number(withheld),
-            ])
     }
 }

@@ -8,11 +8,6 @@ import OS
 import RESP
 import Replication
 import Synchronization
-import TLS
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 extension EventLoop {
     private static var bufferBytesKept: Int { 64 * 1024 }
@@ -52,7 +47,7 @@ extension EventLoop {
         let end = node.backlog.end
         if !withholds {
             // Only replies of quotas wait, and the loop's other clients are not to wait with them.
-            if node.diskGate == nil { shared.log?.post(.sync) }
+            if node.diskGate == nil { shared.log?.mailbox.post(.sync) }
         } else if let pump, pump.isDiskQuick.load(ordering: .relaxed), node.diskGate == nil {
             counters.isAtDisk.store(true, ordering: .relaxed)
             pump.commit(for: index)
@@ -99,13 +94,12 @@ extension EventLoop {
 
     @inline(__always)
     private func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        let reply = connection.reply
-        if reply.pointee.hasOverflowed { return doom(slot) }
+        let output = connection.output
+        connection.pointee.pendingReplies.setAside(from: connection.reply)
+        if connection.reply.pointee.hasOverflowed { return doom(slot) }
         var total = 0
-        while reply.pointee.hasOutput {
-            let sent =
-                reply.pointee.isContiguous
-                ? connection.pointee.send(reply.pointee.buffer.view) : sendPieces(connection, reply)
+        while output.pointee.hasOutput {
+            let sent = connection.pointee.send()
             guard sent > 0 else {
                 if sent == -11 { return holdBack(slot, connection) }
                 return doom(slot)
@@ -114,22 +108,24 @@ extension EventLoop {
             total += sent
             connection.pointee.lastActiveMilliseconds = steadyMilliseconds
             LoopCounters.bump(counters.writes, 1)
-            reply.pointee.consume(sent) { ReplyWriter.release($0) }
+            output.pointee.consume(sent) { ReplyWriter.release($0) }
             // A fast reader of a large reply leaves room for the others; the socket will not report again.
-            if total >= Self.turnBytesMax, reply.pointee.hasOutput {
+            if total >= Self.turnBytesMax, output.pointee.hasOutput {
                 unsent.append(slot)
                 return
             }
         }
         connection.pointee.overSoftLimitSinceMilliseconds = 0
-        if reply.pointee.buffer.capacity > Self.bufferBytesKept { reply.pointee.buffer.shrink(to: 4096) }
-        if connection.pointee.countedBytes > 0 { countMemory(connection) }
-        if connection.pointee.http?.wantsReading == true {
-            connection.pointee.mayHaveInput = true
-            unread.append(slot)
-        }
-        let waits = connection.pointee.isHeld || connection.pointee.isResting
-        if connection.pointee.closesAfterReply || connection.pointee.hasEnded && !waits { doom(slot) }
+        if output.pointee.buffer.capacity > Self.bufferBytesKept { output.pointee.buffer.shrink(to: 4096) }
+        if connection.pointee.countedBytes > 0 { connection.pointee.countMemory(on: node) }
+        if connection.pointee.closesAfterReply || connection.pointee.hasEnded, isFinished(connection) { doom(slot) }
+    }
+
+    /// Whether a connection that is ending, and has sent its output, is owed nothing more.
+    private func isFinished(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
+        let hasForwarded = !connection.pointee.pendingReplies.isEmpty && !connection.pointee.isHeld && !isStopping
+        if hasForwarded || connection.pointee.closesAfterReply { return !hasForwarded }
+        return !connection.pointee.isHeld && !connection.pointee.isResting && !connection.pointee.runsOnceSent
     }
 
     /// Goes on with replies that had more than their share of an earlier turn.
@@ -146,23 +142,6 @@ extension EventLoop {
         // Marked as scheduled so that the loop does not schedule it again; `close` takes it out of every list.
         connection.pointee.isScheduled = true
         doomed.append(slot)
-    }
-
-    private func sendPieces(_ connection: UnsafeMutablePointer<Connection>, _ reply: UnsafeMutablePointer<ReplyWriter>)
-        -> Int
-    {
-        withUnsafeTemporaryAllocation(of: OutputPiece.self, capacity: 4) { pieces in
-            let count = reply.pointee.gather(into: pieces)
-            guard let start = pieces.baseAddress else { return 0 }
-            if connection.pointee.tls != nil || connection.pointee.http != nil, let bytes = start.pointee.start {
-                return connection.pointee.send(
-                    ByteView(start: bytes.assumingMemoryBound(to: UInt8.self), count: start.pointee.count))
-            }
-            // An output piece is laid out as an iovec.
-            return start.withMemoryRebound(to: iovec.self, capacity: count) {
-                Socket.send(connection.pointee.descriptor, parts: UnsafePointer($0), count: count)
-            }
-        }
     }
 
     /// Closes what this turn has given up.

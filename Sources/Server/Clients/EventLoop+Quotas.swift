@@ -32,15 +32,16 @@ extension EventLoop {
         guard isOver || node.quotas.news.load(ordering: .sequentiallyConsistent) != news else {
             return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
         }
-        kept.forEach { command, arguments in
-            if isHeldBack(command, arguments, connection.session)
-                || executor.needsReserved(command, arguments, connection.session)
-            {
+        kept.forEach { found, arguments in
+            let command = CommandTable.shared.resolve(found, arguments)
+            executor.startTiming()
+            let route = route(command, arguments, connection, isRepeated: true)
+            if case .wait = route {
                 return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, steadyMilliseconds + 5)
             }
             executor.context.pointee.quotas.attempt = isOver ? .last : .again
-            executor.startTiming()
-            let effect = executor.dispatch(command, arguments, reply: connection.reply, session: connection.session)
+            let effect = executor.follow(
+                route, command, arguments, reply: connection.reply, session: connection.session)
             executor.context.pointee.quotas.attempt = .first
             guard case .awaitTokens(let wait) = effect else {
                 noteSpending(connection)

@@ -31,10 +31,9 @@ final class EventLoop {
     var limits: ConnectionLimits
     var parserLimits: ParserLimits
 
-    /// Listeners this loop accepts on; only the first loop has any.
-    let listeners: [Int32]
-    /// The system had no descriptor for a connection.
-    var hasPausedAccepting = false
+    /// Only the first loop has listeners.
+    var acceptor: Acceptor
+    let forwarder: Forwarder?
     /// Slots with input to execute, and slots with output to send, in this turn.
     var ready: [Int] = []
     var scheduled: [Int] = []
@@ -51,9 +50,9 @@ final class EventLoop {
     var held: [Int] = []
     /// When the first of the held may go on; later than it where that one has gone already.
     var nextDeadlineMilliseconds = Int64.max
-    var monitors: [Int] = []
+    var monitors: MonitorFeed
     var blocked = BlockedClients()
-    var subscribers = Subscribers()
+    var subscribers: Subscribers
     /// Slots with messages that have not been offered to their socket.
     var pushed: [Int] = []
     var hasClientOverSoftLimit = false
@@ -67,12 +66,12 @@ final class EventLoop {
     /// Slots to close at the end of the turn.
     var doomed: [Int] = []
     var isStopping = false
-    var upkeep = Upkeep()
+    var upkeep: Upkeep
     var census = ClientCensus()
-    var reports = LoopReports()
+    var warnings: ClientWarnings
     var handshakes = Handshakes()
-    /// Those that have gone leave at the next tick.
-    var httpClients: [ClientAddress] = []
+    /// Clients whose protocol has timeouts of its own. Closed ones are removed at the next tick.
+    var timedClients: [ClientAddress] = []
     /// Of the users, when the loop last gave its sessions their rights.
     var usersGeneration: UInt64 = 0
     /// At the last tick.
@@ -81,13 +80,19 @@ final class EventLoop {
     /// For how long sockets are left alone at most.
     private static let disregardMillisecondsMax = 2
     static let mailboxToken = UInt64.max
-    static let listenerTokenFirst = UInt64.max - 64
 
-    init(index: Int, shared: ProcessState, pump: LogPump? = nil, listeners: [Int32]) throws(SystemError) {
+    init(index: Int, shared: ProcessState, pump: LogPump? = nil, listeners: [Int32], forwarder: Forwarder? = nil)
+        throws(SystemError)
+    {
         self.index = index
         self.shared = shared
         self.pump = pump
-        self.listeners = listeners
+        self.forwarder = forwarder
+        acceptor = Acceptor(shared, loopIndex: index, listeners: listeners)
+        monitors = MonitorFeed(shared)
+        subscribers = Subscribers(shared.node.channels, loopIndex: index)
+        upkeep = Upkeep(loopIndex: index, loopCount: shared.mailboxes.count)
+        warnings = ClientWarnings(shared.logger)
         node = shared.node
         counters = shared.counters[index]
         limits = shared.limits
@@ -99,7 +104,7 @@ final class EventLoop {
         executor.longScripts = .handOver
         executor.context.pointee.quotas.attempt = .first
         try poller.add(shared.mailboxes[index].wakeUp.descriptor, token: Self.mailboxToken, for: .read)
-        try watchListeners()
+        try acceptor.watch(poller)
     }
 
     /// Turns until told to stop and everything owed has been sent.
@@ -136,7 +141,7 @@ final class EventLoop {
             if !doomed.isEmpty { closeDoomed() }
             if !handshakes.due.isEmpty { shakeHands() }
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
-            if upkeep.isBehind { continueUpkeep() }
+            if upkeep.isBehind { upkeep.runSlice(&executor) }
             ringForListeners()
             if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty { return }
         }
@@ -188,9 +193,9 @@ final class EventLoop {
 
     @inline(__always)
     private func take(_ event: PollEvent) {
-        if event.token >= Self.listenerTokenFirst {
-            if event.token == Self.mailboxToken { readMail() } else { accept(event.token) }
-            return
+        if event.token >= Acceptor.firstToken {
+            if event.token == Self.mailboxToken { return readMail() }
+            return acceptor.accept(event.token, poller, limits) { adopt($0, $1) }
         }
         guard let slot = connections.slot(of: event.token), let connection = connections[slot] else { return }
         if event.isClosed {
@@ -199,7 +204,7 @@ final class EventLoop {
         }
         if connection.pointee.handshake != nil { return handshakes.due.append(connection.session.pointee.place) }
         if event.isReadable { receive(slot, connection) }
-        if event.isWritable, connection.reply.pointee.hasOutput { schedule(slot, connection) }
+        if event.isWritable, connection.output.pointee.hasOutput { schedule(slot, connection) }
     }
 
     @inline(__always)
@@ -237,7 +242,11 @@ final class EventLoop {
     @inline(__always)
     func execute(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let framesBefore = executor.context.pointee.framesWritten
-        batch.execute(slot, connection, self)
+        if connection.pointee.clientProtocol == nil {
+            batch.execute(slot, connection, self)
+        } else {
+            executeDecoded(slot, connection)
+        }
         noteSpending(connection)
         // One of them may have made it `always`.
         if let log = shared.log { withholds = log.buffer.isSynchronous.load(ordering: .relaxed) }
@@ -245,12 +254,49 @@ final class EventLoop {
         if withholds, executor.context.pointee.framesWritten != framesBefore || node.diskGate == nil {
             connection.pointee.replyPosition = node.backlog.end
         }
-        if connection.reply.pointee.hasOutput || connection.pointee.closesAfterReply
+        if connection.output.pointee.hasOutput || connection.pointee.closesAfterReply
             || connection.pointee.hasEnded
         {
             schedule(slot, connection)
         }
-        countMemory(connection)
+        connection.pointee.countMemory(on: node)
+    }
+
+    func adopt(_ descriptor: Int32, _ client: UInt64) {
+        Socket.setNoDelay(descriptor)
+        if Socket.peerIsLoopback(descriptor) { Socket.expectNoCongestion(descriptor) }
+        if limits.keepAliveSeconds > 0 { Socket.setKeepAlive(descriptor, seconds: limits.keepAliveSeconds) }
+        let address = Socket.peerAddress(descriptor)
+        var session = Session(id: client, isAuthenticated: false)
+        session.begin(on: node)
+        session.address = Array(address.utf8)
+        let localAddress = Socket.localAddress(descriptor)
+        session.localAddress = localAddress
+        let slot = connections.insert(
+            Connection(
+                descriptor: descriptor, session: session, address: address,
+                localAddress: localAddress,
+                nowMilliseconds: steadyMilliseconds))
+        let place = ClientAddress(loop: index, slot: slot, client: client)
+        connections[slot]?.session.pointee.place = place
+        if let connection = connections[slot] { limitReplies(of: connection) }
+        let speaksHTTP = localAddress.hasSuffix(":\(limits.httpPort)")
+        if speaksHTTP, let connection = connections[slot] {
+            connection.pointee.speak(
+                HTTPProtocol(connection.session, shared, servesCommands: limits.servesHTTPCommands))
+            timedClients.append(place)
+        }
+        if speaksHTTP ? limits.encryptsHTTP : localAddress.hasSuffix(":\(limits.tlsPort)") {
+            connections[slot]?.pointee.handshake = .awaitsFirstBytes
+            handshakes.begun.append(place)
+        }
+        node.tracking.addresses.withLock { $0[client] = place }
+        counters.clients.store(connections.count, ordering: .relaxed)
+        do {
+            try poller.add(descriptor, token: ConnectionTable.token(slot: slot, client: client))
+        } catch {
+            close(slot)
+        }
     }
 
     /// Ends a connection: its watches, its place in the lists, its socket.

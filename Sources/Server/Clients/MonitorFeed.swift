@@ -1,29 +1,53 @@
 /// MONITOR: every command of every client, as a line, to the clients that asked.
 import Base
 import Commands
-import Core
 import NodeState
 import OS
 import RESP
 import Synchronization
 
-extension EventLoop {
-    /// After the command ran. `before` is the transaction that was open when it came.
-    func feedMonitors(
-        _ command: Command.Reference, _ arguments: Arguments, _ before: Transaction?,
-        _ connection: UnsafeMutablePointer<Connection>
+struct MonitorFeed {
+    typealias ScriptCalls = [(database: Int, words: [[UInt8]])]
+
+    private let shared: ProcessState
+    /// The monitors among this loop's connections.
+    private(set) var slots: [Int] = []
+
+    init(_ shared: ProcessState) { self.shared = shared }
+
+    /// Whether any loop has a monitor.
+    var isWanted: Bool { shared.monitorCount.load(ordering: .relaxed) > 0 }
+
+    mutating func add(_ slot: Int, _ session: UnsafeMutablePointer<Session>) {
+        if exchange(&session.pointee.isMonitor, with: true) { return }
+        session.pointee.refreshNeedsSlowPath()
+        slots.append(slot)
+        shared.monitorCount.add(1, ordering: .relaxed)
+    }
+
+    mutating func remove(_ slot: Int, _ session: UnsafeMutablePointer<Session>) {
+        guard exchange(&session.pointee.isMonitor, with: false) else { return }
+        session.pointee.refreshNeedsSlowPath()
+        slots.removeAll { $0 == slot }
+        shared.monitorCount.subtract(1, ordering: .relaxed)
+    }
+
+    /// Sends the line of a command that has run to all loops. `transaction` was open when the command arrived.
+    func publish(
+        _ command: Command.Reference, _ arguments: Arguments, after transaction: Transaction?,
+        _ connection: UnsafeMutablePointer<Connection>, _ calls: inout ScriptCalls?
     ) {
-        let isQueued = before != nil && !command.pointee.flags.contains(.notQueued)
-        if isQueued { return }
-        let hasRun = before != nil && connection.session.pointee.transaction == nil
-        if hasRun, command.pointee.name.description == "EXEC", before?.isBroken == false {
-            before?.forEach { feed($0, $1, connection) }
+        if let transaction, command.pointee.flags.contains(.runsTransaction), !transaction.isBroken,
+            connection.session.pointee.transaction == nil
+        {
+            transaction.forEach { feed($0, $1, connection, &calls) }
         }
-        feed(command, arguments, connection)
+        feed(command, arguments, connection, &calls)
     }
 
     private func feed(
-        _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>
+        _ command: Command.Reference, _ arguments: Arguments, _ connection: UnsafeMutablePointer<Connection>,
+        _ calls: inout ScriptCalls?
     ) {
         let flags = CommandTable.shared.resolve(command, arguments).pointee.flags
         if flags.contains(.skipMonitor) && !flags.contains(.runsScript) || flags.contains(.admin) { return }
@@ -32,7 +56,7 @@ extension EventLoop {
         }
         var lines = monitorLine(words, connection.session.pointee.database, connection.pointee.address)
         if flags.contains(.runsScript) {
-            for call in executor.monitoredCalls.take() ?? [] { lines += monitorLine(call.words, call.database, "lua") }
+            for call in calls.take() ?? [] { lines += monitorLine(call.words, call.database, "lua") }
         }
         for mailbox in shared.mailboxes { mailbox.post(.monitorLine(lines)) }
     }
@@ -58,10 +82,6 @@ extension EventLoop {
         }
         line.append("\r\n")
         return line.array
-    }
-
-    func deliver(_ line: [UInt8]) {
-        for slot in monitors { push(to: slot) { $0.buffer.append(line) } }
     }
 }
 

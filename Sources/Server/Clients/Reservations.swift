@@ -2,6 +2,7 @@
 ///
 /// That thread tells the loops first. A loop then lets the commands wait that need these partitions, and serves all others,
 /// instead of sleeping on a lock with all its clients.
+import Base
 import Commands
 import Core
 import NodeState
@@ -17,13 +18,21 @@ struct Reservations {
     private var ofScripts: PartitionSet?
     private var ofPeers: PartitionSet?
     /// Since when the script thread runs a command; nil while it runs none.
-    private(set) var scriptSinceMilliseconds: Int64?
+    private var scriptSinceMilliseconds: Int64?
+    private var copiedKeys: Set<[UInt8]> = []
 
     var isEmpty: Bool { scriptSinceMilliseconds == nil && ofPeers == nil }
     var partitions: PartitionSet { (ofScripts ?? PartitionSet()).union(ofPeers ?? PartitionSet()) }
 
+    func describe(in loop: inout LoopConditions, overdueSinceMilliseconds: Int64) {
+        if isEmpty { return }
+        (loop.reserved, loop.copiedKeys) = (partitions, copiedKeys)
+        loop.isScriptOverdue = scriptSinceMilliseconds ?? .max <= overdueSinceMilliseconds
+    }
+
     /// Nil when the holder is done.
-    mutating func note(_ partitions: PartitionSet?, by holder: Holder, nowMilliseconds: Int64) {
+    mutating func note(_ partitions: PartitionSet?, by holder: Holder, on node: Node, nowMilliseconds: Int64) {
+        copiedKeys = node.copiedKeys.withLock { $0 }
         guard holder == .scriptThread else { return ofPeers = partitions }
         ofScripts = partitions
         scriptSinceMilliseconds = partitions == nil ? nil : scriptSinceMilliseconds ?? nowMilliseconds
@@ -43,7 +52,7 @@ final class ReservationPost: Sendable {
     }
 
     /// Returns when all loops know, or when none has answered for so long. Once the process ends, they no longer answer.
-    func reserve(_ partitions: PartitionSet?, at mailboxes: [Mailbox], patienceMilliseconds: Int = -1) {
+    func reserve(_ partitions: PartitionSet?, at mailboxes: [Mailbox<LoopMessage>], patienceMilliseconds: Int = -1) {
         awaited.add(mailboxes.count, ordering: .relaxed)
         for mailbox in mailboxes { mailbox.post(.reserve(partitions, self)) }
         let end = patienceMilliseconds < 0 ? .max : SystemClock.monotonicMilliseconds + Int64(patienceMilliseconds)
@@ -55,7 +64,7 @@ final class ReservationPost: Sendable {
 
     /// The loop calls this for each message.
     func deliver(_ partitions: PartitionSet?, to loop: EventLoop) {
-        loop.reservations.note(partitions, by: holder, nowMilliseconds: loop.steadyMilliseconds)
+        loop.reservations.note(partitions, by: holder, on: loop.node, nowMilliseconds: loop.steadyMilliseconds)
         loop.executor.keepOut(of: loop.reservations.partitions)
         awaited.subtract(1, ordering: .releasing)
         wakeUp.signal()

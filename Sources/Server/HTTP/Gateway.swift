@@ -5,7 +5,7 @@ import NodeState
 import Options
 import RESP
 
-struct Route {
+struct HTTPRoute {
     /// The others run only once this has succeeded: behind a refused MULTI they would run one by one.
     var opening: [[UInt8]]?
     let commands: [[[UInt8]]]
@@ -13,32 +13,24 @@ struct Route {
     var isPublic = false
     let respond: ([ReplyValue]) -> HTTPResponse
 
-    /// A response leaves behind a reply, so one that needs no command has RESET: no pause or script holds that back.
-    static func fixed(_ response: HTTPResponse) -> Route {
-        Route(commands: [words("RESET")], isPublic: true) { _ in response }
+    static func fixed(_ response: HTTPResponse) -> HTTPRoute {
+        HTTPRoute(commands: [], isPublic: true) { _ in response }
     }
 }
 
 private func words(_ texts: String...) -> [[UInt8]] { texts.map { Array($0.utf8) } }
 
 enum Gateway {
-    /// They change the connection, which the next request may share with another user.
-    private static let stateful: Set = [
-        "AUTH", "HELLO", "RESET", "QUIT", "CLIENT", "SELECT", "MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH", "MONITOR",
-        "WAIT", "WAITAOF",
-    ]
-
-    /// Harmless commands without the flag `readOnly`, which only commands that read keys have.
-    private static let informative: Set = ["PING", "ECHO", "TIME", "INFO", "A2.PEERS"]
-
     static let commandsAreOff = HTTPResponse(
         .notFound, error: "http-commands is no: this port serves only /metrics, /health and /ready")
+
+    static func logIn(_ user: [UInt8], _ password: [UInt8]) -> [[UInt8]] { words("AUTH") + [user, password] }
 
     static func isForMonitoring(_ request: HTTPRequest) -> Bool {
         words("metrics", "health", "healthz", "ready").contains(request.path.first ?? [])
     }
 
-    static func route(_ request: HTTPRequest, isHealthy: @autoclosure () -> Bool) throws(HTTPResponse) -> Route {
+    static func route(_ request: HTTPRequest, isHealthy: @autoclosure () -> Bool) throws(HTTPResponse) -> HTTPRoute {
         let reads = request.method == "GET" || request.method == "HEAD"
         guard reads || request.method == "POST" || request.method == "PUT" else {
             throw HTTPResponse(.wrongMethod, error: "use GET, POST or PUT")
@@ -55,12 +47,12 @@ enum Gateway {
         guard let row = command[0].withView({ CommandTable.shared.find($0) }) else { return false }
         let flags = row.pointee.flags
         return flags.contains(.readOnly) && flags.isDisjoint(with: [.admin, .noScript])
-            || informative.contains(row.pointee.name.description)
+            || flags.contains(.informative)
     }
 
     private static func find(
         _ request: HTTPRequest, reads: Bool, isHealthy: @autoclosure () -> Bool
-    ) throws(HTTPResponse) -> Route {
+    ) throws(HTTPResponse) -> HTTPRoute {
         if request.query.contains(Array("_token".utf8)) {
             throw HTTPResponse(
                 .badRequest, error: "a token in a URL can leak into logs: send it in the Authorization header")
@@ -77,14 +69,15 @@ enum Gateway {
         case "ready": return text("A2.READY", type: "text/plain")
         case "metrics": return text("A2.METRICS", type: "text/plain; version=0.0.4; charset=utf-8")
         case "v1" where request.path == words("v1", "status"):
-            return Route(commands: [words("INFO"), words("A2.PEERS")]) { HTTPResponse(json.outcomes($0)) }
+            return HTTPRoute(commands: [words("INFO"), words("A2.PEERS")]) { HTTPResponse(json.outcomes($0)) }
         case "api" where request.path.count > 2 && request.path.starts(with: words("api", "kv")):
             return try keyValue(Array(request.path[2...].joined(separator: "/".utf8)), reads ? nil : document(request))
         case "pipeline":
-            return Route(commands: try list(document(request)).map(command)) { HTTPResponse(json.outcomes($0)) }
+            return HTTPRoute(commands: try list(document(request)).map(command)) { HTTPResponse(json.outcomes($0)) }
         case "multi-exec":
-            return Route(opening: words("MULTI"), commands: try list(document(request)).map(command) + [words("EXEC")])
-            {
+            return HTTPRoute(
+                opening: words("MULTI"), commands: try list(document(request)).map(command) + [words("EXEC")]
+            ) {
                 replies in
                 if case .array(let results) = replies.last { return HTTPResponse(json.outcomes(results)) }
                 return HTTPResponse(.badRequest, json.outcome(replies.first(where: isError) ?? .null))
@@ -101,12 +94,12 @@ enum Gateway {
 
     private static func isError(_ reply: ReplyValue) -> Bool { if case .error = reply { true } else { false } }
 
-    private static func single(_ command: [[UInt8]], _ json: ReplyJSON) -> Route {
-        Route(commands: [command]) { HTTPResponse(isError($0[0]) ? .badRequest : .ok, json.outcome($0[0])) }
+    private static func single(_ command: [[UInt8]], _ json: ReplyJSON) -> HTTPRoute {
+        HTTPRoute(commands: [command]) { HTTPResponse(isError($0[0]) ? .badRequest : .ok, json.outcome($0[0])) }
     }
 
-    private static func text(_ command: String, type: String) -> Route {
-        Route(commands: [words(command)], isPublic: true) { replies in
+    private static func text(_ command: String, type: String) -> HTTPRoute {
+        HTTPRoute(commands: [words(command)], isPublic: true) { replies in
             switch replies[0] {
             case .simple(let text), .bulk(let text): HTTPResponse(type: type, text)
             case let failure: HTTPResponse(.unavailable, ReplyJSON().outcome(failure))
@@ -115,7 +108,7 @@ enum Gateway {
     }
 
     /// As a3.store had it. Without a document it reads.
-    private static func keyValue(_ key: [UInt8], _ document: ConfigurationValue?) throws(HTTPResponse) -> Route {
+    private static func keyValue(_ key: [UInt8], _ document: ConfigurationValue?) throws(HTTPResponse) -> HTTPRoute {
         var command = words("GET") + [key]
         if let document {
             guard case .table(let members) = document,
@@ -123,7 +116,7 @@ enum Gateway {
             else { throw HTTPResponse(.badRequest, error: "value must be a string") }
             command = words("SET") + [key] + words(value)
         }
-        return Route(commands: [command]) { replies in
+        return HTTPRoute(commands: [command]) { replies in
             let value = ReplyJSON().value(replies[0])
             if isError(replies[0]) { return HTTPResponse(.badRequest, value) }
             if document != nil { return HTTPResponse(#"{"status":"ok"}"#.utf8) }
@@ -164,12 +157,12 @@ enum Gateway {
 
     private static func checked(_ command: [[UInt8]]) throws(HTTPResponse) -> [[UInt8]] {
         guard let row = command[0].withView({ CommandTable.shared.find($0) }) else { return command }
-        let (name, flags) = (row.pointee.name.description, row.pointee.flags)
+        let flags = row.pointee.flags
         let blocks =
             flags.contains(.blocking)
-            && (!name.hasPrefix("XREAD") || command.contains { $0.withView { $0.equalsIgnoringCase("block") } })
-        if blocks || flags.contains(.subscribes) || stateful.contains(name) {
-            throw HTTPResponse(.badRequest, error: "ERR \(name) is not available over HTTP")
+            && (!flags.contains(.blocksByOption) || command.contains { $0.withView { $0.equalsIgnoringCase("block") } })
+        if blocks || !flags.isDisjoint(with: [.subscribes, .stateful]) {
+            throw HTTPResponse(.badRequest, error: "ERR \(row.pointee.name) is not available over HTTP")
         }
         return command
     }

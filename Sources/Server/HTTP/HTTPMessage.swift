@@ -14,7 +14,7 @@ struct HTTPRequest {
     private(set) var bodyBytes = 0
     var body: [UInt8] = []
 
-    private static let headBytesMax = 16 << 10
+    static let headBytesMax = 16 << 10
     private static let bodyBytesMax = 1 << 20
     private static let fieldsMax = 64
     private static let singleFields = ["content-length", "host", "authorization", "origin"]

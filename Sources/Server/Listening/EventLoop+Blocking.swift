@@ -108,7 +108,7 @@ extension EventLoop {
 
     /// Whether a write that no request has brought may happen now.
     var takesWrites: Bool {
-        !holdsWrites && !shared.pause(steadyMilliseconds).isActive
+        !holdsWrites && shared.pause(steadyMilliseconds) == .off
             && (node.admitsPlainly(.write) || node.shutGate == nil)
     }
 }

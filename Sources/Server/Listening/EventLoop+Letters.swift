@@ -115,7 +115,7 @@ extension EventLoop {
         for slot in pushed[..<count] {
             guard let connection = connections[slot] else { continue }
             connection.pointee.hasPushes = false
-            countMemory(connection)
+            connection.pointee.countMemory(on: node)
             schedule(slot, connection)
         }
         pushed.removeFirst(count)

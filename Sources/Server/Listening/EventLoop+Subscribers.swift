@@ -39,21 +39,12 @@ struct Subscriptions {
 struct Subscribers {
     fileprivate var channels: [Topic: Set<Int>] = [:]
     fileprivate var patterns: [Topic: Set<Int>] = [:]
+    private let table: ChannelTable
+    private let loopIndex: Int
 
-    fileprivate mutating func set(_ slot: Int, _ topic: Topic, listens: Bool) {
-        func apply(_ table: inout [Topic: Set<Int>]) {
-            if listens { table[topic, default: []].insert(slot) } else { table[topic]?.remove(slot) }
-            if table[topic]?.isEmpty == true { table[topic] = nil }
-        }
-        if topic.kind == .pattern { apply(&patterns) } else { apply(&channels) }
-    }
-}
+    init(_ table: ChannelTable, loopIndex: Int) { (self.table, self.loopIndex) = (table, loopIndex) }
 
-extension EventLoop {
-    /// From here on all subscribers share one copy of a payload.
-    private static var sharedPayloadBytesMin: Int { 4096 }
-
-    func subscribe(_ request: SubscriptionRequest, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    mutating func apply(_ request: SubscriptionRequest, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         func confirm(_ name: [UInt8]?) {
             connection.reply.pointee.push(3)
             connection.reply.pointee.bulk(request.word)
@@ -71,33 +62,44 @@ extension EventLoop {
         }
     }
 
-    private func set(_ topic: Topic, listens: Bool, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    private mutating func set(
+        _ topic: Topic, listens: Bool, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
+    ) {
         let isChange =
             listens
             ? connection.pointee.subscriptions[topic.kind].insert(topic.name).inserted
             : connection.pointee.subscriptions[topic.kind].remove(topic.name) != nil
         guard isChange else { return }
-        subscribers.set(slot, topic, listens: listens)
-        node.channels.count(topic, listens ? 1 : -1, onLoop: index)
+        func update(_ slots: inout [Topic: Set<Int>]) {
+            if listens { slots[topic, default: []].insert(slot) } else { slots[topic]?.remove(slot) }
+            if slots[topic]?.isEmpty == true { slots[topic] = nil }
+        }
+        if topic.kind == .pattern { update(&patterns) } else { update(&channels) }
+        table.count(topic, listens ? 1 : -1, onLoop: loopIndex)
         connection.session.pointee.isSubscribed = !connection.pointee.subscriptions.isEmpty
         connection.session.pointee.refreshNeedsSlowPath()
     }
 
-    /// RESET, and the end of a connection.
-    func stopListening(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        let session = connection.session
-        executor.unwatch(session)
+    mutating func removeAll(of slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         for kind in [Topic.Kind.channel, .pattern, .shardChannel] {
             for name in connection.pointee.subscriptions[kind] {
                 set(Topic(kind, name), listens: false, slot, connection)
             }
         }
+    }
+}
+
+extension EventLoop {
+    /// From here on all subscribers share one copy of a payload.
+    private static var sharedPayloadBytesMin: Int { 4096 }
+
+    /// RESET, and the end of a connection.
+    func stopListening(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        let session = connection.session
+        executor.unwatch(session)
+        subscribers.removeAll(of: slot, connection)
         if session.pointee.tracking != nil { node.tracking.set(nil, of: session) }
-        guard session.pointee.isMonitor else { return }
-        session.pointee.isMonitor = false
-        session.pointee.refreshNeedsSlowPath()
-        monitors.removeAll { $0 == slot }
-        shared.monitorCount.subtract(1, ordering: .relaxed)
+        monitors.remove(slot, session)
     }
 
     func deliver(_ publication: Publication) {

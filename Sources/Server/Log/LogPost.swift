@@ -31,6 +31,7 @@ final class LogPost: Sendable {
     }
 
     let bell: Bell
+    let mailbox: Mailbox<Request>
     let buffer: LogBuffer
     let snapshots: SnapshotPost
     let keeper: IdentityKeeper
@@ -56,7 +57,6 @@ final class LogPost: Sendable {
     let hasAllOwnWrites = Atomic<Bool>(true)
     /// What the identity says of a crash may not be so any more.
     let isEndingStale = Atomic<Bool>(false)
-    private let requests = Guarded<[Request]>([])
 
     /// With `everysec` no more than this may be lost, so no more is taken while the disk stands still.
     static let unsyncedMillisecondsMax: Int64 = 2000
@@ -65,6 +65,7 @@ final class LogPost: Sendable {
         self.buffer = buffer
         self.keeper = keeper
         self.bell = bell
+        mailbox = Mailbox(bell.wakeUp)
         self.logger = logger
         snapshots = try SnapshotPost()
     }
@@ -72,20 +73,6 @@ final class LogPost: Sendable {
     /// Called by every thread that may have written. What is on the disk already is no reason to wake the log thread.
     @inline(__always)
     func ringIfAsleep(_ backlog: Backlog) { bell.ringIfAsleep(backlog, besides: buffer.durablePosition) }
-
-    func post(_ request: Request) {
-        requests.withLock { $0.append(request) }
-        bell.wakeUp.signal()
-    }
-
-    func takeAll() -> [Request] {
-        bell.wakeUp.clear()
-        return requests.withLock { requests in
-            let taken = requests
-            requests.removeAll()
-            return taken
-        }
-    }
 
     /// Return when the disk has it.
     func keep(_ members: [MemberEntry]) {
@@ -222,7 +209,7 @@ final class LogPost: Sendable {
 final class SnapshotPost: Sendable {
     private struct Wanted {
         var isWanted = false
-        var askers: [ClientAddress] = []
+        var replies: [PendingReply] = []
         var isEnding = false
     }
 
@@ -232,10 +219,10 @@ final class SnapshotPost: Sendable {
 
     init() throws(SystemError) { wakeUp = try WakeUp() }
 
-    func ask(for asker: ClientAddress? = nil) {
+    func ask(for reply: PendingReply? = nil) {
         wanted.withLock {
             $0.isWanted = true
-            if let asker { $0.askers.append(asker) }
+            if let reply { $0.replies.append(reply) }
         }
         wakeUp.signal()
     }
@@ -248,12 +235,12 @@ final class SnapshotPost: Sendable {
     var isEnding: Bool { wanted.withLock { $0.isEnding } }
 
     /// What was asked for until now, in one.
-    func take() -> (isWanted: Bool, askers: [ClientAddress]) {
+    func take() -> (isWanted: Bool, replies: [PendingReply]) {
         wakeUp.clear()
         return wanted.withLock { wanted in
-            let taken = (isWanted: wanted.isWanted, askers: wanted.askers)
+            let taken = (isWanted: wanted.isWanted, replies: wanted.replies)
             wanted.isWanted = false
-            wanted.askers = []
+            wanted.replies = []
             return taken
         }
     }

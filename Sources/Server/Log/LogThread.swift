@@ -80,7 +80,7 @@ final class LogThread {
     }
 
     private func turn() throws(StorageError) -> LogPump.Rest {
-        let requests = post.takeAll()
+        let requests = post.mailbox.takeAll()
         if requests.contains(where: { $0.isEnd }) { isEnding = true }
         let now = SystemClock.monotonicMilliseconds
         // The pump may be turned meanwhile: no client's replies wait for this.

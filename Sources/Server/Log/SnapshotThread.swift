@@ -35,7 +35,7 @@ final class SnapshotThread {
             let request = log.snapshots.take()
             if request.isWanted {
                 let failure = save()
-                for asker in request.askers { shared.mailboxes[asker.loop].post(.saved(asker, failure: failure)) }
+                for reply in request.replies { reply.complete(failure: failure) }
                 continue
             }
             dropOldest()
@@ -69,7 +69,7 @@ final class SnapshotThread {
             // The log makes room for the next try.
             guard error.isFull else { return }
         }
-        log.post(.dropBefore(shorter.logNeededFrom))
+        log.mailbox.post(.dropBefore(shorter.logNeededFrom))
         store.reportKept(to: shared.node)
     }
 
@@ -159,7 +159,7 @@ final class SnapshotThread {
             bytes: UInt64(byteCount),
             keys: UInt64(digest.keys))
         try store.keep(facts, durablePosition: log.durableEnd.load(ordering: .acquiring))
-        log.post(.servePeersFrom(store.kept.logStart(ofNewest: settings.integer(.snapshotKeep))))
+        log.mailbox.post(.servePeersFrom(store.kept.logStart(ofNewest: settings.integer(.snapshotKeep))))
         return facts
     }
 
@@ -167,7 +167,7 @@ final class SnapshotThread {
     /// process ends first.
     private func waitForDisk() -> UInt64? {
         let walked = shared.node.backlog.end
-        log.post(.sync)
+        log.mailbox.post(.sync)
         while log.buffer.durablePosition < walked {
             if log.snapshots.isEnding || !log.isRunning.load(ordering: .relaxed) { return nil }
             _ = poller.wait(timeoutMilliseconds: 5)

@@ -16,47 +16,26 @@ final class LogServing: Sendable {
         case end(link: Int)
     }
 
-    private let requests = Guarded<[Request]>([])
-    private let wakeUp: WakeUp
-    private let answers: PeerPost
+    private let requests: Mailbox<Request>
+    private let answers: Mailbox<PeerMail>
     private let store: Store
 
     /// The thread lives as long as the process.
-    init(_ store: Store, answeringTo answers: PeerPost) throws(SystemError) {
+    init(_ store: Store, answeringTo peers: PeerPost) throws(SystemError) {
         self.store = store
-        self.answers = answers
-        wakeUp = try WakeUp()
-        _ = try Thread.start(name: "a2-log-reader") { [self] in
-            guard let poller = try? Poller(capacity: 1),
-                (try? poller.add(wakeUp.descriptor, token: 0, for: .read)) != nil
-            else { preconditionFailure("the thread that reads the log for peers could not start") }
-            run(poller)
-        }
+        answers = peers.mailbox
+        requests = Mailbox(try WakeUp())
+        _ = try Thread.start(name: "a2-log-reader") { [self] in run() }
     }
 
-    func read(link: Int, _ read: LogRead) { post(.read(link: link, read)) }
+    func read(link: Int, _ read: LogRead) { requests.post(.read(link: link, read)) }
 
-    func end(link: Int) { post(.end(link: link)) }
+    func end(link: Int) { requests.post(.end(link: link)) }
 
-    private func post(_ request: Request) {
-        requests.withLock { $0.append(request) }
-        wakeUp.signal()
-    }
-
-    private func takeAll() -> [Request] {
-        requests.withLock { requests in
-            let taken = requests
-            requests.removeAll()
-            return taken
-        }
-    }
-
-    private func run(_ poller: borrowing Poller) {
+    private func run() {
         var readers: [Int: LogFrameReader<SystemDisk>] = [:]
         while true {
-            _ = poller.wait(timeoutMilliseconds: -1)
-            wakeUp.clear()
-            for request in takeAll() {
+            for request in requests.waitAndTakeAll() {
                 switch request {
                 case .end(let link): readers[link] = nil
                 case .read(let link, let read):

@@ -19,29 +19,17 @@ enum PeerMail: Sendable {
 final class PeerPost: Sendable {
     /// Rung while the thread sleeps and has peers to send to.
     let bell: Bell
-    private let mail = Guarded<[PeerMail]>([])
+    let mailbox: Mailbox<PeerMail>
     /// Until the thread has ended.
     let isRunning = Atomic<Bool>(false)
     let linkCount = Atomic<Int>(0)
     let inputBytes = Atomic<UInt64>(0)
     let outputBytes = Atomic<UInt64>(0)
 
-    init() throws(SystemError) { bell = try Bell() }
+    init() throws(SystemError) {
+        bell = try Bell()
+        mailbox = Mailbox(bell.wakeUp)
+    }
 
     var wakeUp: WakeUp { bell.wakeUp }
-
-    func post(_ message: PeerMail) {
-        mail.withLock { $0.append(message) }
-        wakeUp.signal()
-    }
-
-    /// Everything posted so far, in order. Clears the wake-up first, so that nothing is missed.
-    func takeAll() -> [PeerMail] {
-        wakeUp.clear()
-        return mail.withLock { mail in
-            let taken = mail
-            mail.removeAll()
-            return taken
-        }
-    }
 }

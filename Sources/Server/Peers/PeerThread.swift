@@ -171,7 +171,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     }
 
     private func readMail() {
-        for message in post.takeAll() {
+        for message in post.mailbox.takeAll() {
             switch message {
             case .request(let request): machine.request(request, now)
             case .resolved(let link, let addresses, let failure): resolved(link, addresses, failure)
@@ -205,7 +205,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .keepReplica(let replica, let incarnation, let isUnsure):
                     shared.log?.keep(replica, incarnation: incarnation, isUnsure: isUnsure)
                 case .keepHome: shared.log?.keepHome()
-                case .syncLog: shared.log?.post(.sync)
+                case .syncLog: shared.log?.mailbox.post(.sync)
                 case .noteMetersBooked: shared.log?.keeper.noteMetersBooked()
                 case .log(let severity, let text): log(severity, text)
                 }

@@ -9,38 +9,19 @@ final class Resolver: Sendable {
         let address: PeerAddress
     }
 
-    private let questions = Guarded<[Question]>([])
-    private let wakeUp: WakeUp
-    private let answers: PeerPost
+    private let questions: Mailbox<Question>
+    private let answers: Mailbox<PeerMail>
 
     /// The thread lives as long as the process.
-    init(answeringTo answers: PeerPost) throws(SystemError) {
-        self.answers = answers
-        wakeUp = try WakeUp()
+    init(answeringTo peers: PeerPost) throws(SystemError) {
+        answers = peers.mailbox
+        questions = Mailbox(try WakeUp())
         _ = try Thread.start(name: "a2-names") { [self] in
-            guard let poller = try? Poller(capacity: 1),
-                (try? poller.add(wakeUp.descriptor, token: 0, for: .read)) != nil
-            else { preconditionFailure("the thread that resolves names could not start") }
-            while true {
-                _ = poller.wait(timeoutMilliseconds: -1)
-                wakeUp.clear()
-                for question in takeAll() { answer(question) }
-            }
+            while true { questions.waitAndTakeAll().forEach(answer) }
         }
     }
 
-    func ask(link: Int, _ address: PeerAddress) {
-        questions.withLock { $0.append(Question(link: link, address: address)) }
-        wakeUp.signal()
-    }
-
-    private func takeAll() -> [Question] {
-        questions.withLock { questions in
-            let taken = questions
-            questions.removeAll()
-            return taken
-        }
-    }
+    func ask(link: Int, _ address: PeerAddress) { questions.post(Question(link: link, address: address)) }
 
     private func answer(_ question: Question) {
         do throws(SystemError) {

@@ -134,9 +134,7 @@ final class Operations {
     /// CONFIG REWRITE for every client that has asked for it. Here, because a loop does not wait for a disk whose
     /// answer its clients do not wait for.
     func rewriteConfiguration() {
-        for asker in shared.takeRewriteRequests() {
-            shared.mailboxes[asker.loop].post(.configurationRewritten(asker, failure: rewriteOnce()))
-        }
+        for reply in shared.takeRewriteRequests() { reply.complete(failure: rewriteOnce()) }
     }
 
     /// What CONFIG SET has not touched is written as its source has it: neither the password of password-file nor

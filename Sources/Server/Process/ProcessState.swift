@@ -29,7 +29,7 @@ struct ConnectionLimits: Sendable {
 final class ProcessState: Sendable {
     let node: Node
     let locks: PartitionLocks
-    let mailboxes: [Mailbox]
+    let mailboxes: [Mailbox<LoopMessage>]
     let counters: [LoopCounters]
     let nextClient = Atomic<UInt64>(1)
     /// Clients connected to all loops.
@@ -48,13 +48,14 @@ final class ProcessState: Sendable {
     /// Nil where nothing is kept on disk.
     let log: LogPost?
     private let limitsBox: Guarded<ConnectionLimits>
-    private let rewriteRequests = Guarded<[ClientAddress]>([])
+    private let rewriteRequests = Guarded<[PendingReply]>([])
     /// Asks the main thread to stop the process.
     let stop: Stop
     let logger: Logger
 
     init(
-        node: Node, locks: PartitionLocks, mailboxes: [Mailbox], peers: PeerPost, log: LogPost? = nil, stop: Stop,
+        node: Node, locks: PartitionLocks, mailboxes: [Mailbox<LoopMessage>], peers: PeerPost, log: LogPost? = nil,
+        stop: Stop,
         logger: Logger
     ) throws(SystemError) {
         scripts = try ScriptPost()
@@ -105,25 +106,17 @@ final class ProcessState: Sendable {
         logger.info("settings changed", ["options": .text(changed.map(\.name).joined(separator: ", "))])
     }
 
-    /// CONFIG REWRITE: the main thread does it and answers by mail.
-    func requestRewrite(_ asker: ClientAddress) {
-        rewriteRequests.withLock { $0.append(asker) }
+    /// CONFIG REWRITE: the main thread writes the file, because a loop must not wait for that.
+    func requestRewrite(_ reply: PendingReply) {
+        rewriteRequests.withLock { $0.append(reply) }
         stop.wakeUp.signal()
     }
 
-    func takeRewriteRequests() -> [ClientAddress] {
-        rewriteRequests.withLock { requests in
-            let taken = requests
-            requests.removeAll()
-            return taken
-        }
-    }
+    func takeRewriteRequests() -> [PendingReply] { rewriteRequests.withLock { exchange(&$0, with: []) } }
 
-    /// Whether commands are held back at this moment, and which.
-    func pause(_ steadyMilliseconds: Int64) -> (isActive: Bool, writesOnly: Bool) {
-        let until = pausedUntil.load(ordering: .relaxed)
-        guard until > steadyMilliseconds else { return (false, false) }
-        return (true, pausesWritesOnly.load(ordering: .relaxed))
+    func pause(_ steadyMilliseconds: Int64) -> LoopConditions.Pause {
+        guard pausedUntil.load(ordering: .relaxed) > steadyMilliseconds else { return .off }
+        return pausesWritesOnly.load(ordering: .relaxed) ? .writes : .all
     }
 }
 

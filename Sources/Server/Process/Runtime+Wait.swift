@@ -49,7 +49,7 @@ extension Runtime {
                 shared.loopsRunning.load(ordering: .acquiring) == 0 || now >= until
             {
                 drain?.farewellMilliseconds = now
-                shared.peers.post(.end)
+                shared.peers.mailbox.post(.end)
             }
             guard let drain else { continue }
             let isOver =
@@ -67,7 +67,7 @@ extension Runtime {
     private func endLog() {
         guard let log = shared.log else { return }
         log.snapshots.end()
-        log.post(.end)
+        log.mailbox.post(.end)
         let end = SystemClock.monotonicMilliseconds + Self.logMillisecondsMax
         while log.isRunning.load(ordering: .acquiring) || log.snapshots.isRunning.load(ordering: .acquiring),
             SystemClock.monotonicMilliseconds < end

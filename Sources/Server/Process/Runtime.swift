@@ -145,8 +145,8 @@ final class Runtime {
             identity: NodeIdentity(
                 settings.options, loopCount: settings.threads, configurationPath: settings.configurationPath),
             process: ProcessInterface(box, port: port, peerPort: peerPort, loopCount: settings.threads))
-        var mailboxes: [Mailbox] = []
-        for _ in 0..<settings.threads { mailboxes.append(try Mailbox()) }
+        var mailboxes: [Mailbox<LoopMessage>] = []
+        for _ in 0..<settings.threads { mailboxes.append(Mailbox(try WakeUp())) }
         let shared = try ProcessState(
             node: node, locks: locks, mailboxes: mailboxes, peers: try PeerPost(), log: log, stop: stop, logger: logger)
         box.fill(shared)

@@ -25,7 +25,7 @@ extension EventLoop {
         standIn.pointee.place = own.pointee.place
         swap(&own.pointee, &standIn.pointee)
         job.standIn.reply.pointee.protocolVersion = connection.reply.pointee.protocolVersion
-        hold(slot, connection, .gathering)
+        hold(slot, connection, .script)
         shared.scripts.post(job)
     }
 
@@ -45,14 +45,5 @@ extension EventLoop {
         if case .hostList(let requests) = job.effect { connection.pointee.owed = requests }
         renewUser(connection)
         letGo(job.client.slot, connection)
-    }
-
-    /// BUSY, once a script has run for `busy-reply-threshold`.
-    var busyRefusal: CommandError? {
-        guard let since = reservations.scriptSinceMilliseconds, steadyMilliseconds - since >= limits.busyMilliseconds
-        else {
-            return nil
-        }
-        return node.scripts.long.withLock { $0?.kind }?.busy
     }
 }

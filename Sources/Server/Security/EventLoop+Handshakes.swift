@@ -44,7 +44,7 @@ extension EventLoop {
             guard let speaksTLS = TLSStream.beginsHandshake(socket) else { return }
             guard speaksTLS else {
                 // A close with unread input resets the connection, and the client may miss the error.
-                var unread = [UInt8](repeating: 0, count: Self.receiveBytesMin)
+                var unread = [UInt8](repeating: 0, count: Connection.receiveBytesMin)
                 _ = Socket.receive(socket, into: &unread, count: unread.count)
                 _ = Socket.send(
                     socket, ByteView("-ERR this port requires TLS: connect with --tls or a rediss:// URI\r\n"))
@@ -60,7 +60,6 @@ extension EventLoop {
         guard result > 0 else { throw TLSFailure(tls.failure ?? "the client has closed the connection") }
         connection.pointee.handshake = nil
         connection.session.pointee.isEncrypted = true
-        connection.pointee.http?.tls = tls
         if let certificate = tls.verifiedCertificate { logIn(connection, by: certificate) }
         receive(slot, connection)
     }
@@ -80,16 +79,15 @@ extension EventLoop {
     /// A client that waits for a handshake on the plain port would wait for ever.
     @inline(never)
     func refuseHandshake(_ connection: UnsafeMutablePointer<Connection>) {
-        guard TLSStream.beginsHandshake(connection.pointee.query.view) else { return }
+        guard connection.pointee.clientProtocol == nil, TLSStream.beginsHandshake(connection.pointee.query.view) else {
+            return
+        }
         reportHandshake("the client sent TLS to the plain port: point it at tls-port", connection)
         connection.pointee.closesAfterReply = true
     }
 
     private func reportHandshake(_ reason: String, _ connection: UnsafeMutablePointer<Connection>) {
         LoopCounters.bump(counters.handshakesFailed, 1)
-        guard let withheld = reports.handshakes.note(nowMilliseconds: steadyMilliseconds) else { return }
-        shared.logger.warning(
-            "TLS handshake failed",
-            ["reason": .text(reason), "address": .text(connection.pointee.address), "failed-before": .number(withheld)])
+        warnings.noteFailedHandshake(reason, address: connection.pointee.address)
     }
 }

@@ -43,19 +43,20 @@ extension EventLoop {
                 return expel(slot, connection)
             }
         }
-        if session.pointee.isMonitor, !access.mayRun("MONITOR") { return expel(slot, connection) }
+        if session.pointee.isMonitor, !access.mayMonitor { return expel(slot, connection) }
         guard case .blocked(let waiter) = connection.pointee.hold else { return }
         waiter.command.forEach { command, arguments in
-            guard let refusal = executor.refusal(of: command, arguments, session, in: .topLevel) else { return }
+            let route = executor.route(command, arguments, session, from: .blockedClient)
+            guard case .reject = route else { return }
             // What another thread has popped for it meanwhile goes back.
             guard withdraw(waiter) else { return expel(slot, connection) }
-            _ = executor.turnAway(refusal, of: command, reply: connection.reply, session: session)
+            _ = executor.follow(route, command, arguments, reply: connection.reply, session: session)
             letGo(slot, connection)
         }
     }
 
     /// The client gets the replies that it has earned, and nothing more.
-    private func expel(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+    func expel(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         abandonWait(slot, connection)
         connection.pointee.closesAfterReply = true
         schedule(slot, connection)
@@ -71,28 +72,5 @@ extension EventLoop {
             }
         guard let user = names.compactMap({ node.users[$0] }).first(where: \.isOn) else { return }
         connection.session.pointee.logIn(as: user, on: node)
-    }
-
-    /// Whether a command with a password has to wait, because its host has guessed wrong too often.
-    func brakes(
-        _ command: Command.Reference, _ arguments: NodeState.Arguments, _ connection: UnsafeMutablePointer<Connection>
-    )
-        -> Bool
-    {
-        guard command.pointee.flags.contains(.noAuth), !connection.session.pointee.isLocal,
-            (0..<arguments.count).contains(where: { command.pointee.hides($0, of: arguments) })
-        else { return false }
-        if connection.pointee.tls == nil, reports.plainPasswords.note(nowMilliseconds: steadyMilliseconds) != nil {
-            shared.logger.warning(
-                "a remote client sent a password without TLS, so it can be read on the network: use tls-port",
-                ["address": .text(connection.pointee.address)])
-        }
-        let now = executor.context.pointee.nowMilliseconds
-        guard node.users.log.withLock({ $0.hasGuessedEnough(connection.session.pointee, nowMilliseconds: now) }) else {
-            return false
-        }
-        // Clients that have given up must not fill maxclients.
-        if connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
-        return true
     }
 }

@@ -4,76 +4,61 @@
 /// node reads the rest of the request, drops it, and refuses the command: the client learns why, and can go on.
 import Base
 import Commands
-import Core
 import Engine
 import NodeState
 import OS
 import RESP
-import Synchronization
 
-extension EventLoop {
+extension Connection {
     /// From this size on the system moves a growing block without copying it.
     private static var firstBlockBytesMax: Int { 32 << 20 }
     private static var receiveBytesMax: Int { 4 << 20 }
 
     /// The parser has met a large argument: gives it a block of its own and moves what is here into it.
-    func startBlock(
-        _ connection: UnsafeMutablePointer<Connection>, length: Int, payloadOffset: Int, available: Int
-    ) {
-        connection.pointee.blockBytesMissing = length - available
+    mutating func startBlock(length: Int, payloadOffset: Int, available: Int, on node: Node) {
+        blockBytesMissing = length - available
         let capacity = min(length, max(Self.firstBlockBytesMax, available))
-        if connection.pointee.refusal == nil, let block = CountedBlock.allocateIfPossible(capacity: capacity) {
-            let present = connection.pointee.query.view.slice(payloadOffset, available)
+        if refusal == nil, let block = CountedBlock.allocateIfPossible(capacity: capacity) {
+            let present = query.view.slice(payloadOffset, available)
             block.bytes.update(from: present.start, count: present.count)
             block.count = available
-            connection.pointee.blocks.append(block)
+            blocks.append(block)
         } else {
-            connection.pointee.blocks.append(.allocate(capacity: 0))
-            refuseArguments(connection, .noMemoryForArgument)
+            blocks.append(.allocate(capacity: 0))
+            refuseArguments(.noMemoryForArgument, node)
         }
-        connection.pointee.query.truncate(to: payloadOffset)
+        query.truncate(to: payloadOffset)
     }
 
     /// Reads on in the last block, or past it where the command is refused.
-    func receiveArgument(_ connection: UnsafeMutablePointer<Connection>) -> (got: Int, wanted: Int) {
-        if connection.pointee.refusal == nil {
+    mutating func receiveArgument(on node: Node) -> (got: Int, wanted: Int) {
+        if refusal == nil {
             if !node.hasRoomForArguments {
-                refuseArguments(connection, .outOfMemory)
-            } else if !connection.pointee.blocks.growLast(by: connection.pointee.blockBytesMissing) {
-                refuseArguments(connection, .noMemoryForArgument)
+                refuseArguments(.outOfMemory, node)
+            } else if !blocks.growLast(by: blockBytesMissing) {
+                refuseArguments(.noMemoryForArgument, node)
             }
         }
-        let isRefused = connection.pointee.refusal != nil
-        if isRefused { connection.pointee.query.reserve(Self.receiveBytesMin) }
-        let block = connection.pointee.blocks[connection.pointee.blocks.count - 1]
-        let place = isRefused ? connection.pointee.query.writable : block.bytes + block.count
-        let room = isRefused ? connection.pointee.query.writableCount : block.capacity - block.count
-        let wanted = min(connection.pointee.blockBytesMissing, room, Self.receiveBytesMax)
-        let got = connection.pointee.receive(into: place, count: wanted)
+        let isRefused = refusal != nil
+        if isRefused { query.reserve(Self.receiveBytesMin) }
+        let block = blocks[blocks.count - 1]
+        let place = isRefused ? query.writable : block.bytes + block.count
+        let room = isRefused ? query.writableCount : block.capacity - block.count
+        let wanted = min(blockBytesMissing, room, Self.receiveBytesMax)
+        let got = receive(into: place, count: wanted)
         guard got > 0 else { return (got, wanted) }
         if !isRefused { block.count += got }
-        connection.pointee.blockBytesMissing -= got
-        if connection.pointee.blockBytesMissing == 0 {
-            connection.pointee.parser.resumeAfterBlock(
-                Int32(connection.pointee.blocks.count - 1), into: &connection.pointee.arguments)
+        blockBytesMissing -= got
+        if blockBytesMissing == 0 {
+            parser.resumeAfterBlock(Int32(blocks.count - 1), into: &arguments)
         }
         return (got, wanted)
     }
 
-    private func refuseArguments(_ connection: UnsafeMutablePointer<Connection>, _ error: CommandError) {
-        if connection.pointee.refusal == nil { connection.pointee.refusal = error }
-        connection.pointee.blocks.emptyAll()
-        countMemory(connection)
-    }
-
-    /// Brings up to date what the node counts for this client toward maxmemory.
-    @inline(__always)
-    func countMemory(_ connection: UnsafeMutablePointer<Connection>) {
-        let bytes = connection.pointee.memoryBytes
-        let counted = bytes > Connection.uncountedBytes ? bytes : 0
-        if counted == connection.pointee.countedBytes { return }
-        node.clientBytes.add(counted - connection.pointee.countedBytes, ordering: .relaxed)
-        connection.pointee.countedBytes = counted
+    private mutating func refuseArguments(_ error: CommandError, _ node: Node) {
+        if refusal == nil { refusal = error }
+        blocks.emptyAll()
+        countMemory(on: node)
     }
 }
 

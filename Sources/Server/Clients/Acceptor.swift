@@ -1,58 +1,75 @@
 /// How connections come in: the first loop accepts and hands each to the loop with the fewest clients.
 import Base
 import Commands
-import Core
-import Engine
 import NodeState
 import OS
-import RESP
 import Synchronization
 
-extension EventLoop {
+struct Acceptor {
+    private let shared: ProcessState
+    private let loopIndex: Int
+    private let listeners: [Int32]
+    /// The system had no descriptor for a connection.
+    private var isPaused = false
+    private var refusals = LogLimiter(intervalMilliseconds: 10_000)
+    private var failures = LogLimiter(intervalMilliseconds: 10_000)
+
+    /// Poller tokens from here on are those of the listeners.
+    static var firstToken: UInt64 { .max - 64 }
     /// Connections taken in one go, so that a flood of them does not stop the turn.
     private static let acceptsPerTurnMax = 128
     /// Beyond maxclients: a liveness probe must not restart a node for being full.
     private static let probesMax = 8
 
+    init(_ shared: ProcessState, loopIndex: Int, listeners: [Int32]) {
+        (self.shared, self.loopIndex, self.listeners) = (shared, loopIndex, listeners)
+    }
+
     /// Connections that wait are reported until they are taken.
-    func watchListeners() throws(SystemError) {
+    func watch(_ poller: borrowing Poller) throws(SystemError) {
         for (position, listener) in listeners.enumerated() {
-            try poller.addLevelTriggered(listener, token: Self.listenerTokenFirst + UInt64(position))
+            try poller.addLevelTriggered(listener, token: Self.firstToken + UInt64(position))
         }
     }
 
-    /// Until the next tick, because what the system lacks now it lacks in the next turn, too.
-    private func pauseAccepting() {
+    /// Until the next tick: what the system lacks now, it will also lack in the next turn.
+    private mutating func pause(_ poller: borrowing Poller) {
         for listener in listeners { poller.remove(listener) }
-        hasPausedAccepting = true
+        isPaused = true
     }
 
-    func resumeAccepting() {
-        do throws(SystemError) {
-            try watchListeners()
-            hasPausedAccepting = false
-        } catch { pauseAccepting() }
+    mutating func tick(_ poller: borrowing Poller, nowMilliseconds: Int64) {
+        if exchange(&isPaused, with: false) {
+            do throws(SystemError) { try watch(poller) } catch { pause(poller) }
+        }
+        let refused = refusals.due(nowMilliseconds: nowMilliseconds)
+        if refused > 0 { shared.logger.warning("more connections refused", ["count": .number(refused)]) }
+        let failed = failures.due(nowMilliseconds: nowMilliseconds)
+        if failed > 0 { shared.logger.error("more connections not accepted", ["count": .number(failed)]) }
     }
 
-    func accept(_ token: UInt64) {
-        let listener = listeners[Int(token - Self.listenerTokenFirst)]
+    /// `adopt` gets the descriptor and the client id of each connection that stays on this loop.
+    mutating func accept(
+        _ token: UInt64, _ poller: borrowing Poller, _ limits: ConnectionLimits, adopt: (Int32, UInt64) -> Void
+    ) {
+        let (listener, counters) = (listeners[Int(token - Self.firstToken)], shared.counters[loopIndex])
         for _ in 0..<Self.acceptsPerTurnMax {
             let descriptor = Socket.accept(listener)
             if descriptor < 0 {
                 let isOrdinary = [Errno.wouldBlock, Errno.connectionAborted].contains(Int(descriptor))
                 if !isOrdinary {
-                    reportAcceptFailure(descriptor)
-                    pauseAccepting()
+                    reportFailure(descriptor)
+                    pause(poller)
                 }
                 return
             }
             LoopCounters.bump(counters.connectionsReceived, 1)
-            if let refusal = refusal(descriptor) {
+            if let refusal = refusal(descriptor, limits) {
                 // A client that has gone already has no address, and seems to come from another machine.
                 if !Socket.peerAddress(descriptor).isEmpty {
                     LoopCounters.bump(counters.connectionsRejected, 1)
                     _ = Socket.send(descriptor, ByteView(refusal.reply))
-                    reportRefusal(refusal.reason, descriptor)
+                    reportRefusal(refusal.reason, descriptor, limits)
                 }
                 Socket.close(descriptor)
                 continue
@@ -60,7 +77,7 @@ extension EventLoop {
             shared.clientCount.add(1, ordering: .relaxed)
             let client = shared.nextClient.add(1, ordering: .relaxed).oldValue
             let target = leastLoadedLoop()
-            if target == index {
+            if target == loopIndex {
                 adopt(descriptor, client)
             } else {
                 shared.counters[target].clients.add(1, ordering: .relaxed)
@@ -69,7 +86,9 @@ extension EventLoop {
         }
     }
 
-    private func refusal(_ descriptor: Int32) -> (reply: StaticString, reason: StaticString)? {
+    private func refusal(_ descriptor: Int32, _ limits: ConnectionLimits) -> (
+        reply: StaticString, reason: StaticString
+    )? {
         if limits.httpPort != 0, Socket.localPort(descriptor) == limits.httpPort {
             let hasRoom = shared.clientCount.load(ordering: .relaxed) < limits.clientsMax + Self.probesMax
             if hasRoom, !shared.isDraining.load(ordering: .relaxed) { return nil }
@@ -87,7 +106,7 @@ extension EventLoop {
                 "maxclients is reached: raise it, or set timeout to close idle clients"
             )
         }
-        if limits.isProtected, node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor) {
+        if limits.isProtected, shared.node.users.standard.admitsAll, !Socket.peerIsLoopback(descriptor) {
             return (protectedText, "protected mode is on and no password is set: set password-file")
         }
         return nil
@@ -104,41 +123,25 @@ extension EventLoop {
         return best
     }
 
-    func adopt(_ descriptor: Int32, _ client: UInt64) {
-        Socket.setNoDelay(descriptor)
-        if Socket.peerIsLoopback(descriptor) { Socket.expectNoCongestion(descriptor) }
-        if limits.keepAliveSeconds > 0 { Socket.setKeepAlive(descriptor, seconds: limits.keepAliveSeconds) }
-        let address = Socket.peerAddress(descriptor)
-        var session = Session(id: client, isAuthenticated: false)
-        session.begin(on: node)
-        session.address = Array(address.utf8)
-        let localAddress = Socket.localAddress(descriptor)
-        session.localAddress = localAddress
-        let slot = connections.insert(
-            Connection(
-                descriptor: descriptor, session: session, address: address,
-                localAddress: localAddress,
-                nowMilliseconds: steadyMilliseconds))
-        let place = ClientAddress(loop: index, slot: slot, client: client)
-        connections[slot]?.session.pointee.place = place
-        if let connection = connections[slot] { limitReplies(of: connection) }
-        let speaksHTTP = localAddress.hasSuffix(":\(limits.httpPort)")
-        if speaksHTTP, let connection = connections[slot] {
-            connection.pointee.http = HTTPLayer(
-                descriptor, connection.session, shared, servesCommands: limits.servesHTTPCommands)
-            httpClients.append(place)
-        }
-        if speaksHTTP ? limits.encryptsHTTP : localAddress.hasSuffix(":\(limits.tlsPort)") {
-            connections[slot]?.pointee.handshake = .awaitsFirstBytes
-            handshakes.begun.append(place)
-        }
-        node.tracking.addresses.withLock { $0[client] = place }
-        counters.clients.store(connections.count, ordering: .relaxed)
-        do {
-            try poller.add(descriptor, token: ConnectionTable.token(slot: slot, client: client))
-        } catch {
-            close(slot)
-        }
+    /// `reason` is the short form of the error that the client got.
+    private mutating func reportRefusal(_ reason: StaticString, _ descriptor: Int32, _ limits: ConnectionLimits) {
+        guard let withheld = refusals.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        shared.logger.warning(
+            "connection refused",
+            [
+                "reason": "\(reason)", "address": .text(Socket.peerAddress(descriptor)),
+                "maxclients": .number(limits.clientsMax), "refused-before": .number(withheld),
+            ])
+    }
+
+    private mutating func reportFailure(_ result: Int32) {
+        guard let withheld = failures.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        shared.logger.error(
+            "connection not accepted: new clients cannot connect; check free memory and the limit of open files",
+            [
+                "reason": .text(SystemError(operation: "accept", errno: -result).reason),
+                "failed-before": .number(withheld),
+            ])
     }
 }
 

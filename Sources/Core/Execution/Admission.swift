@@ -1,0 +1,245 @@
+/// Decides whether a command runs, waits or is rejected, for clients, EXEC and scripts alike.
+///
+/// The checks follow the order of Redis, so a command with several faults gets the same error from both. The only
+/// other way to run a command is `Executor.admitsPlainly`, which caches the answer `run` for the common case.
+import Base
+import Commands
+import Engine
+import NodeState
+import RESP
+
+public enum Route {
+    case run
+    /// Append it to the client's open transaction.
+    case queue
+    /// Ask again later. The client's later commands wait too.
+    case wait(WaitReason)
+    /// It runs elsewhere and its reply arrives later. The client's later commands may start meanwhile.
+    case forward
+    case reject(CommandError)
+    /// The client speaks HTTP to the RESP port, as a browser does in a cross-protocol attack.
+    case disconnect
+}
+
+public enum WaitReason {
+    /// CLIENT PAUSE, a full log buffer, a reserved partition, or subscribers that have fallen behind.
+    case node
+    /// The client's host has sent too many wrong passwords.
+    case passwordBrake
+    /// It must not overtake the client's forwarded commands.
+    case earlierReplies
+}
+
+public enum Caller {
+    /// The conditions are nil where the command cannot wait: on the script thread and in the simulator.
+    case client(protocolVersion: UInt8, LoopConditions?)
+    /// The command was admitted earlier, when it was queued or began to block. Permissions may have changed since.
+    case exec, blockedClient
+    /// `isShortOfMemory`: memory was full when the script began, and it has written nothing yet.
+    case script(isReadOnly: Bool, isShortOfMemory: Bool)
+}
+
+/// The state of an event loop and of one of its connections, as far as it can delay or refuse a command.
+public struct LoopConditions {
+    public enum Pause: Sendable { case off, writes, all }
+
+    /// There was no memory for an argument of this command.
+    public var refusal: CommandError?
+    /// Partitions that another thread holds for long; nil if no thread has a reservation.
+    public var reserved: PartitionSet?
+    /// See `Node.copiedKeys`.
+    public var copiedKeys: Set<[UInt8]> = []
+    /// A script has run for longer than `busy-reply-threshold`.
+    public var isScriptOverdue = false
+    public var pause = Pause.off
+    public var waitsForDisk = false
+    /// Commands outside transactions and scripts that name a key in these partitions are forwarded.
+    public var forwarded = PartitionSet()
+    public var hasPendingReplies = false
+
+    public init() {}
+}
+
+/// One command under examination.
+struct Admission {
+    private let command: Command.Reference
+    private let arguments: Arguments
+    private let session: UnsafeMutablePointer<Session>
+    private let node: Node
+    private let nowMilliseconds: Int64
+
+    static var notFromScript: CommandError { .fixed("ERR This Redis command is not allowed from script") }
+
+    /// `command` is the row of the subcommand, or nil for an unknown name. `isOutOfMemory` evicts keys if it can, and
+    /// `declaredRules` reads the flags of a script. Both need partition locks, and are called for clients only.
+    @inline(__always)
+    static func route(
+        _ command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
+        from caller: Caller, on node: Node, nowMilliseconds: Int64, isOutOfMemory: () -> Bool,
+        declaredRules: (ScriptCall, Arguments) -> ScriptRules?
+    ) -> Route {
+        guard let command else { return routeUnknown(arguments, from: caller) }
+        let call = Admission(
+            command: command, arguments: arguments, session: session, node: node, nowMilliseconds: nowMilliseconds)
+        do throws(CommandError) {
+            switch caller {
+            case .client(let protocolVersion, let loop):
+                if let loop, let reason = try call.reasonToWait(loop, declaredRules) { return .wait(reason) }
+                try call.checkClient(protocolVersion)
+                try call.checkNode(isOutOfMemory)
+                if try call.joinsTransaction() { return .queue }
+                if let loop, call.isForwarded(loop.forwarded) { return .forward }
+            case .exec: try call.checkPermission(in: .exec)
+            case .blockedClient: try call.checkPermission(in: .topLevel)
+            case .script(let isReadOnly, let isShortOfMemory): try call.checkScript(isReadOnly, isShortOfMemory)
+            }
+        } catch { return .reject(error) }
+        return .run
+    }
+
+    private static func routeUnknown(_ arguments: Arguments, from caller: Caller) -> Route {
+        if case .script = caller { return .reject(.fixed("ERR Unknown Redis command called from script")) }
+        if case .client(_, let loop) = caller, let refusal = loop?.refusal { return .reject(refusal) }
+        let isHTTP = arguments.isWord(0, "post") || arguments.isWord(0, "host:")
+        return isHTTP ? .disconnect : .reject(.unknownCommand(arguments))
+    }
+
+    private var flags: CommandFlags { command.pointee.flags }
+    private var hasValidArity: Bool { command.pointee.accepts(argumentCount: arguments.count) }
+    private var isQueued: Bool { session.pointee.transaction != nil && !flags.contains(.notQueued) }
+    /// For EXEC, the commands that it is about to run.
+    private var executed: Transaction? { flags.contains(.runsTransaction) ? session.pointee.transaction : nil }
+
+    // MARK: Rejecting
+
+    @inline(__always)
+    private func checkPermission(in place: AccessLog.Place) throws(CommandError) {
+        guard session.pointee.access != nil,
+            let refusal = node.refusal(of: command, arguments, session, in: place, nowMilliseconds: nowMilliseconds)
+        else { return }
+        throw refusal
+    }
+
+    private func checkClient(_ protocolVersion: UInt8) throws(CommandError) {
+        if command.pointee.isContainer, arguments.count > 1 { throw .unknownSubcommand(command.pointee, arguments) }
+        guard hasValidArity else { throw .wrongArity(command.pointee.fullName) }
+        guard session.pointee.isAuthenticated || flags.contains(.noAuth) else { throw .authenticationRequired }
+        try checkPermission(in: session.pointee.transaction == nil ? .topLevel : .queue)
+        if flags.contains(.protected), !node.allowsDebugging(session.pointee) { throw .debuggingRefused }
+        // In RESP2 a subscriber could not distinguish the reply of any other command from a message.
+        if session.pointee.isSubscribed, protocolVersion == 2, flags.isDisjoint(with: [.subscribes, .allowSubscriber]) {
+            throw .notForSubscriber(command.pointee.fullName)
+        }
+    }
+
+    private func checkNode(_ isOutOfMemory: () -> Bool) throws(CommandError) {
+        let combined = flags.union(executed?.flags ?? [])
+        if !node.admitsPlainly(combined) {
+            let gate = combined.contains(.write) ? node.shutGate : nil
+            // A reason that needs an operator is reported before one that passes by itself.
+            if let gate, gate != .recovering { throw .built(gate.text) }
+            if node.isLoading, !flags.contains(.loading) { throw .loading }
+            if let gate { throw .built(gate.text) }
+        }
+        // Any command takes memory while it is queued.
+        if combined.contains(.denyOutOfMemory) || isQueued, isOutOfMemory() {
+            node.countRefusedWrite()
+            throw .outOfMemory
+        }
+    }
+
+    private func joinsTransaction() throws(CommandError) -> Bool {
+        guard isQueued, let queued = session.pointee.transaction?.flags.union(flags) else { return false }
+        if flags.contains(.noMulti) { throw .notInTransaction }
+        // Lua may roll the transaction back, and other clients would have seen the user by then.
+        if queued.contains(.managesUsers), !queued.isDisjoint(with: [.runsScript, .managesScripts]) {
+            throw .fixed("ERR A transaction cannot both edit users and run scripts")
+        }
+        return true
+    }
+
+    private func checkScript(_ isReadOnly: Bool, _ isShortOfMemory: Bool) throws(CommandError) {
+        guard hasValidArity else { throw .fixed("ERR Wrong number of args calling Redis command from script") }
+        if !flags.isDisjoint(with: [.noScript, .protected]) { throw Self.notFromScript }
+        try checkPermission(in: .script)
+        if isReadOnly, flags.mayWrite { throw .fixed("ERR Write commands are not allowed from read-only scripts.") }
+        for index in 0..<arguments.count where !Limits.admitsValue(bytes: arguments[index].count) {
+            throw .stringTooLong
+        }
+        guard flags.contains(.write), !node.admitsPlainly(flags) else { return }
+        if let gate = node.shutGate { throw .built(gate.text) }
+        if isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
+    }
+
+    // MARK: Waiting
+
+    private func reasonToWait(
+        _ loop: LoopConditions, _ declaredRules: (ScriptCall, Arguments) -> ScriptRules?
+    ) throws(CommandError) -> WaitReason? {
+        if let refusal = loop.refusal { throw refusal }
+        if let reserved = loop.reserved {
+            let isBlocked = needs(reserved, orWrites: loop.copiedKeys)
+            if isBlocked, flags.contains(.managesUsers), session.pointee.access?.denial(command, arguments) == nil {
+                // A script must not be able to delay the revocation of its own user.
+                node.scripts.kill(ofUsers: arguments.words[2...])
+            } else if isBlocked || flags.contains(.reportsBusy), loop.isScriptOverdue,
+                let kind = node.scripts.long.withLock({ $0?.kind })
+            {
+                throw kind.busy
+            }
+            if isBlocked { return .node }
+        }
+        if flags.contains([.pubsub, .mayReplicate]), node.post.isCrowded { return .node }
+        if isPaused(loop, declaredRules) { return .node }
+        if flags.contains(.noAuth), command.pointee.hasPassword(in: arguments), !session.pointee.isLocal,
+            node.users.log.withLock({ $0.hasGuessedEnough(session.pointee, nowMilliseconds: nowMilliseconds) })
+        {
+            return .passwordBrake
+        }
+        return loop.hasPendingReplies && !isPlainlyKeyed ? .earlierReplies : nil
+    }
+
+    private func isPaused(_ loop: LoopConditions, _ declaredRules: (ScriptCall, Arguments) -> ScriptRules?) -> Bool {
+        guard loop.pause != .off || loop.waitsForDisk, !flags.contains(.allowBusy) else { return false }
+        if loop.waitsForDisk, flags.mayWrite || executed?.hasWrites == true { return true }
+        // The client that paused must be able to end the pause.
+        guard loop.pause == .writes else { return loop.pause == .all && !flags.contains(.managesClients) }
+        // SCRIPT changes no data, and neither does code that declares `no-writes`.
+        func changesData(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+            let flags = command.pointee.flags
+            if flags.contains(.managesScripts) { return flags.contains(.write) }
+            guard flags.mayWrite, flags.contains(.runsScript), command.pointee.accepts(argumentCount: arguments.count),
+                let script = try? ScriptCall(command, arguments)
+            else { return flags.mayWrite }
+            return declaredRules(script, arguments)?.contains(.noWrites) != true
+        }
+        var writes = changesData(command, arguments)
+        executed?.forEach { writes = writes || changesData($0, $1) }
+        return writes
+    }
+
+    private func needs(_ reserved: PartitionSet, orWrites copiedKeys: Set<[UInt8]>) -> Bool {
+        guard session.pointee.isAuthenticated, hasValidArity, !isQueued else { return false }
+        var writesCopiedKey = false
+        func examine(_ command: Command.Reference, _ arguments: Arguments) {
+            guard !copiedKeys.isEmpty, command.pointee.flags.mayWrite else { return }
+            command.pointee.forEachKey(arguments) { index, _ in
+                writesCopiedKey = writesCopiedKey || copiedKeys.contains(arguments[index].array)
+            }
+        }
+        if let executed {
+            executed.forEach(examine)
+            return writesCopiedKey || reserved.intersects(executed.partitions.union(session.pointee.watchedPartitions))
+        }
+        examine(command, arguments)
+        return writesCopiedKey
+            || reserved.intersects(flags.contains(.walks) ? .all : command.pointee.partitions(of: arguments))
+    }
+
+    /// Whether the command depends on nothing but the keys that it names.
+    private var isPlainlyKeyed: Bool { command.pointee.hasKeys && flags.isDisjoint(with: [.runsScript, .notQueued]) }
+
+    private func isForwarded(_ partitions: PartitionSet) -> Bool {
+        !partitions.isEmpty && isPlainlyKeyed && partitions.intersects(command.pointee.partitions(of: arguments))
+    }
+}

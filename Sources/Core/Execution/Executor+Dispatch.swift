@@ -1,0 +1,115 @@
+/// Asks `Admission` for the route of a command, and follows it.
+import Base
+import Commands
+import Engine
+import NodeState
+import RESP
+import Synchronization
+
+extension Executor {
+    /// `command` is the row of the subcommand, or nil for an unknown name.
+    @inline(__always)
+    public mutating func route(
+        _ command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
+        from caller: Caller
+    ) -> Route {
+        let node = node
+        return Admission.route(
+            command, arguments, session, from: caller, on: node, nowMilliseconds: context.pointee.nowMilliseconds,
+            isOutOfMemory: { isOutOfMemory() }, declaredRules: { declaredRules(of: $0, $1) })
+    }
+
+    /// Routes and runs a client's command where it cannot wait. Returns what remains to be done.
+    public mutating func dispatch(
+        _ found: Command.Reference?, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
+        session: UnsafeMutablePointer<Session>
+    ) -> Effect {
+        let command = found.map { CommandTable.shared.resolve($0, arguments) }
+        let caller = Caller.client(protocolVersion: reply.pointee.protocolVersion, nil)
+        return follow(
+            route(command, arguments, session, from: caller), command, arguments, reply: reply, session: session)
+    }
+
+    /// Runs, queues or rejects a client's command. Waiting and forwarding are left to the loop.
+    public mutating func follow(
+        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments,
+        reply: UnsafeMutablePointer<ReplyWriter>, session: UnsafeMutablePointer<Session>
+    ) -> Effect {
+        switch (route, command) {
+        case (.run, let command?): return runAdmitted(command, arguments, reply: reply, session: session)
+        case (.queue, let command?):
+            session.pointee.transaction?.append(command, arguments)
+            reply.pointee.queued()
+        case (.reject(let error), _): reject(error, command, reply, session)
+        case (.disconnect, _): return .close
+        case (.run, nil), (.queue, nil), (.wait, _), (.forward, _): break
+        }
+        return .none
+    }
+
+    private mutating func runAdmitted(
+        _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
+        session: UnsafeMutablePointer<Session>
+    ) -> Effect {
+        context.pointee.leavesAccessAlone = session.pointee.isNoTouch && !command.pointee.flags.contains(.touches)
+        defer { context.pointee.leavesAccessAlone = false }
+        guard session.pointee.tracking != nil else { return run(command, arguments, reply: reply, session: session) }
+        writer = session.pointee.id
+        let effect = run(command, arguments, reply: reply, session: session)
+        writer = nil
+        if case .handOver = effect { return effect }
+        if session.pointee.transaction == nil, !command.pointee.flags.contains(.managesClients) {
+            session.pointee.tracking?.hasException = false
+        }
+        return effect
+    }
+
+    /// Runs an admitted command, and what its handler leaves to be done as far as Core can do it.
+    mutating func run(
+        _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
+        session: UnsafeMutablePointer<Session>
+    ) -> Effect {
+        if !command.pointee.flags.isDisjoint(with: [.runsScript, .managesScripts, .managesUsers]) {
+            return runScript(command, arguments, reply: reply, session: session)
+        }
+        let effect = runKeyed(command, arguments, reply: reply, session: session)
+        switch effect {
+        case .exec: return runTransaction(command, arguments, reply: reply, session: session)
+        case .watch: return watch(arguments, reply: reply, session: session)
+        case .unwatch:
+            unwatch(session)
+            return .none
+        default: return effect
+        }
+    }
+
+    private mutating func reject(
+        _ error: CommandError, _ command: Command.Reference?, _ reply: UnsafeMutablePointer<ReplyWriter>,
+        _ session: UnsafeMutablePointer<Session>
+    ) {
+        if let command { statistics.countRejected(command.pointee.index) }
+        if let command, command.pointee.flags.contains(.runsTransaction) {
+            session.pointee.transaction = nil
+            session.pointee.refreshNeedsSlowPath()
+            unwatch(session)
+            let prefix = Array("EXECABORT Transaction discarded because of: ".utf8)
+            return refuse(.bytes(prefix + error.text.drop { $0 == UInt8(ascii: "-") }), reply)
+        }
+        session.pointee.transaction?.breakOff()
+        refuse(error, reply)
+    }
+
+    /// The fast path for a valid command with one key: true only where `route` would return `run`. Sessions and the node
+    /// keep a flag each that is set while any other check could apply.
+    @inline(__always)
+    public func admitsPlainly(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>
+    ) -> Bool {
+        !session.pointee.needsSlowPath && node.admitsPlainly(command.pointee.flags)
+            && session.pointee.access?.denial(command, arguments) == nil
+    }
+}
+
+extension StaticString {
+    public func isWord(_ word: StaticString) -> Bool { ByteView(self).equalsIgnoringCase(word) }
+}

@@ -1,0 +1,70 @@
+/// A connection as CLIENT LIST shows it, and the filters of CLIENT LIST and CLIENT KILL.
+import Base
+import Commands
+import NodeState
+import RESP
+import Replication
+
+extension Connection {
+    func matches(_ filter: ClientFilter, asker: UInt64, nowMilliseconds: Int64) -> Bool {
+        // It is closed at the end of this turn.
+        if closesAfterReply, !output.pointee.hasOutput { return false }
+        if let ids = filter.ids, !ids.contains(session.pointee.id) { return false }
+        if filter.skipsCaller, session.pointee.id == asker { return false }
+        if let type = filter.type, type != (session.pointee.isSubscribed ? .pubsub : .normal) { return false }
+        if let address = filter.address, address != Array(self.address.utf8) { return false }
+        if let local = filter.localAddress, local != Array(localAddress.utf8) { return false }
+        if let user = filter.user, user != session.pointee.user.name { return false }
+        if let age = filter.ageSecondsMin {
+            let milliseconds = nowMilliseconds - createdMilliseconds
+            if milliseconds / 1000 < age { return false }
+        }
+        return true
+    }
+
+    /// One line of CLIENT LIST, field by field as Redis 7.2 writes them.
+    func listLine(nowMilliseconds now: Int64) -> String {
+        let age = (now - createdMilliseconds) / 1000
+        let idle = (now - lastActiveMilliseconds) / 1000
+        var flags = ""
+        if session.pointee.isMonitor { flags += "O" }
+        if session.pointee.isSubscribed { flags += "P" }
+        if session.pointee.transaction != nil { flags += "x" }
+        if isHeld, !awaitsAnotherThread { flags += "b" }
+        if let tracking = session.pointee.tracking {
+            flags += "t" + (tracking.isRedirectBroken ? "R" : "") + (tracking.mode == .broadcast ? "B" : "")
+        }
+        if closesAfterReply { flags += "c" }
+        if session.pointee.isNoEvict { flags += "e" }
+        if session.pointee.isNoTouch { flags += "T" }
+        if flags.isEmpty { flags = "N" }
+        let queued = session.pointee.transaction?.queue.count ?? -1
+        let query = self.query.count
+        let queryFree = self.query.capacity - query
+        let output = unsentBytes
+        let command = lastCommand?.pointee.fullName ?? "NULL"
+        let topics = subscriptions
+        return "id=\(session.pointee.id) addr=\(address) laddr=\(localAddress)"
+            + " fd=\(descriptor) name=\(String(decoding: session.pointee.name, as: UTF8.self))"
+            + " age=\(age) idle=\(idle) flags=\(flags) db=\(session.pointee.database) sub=\(topics[.channel].count)"
+            + " psub=\(topics[.pattern].count) ssub=\(topics[.shardChannel].count)"
+            + " multi=\(queued) qbuf=\(query) qbuf-free=\(queryFree) argv-mem=0"
+            + " multi-mem=\(session.pointee.transaction?.queuedBytes ?? 0)"
+            + " rbs=\(reply.pointee.buffer.capacity) rbp=0 obl=\(output) oll=0 omem=\(output > 16384 ? output : 0)"
+            + " tot-mem=\(memoryBytes) events=\(output > 0 ? "rw" : "r") cmd=\(command)"
+            + " user=\(String(decoding: session.pointee.user.name, as: UTF8.self)) redir=\(session.pointee.redirection)"
+            + " resp=\(reply.pointee.protocolVersion)"
+            + " lib-name=\(String(decoding: session.pointee.libraryName, as: UTF8.self))"
+            + " lib-ver=\(String(decoding: session.pointee.libraryVersion, as: UTF8.self))"
+            + " tot-cmds=\(commandCount)\(waitedKeys)"
+    }
+
+    /// A field of a2's own, for a blocked client: its first keys, without what would break the line.
+    private var waitedKeys: String {
+        guard case .blocked(let waiter) = hold else { return "" }
+        let names = waiter.keys.prefix(8).map { key in
+            String(decoding: key.name.prefix(64).map { 33...126 ~= $0 && $0 != 61 ? $0 : 63 }, as: UTF8.self)
+        }
+        return " waits-for=" + names.joined(separator: ",")
+    }
+}

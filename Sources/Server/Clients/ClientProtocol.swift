@@ -1,0 +1,68 @@
+/// A protocol turns a client's bytes into commands, and the replies into bytes.
+///
+/// It never touches the socket and never runs a command, so TLS, admission, limits and the wait for the disk are the
+/// same for all protocols. RESP has no object of this kind: `Batch` parses it in place, and handlers write it.
+import Base
+import Commands
+import Core
+import Engine
+import NodeState
+import RESP
+
+protocol ClientProtocol: AnyObject {
+    /// The bytes for the client. The loop sends them before it asks for another command.
+    var output: UnsafeMutablePointer<ReplyWriter> { get }
+    /// Once this much input is buffered, `decode` makes progress without more.
+    var inputBytesMax: Int { get }
+    var memoryBytes: Int { get }
+    /// The connection is to be closed once `output` is sent.
+    var hasEnded: Bool { get }
+
+    /// Consumes input and returns the next command, if there is one. Returns the same one until `advance`.
+    func decode(_ input: inout ByteBuffer) -> [[UInt8]]?
+    func advance()
+    /// Consumes the replies, which handlers have written in RESP. False if they cannot be translated.
+    func encode(_ replies: inout ReplyWriter) -> Bool
+    func hasTimedOut(at nowMilliseconds: Int64) -> Bool
+}
+
+extension EventLoop {
+    /// The counterpart of `Batch.execute` for a connection with a `ClientProtocol`.
+    @inline(never)
+    func executeDecoded(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        guard let clientProtocol = connection.pointee.clientProtocol else { return }
+        while !connection.pointee.isHeld {
+            guard clientProtocol.encode(&connection.reply.pointee) else { return connection.pointee.abort() }
+            guard !connection.pointee.closesAfterReply, !connection.output.pointee.hasOutput,
+                let words = clientProtocol.decode(&connection.pointee.query)
+            else { break }
+            executor.startTiming()
+            if withArguments(words, { runSlowPath(CommandTable.shared.find($0[0]), $0, slot, connection) }) {
+                clientProtocol.advance()
+            }
+        }
+        if clientProtocol.hasEnded { connection.pointee.closesAfterReply = true }
+        connection.pointee.isResting = connection.output.pointee.hasOutput
+        connection.pointee.query.shrink(to: 2 * Connection.queryBytesKept)
+        connection.pointee.queryBytesMax = clientProtocol.inputBytesMax
+        if connection.pointee.mayHaveInput { unread.append(slot) }
+    }
+}
+
+private func withArguments(_ words: [[UInt8]], _ body: (Arguments) -> Bool) -> Bool {
+    var bytes = ByteBuffer()
+    let ranges = UnsafeMutablePointer<ArgumentRange>.allocate(capacity: words.count)
+    let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
+    defer {
+        ranges.deallocate()
+        noBlocks.deallocate()
+    }
+    for (index, word) in words.enumerated() {
+        ranges[index] = ArgumentRange(offset: Int32(bytes.count), count: word.count)
+        bytes.append(word)
+    }
+    let start = bytes.view.start
+    return withExtendedLifetime(bytes) {
+        body(Arguments(ranges: ranges, count: words.count, buffer: start, side: start, blocks: noBlocks))
+    }
+}

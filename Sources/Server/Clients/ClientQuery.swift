@@ -1,0 +1,105 @@
+/// CLIENT LIST, CLIENT KILL and CLIENT UNBLOCK: every loop answers for its own clients, and the last one replies.
+import Base
+import Commands
+import Core
+import NodeState
+import RESP
+
+final class ClientQuery: Sendable {
+    enum Question: Sendable {
+        case list(ClientFilter)
+        case kill(ClientFilter, repliesCount: Bool)
+        case unblock(id: UInt64, withError: Bool)
+    }
+
+    struct Answer: Sendable {
+        var lines: [(client: UInt64, line: String)] = []
+        var count = 0
+        /// The client that sent CLIENT KILL gets the reply before it is closed.
+        var killsAsker = false
+    }
+
+    let question: Question
+    let reply: PendingReply
+    private let state: Guarded<(sum: Answer, loopsLeft: Int)>
+
+    init(_ question: Question, reply: PendingReply, loopCount: Int) {
+        (self.question, self.reply) = (question, reply)
+        state = Guarded((Answer(), loopCount))
+    }
+
+    func add(_ answer: Answer) {
+        let complete = state.withLock { state -> Answer? in
+            state.sum.lines += answer.lines
+            state.sum.count += answer.count
+            if answer.killsAsker { state.sum.killsAsker = true }
+            state.loopsLeft -= 1
+            return state.loopsLeft == 0 ? state.sum : nil
+        }
+        if let complete { reply.complete(closing: complete.killsAsker) { write(complete, to: &$0) } }
+    }
+
+    private func write(_ answer: Answer, to reply: inout ReplyWriter) {
+        switch question {
+        case .list(let filter):
+            let text = answer.lines.sorted { $0.client < $1.client }.map { $0.line + "\n" }.joined()
+            reply.protocolVersion = filter.protocolVersion
+            Array(text.utf8).withView { reply.verbatim("txt", $0) }
+        case .kill(_, repliesCount: true): reply.integer(answer.count)
+        case .kill: if answer.count > 0 { reply.ok() } else { reply.error("ERR No such client") }
+        case .unblock: reply.integer(answer.count > 0 ? 1 : 0)
+        }
+    }
+}
+
+extension EventLoop {
+    func ask(_ question: ClientQuery.Question, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
+        let query = ClientQuery(question, reply: reserveReply(slot, connection), loopCount: shared.mailboxes.count)
+        for mailbox in shared.mailboxes { mailbox.post(.query(query)) }
+    }
+
+    func answer(_ query: ClientQuery) {
+        var answer = ClientQuery.Answer()
+        let (asker, now) = (query.reply.client.client, steadyMilliseconds)
+        for case (let slot, let connection?) in connections.slots.enumerated() {
+            let client = connection.session.pointee.id
+            switch query.question {
+            case .list(let filter):
+                guard connection.pointee.matches(filter, asker: asker, nowMilliseconds: now) else { continue }
+                answer.lines.append((client, connection.pointee.listLine(nowMilliseconds: now)))
+            case .kill(let filter, _):
+                guard connection.pointee.matches(filter, asker: asker, nowMilliseconds: now) else { continue }
+                answer.count += 1
+                if client == asker {
+                    answer.killsAsker = true
+                } else {
+                    connection.pointee.abort()
+                    expel(slot, connection)
+                }
+            case .unblock(let id, let withError):
+                if client == id, unblock(slot, connection, withError) { answer.count += 1 }
+            }
+        }
+        query.add(answer)
+    }
+
+    /// Only a client that waits for something to happen can be unblocked.
+    private func unblock(
+        _ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ withError: Bool
+    ) -> Bool {
+        switch connection.pointee.hold {
+        case .peers(let wait): if !withError { tell(wait, connection) }
+        case .blocked(let waiter):
+            guard withdraw(waiter) else { return false }
+            if !withError { connection.reply.pointee.nullArray() }
+        default: return false
+        }
+        if withError {
+            connection.reply.pointee.error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+            executor.statistics.countError(ByteView("UNBLOCKED"))
+            if let command = connection.pointee.lastCommand { executor.statistics.countFailure(command.pointee.index) }
+        }
+        letGo(slot, connection)
+        return true
+    }
+}

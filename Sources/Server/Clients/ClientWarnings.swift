@@ -1,0 +1,69 @@
+/// The warnings that one loop logs about its clients, each at a limited rate.
+import Base
+import NodeState
+import OS
+import Options
+import RESP
+import Synchronization
+
+struct ClientWarnings {
+    private let logger: Logger
+    private var closed = LogLimiter(intervalMilliseconds: 10_000)
+    private var handshakes = LogLimiter(intervalMilliseconds: 1000)
+    private var plainPasswords = LogLimiter(intervalMilliseconds: 86_400_000)
+    private var fullMemory = LogLimiter(intervalMilliseconds: 60_000)
+    private var writesRefused: UInt64 = 0
+
+    init(_ logger: Logger) { self.logger = logger }
+
+    /// `limit` is nil for the fixed limit of unauthenticated clients.
+    mutating func noteClosed(
+        _ connection: UnsafeMutablePointer<Connection>, _ reason: StaticString, bytes: Int, limit: Option?
+    ) {
+        guard let withheld = closed.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        logger.warning(
+            "client closed: \(reason); check that client, or raise the limit",
+            [
+                "address": .text(connection.pointee.address), "bytes": .number(bytes),
+                "limit": .text(limit?.name ?? "before authentication"), "closed-before": .number(withheld),
+            ])
+    }
+
+    mutating func noteUnread(_ connection: UnsafeMutablePointer<Connection>) {
+        noteClosed(
+            connection, "it does not read its replies", bytes: connection.pointee.unsentBytes,
+            limit: connection.session.pointee.hasNeverAuthenticated ? nil : .clientOutputBufferLimit)
+    }
+
+    mutating func noteFailedHandshake(_ reason: String, address: String) {
+        guard let withheld = handshakes.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        logger.warning(
+            "TLS handshake failed",
+            ["reason": .text(reason), "address": .text(address), "failed-before": .number(withheld)])
+    }
+
+    mutating func notePassword(from connection: UnsafeMutablePointer<Connection>) {
+        guard connection.pointee.tls == nil, !connection.session.pointee.isLocal,
+            plainPasswords.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil
+        else { return }
+        logger.warning(
+            "a remote client sent a password without TLS, so it can be read on the network: use tls-port",
+            ["address": .text(connection.pointee.address)])
+    }
+
+    mutating func checkMemory(of node: Node) {
+        let refused = node.writesRefused.load(ordering: .relaxed)
+        guard refused != writesRefused, fullMemory.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil
+        else { return }
+        logger.warning(
+            "memory is full, writes are refused: raise maxmemory, choose a maxmemory-policy, or delete keys",
+            [
+                "data": .number(node.usedBytes()),
+                "clients": .number(node.clientBytes.load(ordering: .relaxed)),
+                "maxmemory": .number(node.memoryLimitBytes.load(ordering: .relaxed)),
+                "policy": .text(node.settings.text(.maxmemoryPolicy)),
+                "refused": .number(Int(refused &- writesRefused)),
+            ])
+        writesRefused = refused
+    }
+}

@@ -1,0 +1,26 @@
+/// The messages that other threads send to an event loop.
+import NodeState
+
+enum LoopMessage: Sendable {
+    /// A connection that another loop has accepted.
+    case adopt(descriptor: Int32, client: UInt64)
+    /// Add this loop's clients to the answer.
+    case query(ClientQuery)
+    /// See `PendingReply.complete`.
+    case reply(PendingReply, bytes: [UInt8], closes: Bool)
+    /// Send this line to your monitors.
+    case monitorLine([UInt8])
+    /// Clients held back by CLIENT PAUSE may go on.
+    case resumePaused
+    /// The limits have changed: read them again.
+    case reloadLimits
+    /// Peers have acknowledged more: look after the clients that wait for that.
+    case peersAcknowledged
+    /// The log may be durable up to more: send the replies that wait for that, or see to it.
+    case logDurable
+    /// Keep out of these partitions while another thread holds them; nil when that has ended.
+    case reserve(PartitionSet?, ReservationPost)
+    case scriptEnded(ScriptJob)
+    /// Serve what has arrived, send what is owed, then stop.
+    case drain
+}

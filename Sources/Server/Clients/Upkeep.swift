@@ -1,0 +1,45 @@
+/// The background work on one loop's share of the partitions (expiry, compaction, rehashing), in short slices.
+import Base
+import Commands
+import Core
+import Engine
+import NodeState
+import OS
+
+struct Upkeep {
+    private(set) var nextTickMilliseconds: Int64 = 0
+    /// Work is left from the last tick: the loop goes on between turns, up to a quarter of the time.
+    private(set) var isBehind = false
+    private let loopIndex: Int
+    private let loopCount: Int
+    private var nextPartition = Slots.partitionCount
+    private var spentMicroseconds: Int64 = 0
+
+    private static var tickMilliseconds: Int64 { 100 }
+    /// Upkeep may take this much of a tick, and this much at a stretch.
+    private static var tickBudgetMicroseconds: Int64 { 25_000 }
+    private static var sliceMicroseconds: Int64 { 800 }
+
+    init(loopIndex: Int, loopCount: Int) { (self.loopIndex, self.loopCount) = (loopIndex, loopCount) }
+
+    mutating func beginTick(at nowMilliseconds: Int64) {
+        (nextTickMilliseconds, spentMicroseconds, isBehind) = (nowMilliseconds + Self.tickMilliseconds, 0, true)
+        // A round that has run out of time goes on, or the last partitions would never be swept.
+        if nextPartition >= Slots.partitionCount { nextPartition = loopIndex }
+    }
+
+    mutating func runSlice(_ executor: inout Executor<PartitionLocks>) {
+        let (startNanoseconds, startTicks) = (SystemClock.monotonicNanoseconds, SystemClock.ticks)
+        var elapsed: Int64 = 0
+        while elapsed < Self.sliceMicroseconds, nextPartition < Slots.partitionCount {
+            if !executor.maintain(nextPartition, bucketsMax: 128) { nextPartition += loopCount }
+            elapsed = (SystemClock.monotonicNanoseconds - startNanoseconds) / 1000
+        }
+        spentMicroseconds += elapsed
+        isBehind = nextPartition < Slots.partitionCount && spentMicroseconds < Self.tickBudgetMicroseconds
+        // LATENCY's expire-cycle: how long this slice kept clients waiting.
+        executor.node.noteEvent(
+            .expireCycle, ticks: SystemClock.ticks &- startTicks,
+            nowMilliseconds: executor.context.pointee.nowMilliseconds)
+    }
+}

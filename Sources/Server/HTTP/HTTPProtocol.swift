@@ -1,0 +1,192 @@
+/// HTTP/1.1 as a client protocol: a request becomes commands, and their replies become one response.
+///
+/// One request runs at a time. `Gateway` maps paths to commands. The object belongs to the connection's loop.
+import Base
+import Commands
+import NodeState
+import OS
+import RESP
+
+final class HTTPProtocol: ClientProtocol {
+    private enum State {
+        case awaitsHead
+        /// The body is not read before the password is accepted, so an unauthenticated client holds no memory for it.
+        case logsIn(HTTPRequest)
+        case awaitsBody(HTTPRequest)
+        /// The request is public or refused. Its body is dropped as it arrives, to find the next request.
+        case skipsBody(remainingBytes: Int, HTTPRoute)
+        case opens(HTTPRoute)
+        case runs(HTTPRoute)
+        case closed
+    }
+
+    let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
+    private let session: UnsafeMutablePointer<Session>
+    private let shared: ProcessState
+    private let servesCommands: Bool
+    private var state = State.awaitsHead
+    /// The commands of the current state that have not started.
+    private var commands: ArraySlice<[[UInt8]]> = []
+    private var unparsed = ByteBuffer(capacity: 256)
+    private var parser = ReplyParser()
+    private var replies: [ReplyValue] = []
+    /// These belong to the request under way.
+    private var (bodyBytes, replyBytes) = (0, 0)
+    private var closes = true
+    private var wantsBody = true
+    /// The size of `output` when it was last looked at.
+    private var unsentBytes = 0
+    /// On the monotonic clock.
+    private var deadlineMilliseconds = SystemClock.monotonicMilliseconds + HTTPProtocol.requestMillisecondsMax
+
+    private static let requestMillisecondsMax: Int64 = 10_000
+    private static let idleMillisecondsMax: Int64 = 60_000
+    private static let replyBytesMax = 64 << 20
+    /// Up to this size the replies of one request stay in the connection's writer, where its limits apply to their sum.
+    private static let gatheredBytesMax = 1 << 20
+
+    init(_ session: UnsafeMutablePointer<Session>, _ shared: ProcessState, servesCommands: Bool) {
+        (self.session, self.shared, self.servesCommands) = (session, shared, servesCommands)
+        output.initialize(to: ReplyWriter(capacity: 256))
+    }
+
+    deinit {
+        output.deinitialize(count: 1)
+        output.deallocate()
+    }
+
+    var inputBytesMax: Int {
+        guard case .awaitsBody(let head) = state else { return HTTPRequest.headBytesMax + 1 }
+        return head.bodyBytes
+    }
+
+    var memoryBytes: Int { bodyBytes + unparsed.capacity + output.pointee.buffer.capacity }
+    var hasEnded: Bool { if case .closed = state { true } else { false } }
+
+    func hasTimedOut(at nowMilliseconds: Int64) -> Bool {
+        noteSending()
+        return deadlineMilliseconds < nowMilliseconds
+    }
+
+    /// The idle timeout starts anew whenever the client has taken a part of the response.
+    private func noteSending() {
+        if unsentBytes == output.pointee.outputBytes { return }
+        unsentBytes = output.pointee.outputBytes
+        deadlineMilliseconds = SystemClock.monotonicMilliseconds + Self.idleMillisecondsMax
+    }
+
+    // MARK: requests
+
+    func decode(_ input: inout ByteBuffer) -> [[UInt8]]? {
+        noteSending()
+        if case .awaitsHead = state, !input.isEmpty {
+            awaitInput(.awaitsHead)
+            do { if let head = try HTTPRequest.takeHead(&input) { admit(head) } } catch { respond(error) }
+        }
+        switch state {
+        case .skipsBody(let remainingBytes, let route):
+            let skipped = min(remainingBytes, input.count)
+            input.consume(skipped)
+            state = .skipsBody(remainingBytes: remainingBytes - skipped, route)
+            if skipped == remainingBytes { run(route) }
+        case .awaitsBody(var request) where input.count >= request.bodyBytes:
+            request.body = input.view.slice(0, request.bodyBytes).array
+            input.consume(request.bodyBytes)
+            run(request)
+        default: break
+        }
+        return commands.first
+    }
+
+    func advance() { commands.removeFirst() }
+
+    /// Decides from the head alone whether the body is needed.
+    private func admit(_ head: HTTPRequest) {
+        (closes, wantsBody) = (head.closes, head.method != "HEAD")
+        if servesCommands || Gateway.isForMonitoring(head),
+            let route = try? Gateway.route(head, isHealthy: shared.allLoopsTurn), route.isPublic
+        {
+            return awaitInput(.skipsBody(remainingBytes: head.bodyBytes, route))
+        }
+        guard servesCommands else { return refuse(head, with: Gateway.commandsAreOff) }
+        session.pointee.begin(on: shared.node)
+        do {
+            guard let (user, password) = try head.credentials(shared.node.users, isLocal: session.pointee.isLocal)
+            else { return awaitInput(.awaitsBody(head)) }
+            start([Gateway.logIn(user, password)], .logsIn(head))
+        } catch { refuse(head, with: error) }
+    }
+
+    private func refuse(_ head: HTTPRequest, with response: HTTPResponse) {
+        awaitInput(.skipsBody(remainingBytes: head.bodyBytes, .fixed(response)))
+    }
+
+    private func awaitInput(_ next: State) {
+        state = next
+        deadlineMilliseconds = min(
+            deadlineMilliseconds, SystemClock.monotonicMilliseconds + Self.requestMillisecondsMax)
+    }
+
+    private func run(_ request: HTTPRequest) {
+        bodyBytes = request.bodyBytes
+        do {
+            let route = try Gateway.route(request, isHealthy: shared.allLoopsTurn)
+            if let opening = route.opening { start([opening], .opens(route)) } else { run(route) }
+        } catch { respond(error) }
+    }
+
+    private func run(_ route: HTTPRoute) {
+        if route.isPublic { session.pointee.logIn(as: shared.node.users.observer, on: shared.node) }
+        if route.commands.isEmpty { respond(route.respond([])) } else { start(route.commands, .runs(route)) }
+    }
+
+    /// There is no deadline while commands run, because CLIENT PAUSE may hold them for any time.
+    private func start(_ commands: [[[UInt8]]], _ next: State) {
+        (self.commands, state, deadlineMilliseconds) = (commands[...], next, .max)
+    }
+
+    // MARK: responses
+
+    func encode(_ writer: inout ReplyWriter) -> Bool {
+        if writer.hasOverflowed { return false }
+        guard commands.isEmpty || writer.outputBytes > Self.gatheredBytesMax else { return true }
+        replyBytes += writer.outputBytes
+        guard replyBytes <= Self.replyBytesMax else { return false }
+        // The bytes only change their buffer, and `replyBytesMax` bounds them.
+        let limit = writer.admits.take()
+        unparsed.append(writer.takeAll())
+        writer.admits = limit
+        writer.buffer.shrink(to: 16 << 10)
+        while true {
+            switch parser.next(&unparsed) {
+            case .incomplete: return true
+            case .failure: return false
+            case .reply(let reply): take(reply)
+            }
+        }
+    }
+
+    private func take(_ reply: ReplyValue) {
+        switch (state, reply) {
+        case (.logsIn(let head), .error): refuse(head, with: HTTPResponse(.unauthorized, ReplyJSON().outcome(reply)))
+        case (.logsIn(let head), _): awaitInput(.awaitsBody(head))
+        case (.opens, .error): respond(HTTPResponse(.forbidden, ReplyJSON().outcome(reply)))
+        case (.opens(let route), _): run(route)
+        case (.runs(let route), _):
+            replies.append(reply)
+            if replies.count == route.commands.count { respond(route.respond(exchange(&replies, with: []))) }
+        default: break
+        }
+    }
+
+    private func respond(_ response: HTTPResponse) {
+        response.write(to: &output.pointee.buffer, closes: closes, withBody: wantsBody)
+        state = closes ? .closed : .awaitsHead
+        noteSending()
+        // Between requests the connection belongs to no user, so that DELUSER leaves it alone.
+        session.pointee.logIn(as: shared.node.users.observer, on: shared.node)
+        // After a malformed head the next request cannot be found, so closing is the default.
+        (closes, wantsBody, bodyBytes, replyBytes, commands) = (true, true, 0, 0, [])
+        unparsed.shrink(to: 16 << 10)
+    }
+}
