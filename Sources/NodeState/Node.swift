@@ -27,7 +27,7 @@ public final class Node: Sendable {
     public let audience = Audience()
     public let interest = PeerInterest()
     public let quotas: QuotaCoordinator
-    public let post: PostOffice
+    public let clientEvents: ClientEvents
     public let channels: ChannelTable
     public let tracking: TrackingTable
     /// By partition.
@@ -91,8 +91,8 @@ public final class Node: Sendable {
         self.process = process
         users = UserDirectory(commands)
         quotas = QuotaCoordinator(node: replica.node)
-        post = PostOffice(loopCount: identity.loopCount)
-        channels = ChannelTable(post, interest)
+        clientEvents = ClientEvents(loopCount: identity.loopCount)
+        channels = ChannelTable(clientEvents, interest)
         tracking = TrackingTable(audience)
         listeners = (0..<Slots.partitionCount).map { PartitionListeners(partitions[$0]) }
         settingsBox = Guarded(settings)

@@ -227,7 +227,7 @@ import Testing
     }
 }
 
-@Suite struct PeerPostTests {
+@Suite struct PeerControlTests {
     @Test("Under load frames wake the thread four times a millisecond, and rested it wakes at once")
     func pace() {
         var pace = FramePace()
@@ -244,7 +244,7 @@ import Testing
 
     @Test("The bell rings once, for frames the sleeper has not seen, and not for one who is awake")
     func bell() throws {
-        let post = try PeerPost()
+        let post = try PeerControl()
         let memory = UnsafeMutableRawPointer.allocate(byteCount: 4096, alignment: 64)
         memory.initializeMemory(as: UInt8.self, repeating: 0, count: 4096)
         defer { memory.deallocate() }

@@ -30,9 +30,9 @@ final class Script: Sendable {
     }
 
     private let state = Guarded<State>(State())
-    let post: PeerPost
+    let post: PeerControl
 
-    init(_ post: PeerPost) { self.post = post }
+    init(_ post: PeerControl) { self.post = post }
 
     func with<Result: Sendable>(_ body: @Sendable (inout State) -> Result) -> Result {
         state.withLock { state in

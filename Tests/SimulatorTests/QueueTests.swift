@@ -57,7 +57,7 @@ import Testing
             scenario.pass(4)
             for (index, loop) in loops.enumerated() {
                 if step % 10 == 0 { loop.tick("q") }
-                loop.readLetters()
+                loop.deliverClientEvents()
                 if wakes[index] == step { loop.send(kind.pop, as: 1) }
                 guard let reply = loop.replies.removeValue(forKey: 1)?.leaves else { continue }
                 for word in reply where word.hasPrefix("job") { done[Int(word.dropFirst(3)) ?? 0] += 1 }
@@ -91,7 +91,7 @@ import Testing
         let loop = SimulatedLoop(scenario, 0)
         loop.send(["BLPOP", "q", "0"], as: 1)
         loop.call("RPUSH", "q", "job")
-        loop.readLetters()
+        loop.deliverClientEvents()
         #expect(loop.replies[1]?.leaves == ["q", "job"])
         #expect(loop.core.sent.flatMap(\.keys).allSatisfy { $0.element.isEmpty })
     }
@@ -115,7 +115,7 @@ import Testing
             #expect(sender.call("PUBLISH", "changes", "k") == .integer(1))
             for _ in 0..<5000 where listener.messages.isEmpty {
                 scenario.pass(1)
-                listener.readLetters()
+                listener.deliverClientEvents()
             }
             #expect(listener.messages == ["k"])
             #expect(listener.call("STRLEN", "k") == .integer(hasRule ? 100_000 : 0))
@@ -130,7 +130,7 @@ import Testing
         reader.call("MGET", "k", "other")
         scenario.runAndDropLargeFrame(0, "SET k \(String(repeating: "x", count: bytes))")
         scenario.pass(2000)
-        reader.readLetters()
+        reader.deliverClientEvents()
         #expect(reader.invalidated == ["k"])
     }
 }

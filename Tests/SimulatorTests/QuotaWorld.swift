@@ -53,7 +53,7 @@ final class QuotaWorld {
         let quota: Quota
         let amount: Int64
         let until: Int64
-        var news: UInt64 = 0
+        var changeCount: UInt64 = 0
     }
 
     let scenario: Scenario
@@ -122,7 +122,7 @@ final class QuotaWorld {
         var (request, quota) = (request, request.quota)
         let reply = call(request.index, "QUOTATAKE 1 \(quota.name) AMOUNT \(request.amount)", attempt)
         guard let core = cluster.slots[request.index].node?.core else { return false }
-        request.news = core.node.quotas.news.load(ordering: .relaxed)
+        request.changeCount = core.node.quotas.changeCount.load(ordering: .relaxed)
         if reply == nil { waiting.append(request) }
         guard reply?.first == "0" else { return false }
         let clock =
@@ -157,7 +157,8 @@ final class QuotaWorld {
             for request in exchange(&waiting, with: []) {
                 let isOver = cluster.now >= request.until
                 if isOver
-                    || cluster.slots[request.index].node?.core.node.quotas.news.load(ordering: .relaxed) != request.news
+                    || cluster.slots[request.index].node?.core.node.quotas.changeCount.load(ordering: .relaxed)
+                        != request.changeCount
                 {
                     _ = run(request, isOver ? .last : .again)
                 } else {

@@ -48,14 +48,14 @@ final class SimulatedLoop {
 
     func tick(_ key: String) { act { _ = core.executor.maintain(Slots.partition(key), bucketsMax: 1) } }
 
-    func readLetters() {
-        while core.node.post.hasLetters(for: 0) {
-            act { for letter in core.node.post.takeLetters(for: 0) { read(letter) } }
+    func deliverClientEvents() {
+        while core.node.clientEvents.hasEvents(for: 0) {
+            act { for event in core.node.clientEvents.takeAll(for: 0) { read(event) } }
         }
     }
 
-    private func read(_ letter: Letter) {
-        switch letter {
+    private func read(_ event: ClientEvent) {
+        switch event {
         case .served(let waiter, let reply):
             core.executor.dequeue(waiter)
             replies[waiter.client.client] = parse(reply)

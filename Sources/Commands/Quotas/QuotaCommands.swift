@@ -94,10 +94,10 @@ private func set(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     // An INCR that came before the rule has made a counter.
     guard key.type ?? .quota == .quota || key.bytes(of: key.peek())?.canonicalInteger != nil else { throw .wrongType }
-    let news = call.quotaNews
+    let changeCount = call.quotaChangeCount
     if kind == .budget,
         !key.mayMakeBudget(call.node.quotas, steadyMilliseconds: call.node.process.steadyMilliseconds()),
-        call.awaitTokens(since: news, milliseconds: 8000)
+        call.awaitTokens(since: changeCount, milliseconds: 8000)
     {
         return
     }

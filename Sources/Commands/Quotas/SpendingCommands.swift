@@ -38,24 +38,24 @@ private enum Verdict {
     case waits
 }
 
-/// A client waits until `QuotaCoordinator.news` has moved on, or for so long.
+/// A client waits until `QuotaCoordinator.changeCount` has moved on, or for so long.
 public struct TokenWait: Sendable {
-    public let news: UInt64
+    public let changeCount: UInt64
     public let milliseconds: Int64
 }
 
 extension Invocation {
-    var quotaNews: UInt64 { node.quotas.news.load(ordering: .sequentiallyConsistent) }
+    var quotaChangeCount: UInt64 { node.quotas.changeCount.load(ordering: .sequentiallyConsistent) }
 
     private var isRepeated: Bool { context.pointee.quotas.isRepeated }
 
     /// Returns whether the client can wait.
-    mutating func awaitTokens(since news: UInt64, milliseconds: Int64?) -> Bool {
+    mutating func awaitTokens(since changeCount: UInt64, milliseconds: Int64?) -> Bool {
         let (attempt, time) = (
             context.pointee.quotas.attempt, milliseconds ?? node.quotas.waitMilliseconds.load(ordering: .relaxed)
         )
         guard attempt == .first || attempt == .again, !isInTransaction, time > 0 else { return false }
-        effect = .awaitTokens(TokenWait(news: news, milliseconds: time))
+        effect = .awaitTokens(TokenWait(changeCount: changeCount, milliseconds: time))
         return true
     }
 
@@ -82,13 +82,13 @@ extension Invocation {
         _ amount: Int64, of short: some Swift.Collection<QuotaHandle>, waitMilliseconds: Int64?
     ) -> Verdict {
         guard let partition = short.first?.key.partition else { return .denied }
-        let news = quotaNews
+        let changeCount = quotaChangeCount
         var mayCome = true
         for quota in short {
             mayCome = quota.noteShortage(of: amount) && mayCome
             if !isRepeated { quota.noteRequest(amount) }
         }
-        if mayCome, awaitTokens(since: news, milliseconds: waitMilliseconds) {
+        if mayCome, awaitTokens(since: changeCount, milliseconds: waitMilliseconds) {
             if !isRepeated { partition.pointee.quotas.counts.waited += 1 }
             return .waits
         }

@@ -189,7 +189,7 @@ struct Admission {
             }
             if isBlocked { return .node }
         }
-        if flags.contains([.pubsub, .mayReplicate]), node.post.isCrowded { return .node }
+        if flags.contains([.pubsub, .mayReplicate]), node.clientEvents.isCrowded { return .node }
         if isPaused(loop, declaredRules) { return .node }
         if flags.contains(.noAuth), command.pointee.hasPassword(in: arguments), !session.pointee.isLocal,
             node.users.log.withLock({ $0.hasGuessedEnough(session.pointee, nowMilliseconds: nowMilliseconds) })

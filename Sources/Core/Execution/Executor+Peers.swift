@@ -45,7 +45,7 @@ extension Executor {
         if outcome == .applied, node.backlog.log != nil { enter(.foreign, .empty, bytes) }
         tellListeners()
         if partitions[header.partition].pointee.hasWaiters {
-            node.listeners[header.partition].wakeStalledReaders(node.post)
+            node.listeners[header.partition].wakeStalledReaders(node.clientEvents)
         }
         // Before any peer hears that the deadline is known here: then it could forget the collection.
         writeAmendments(header.partition)

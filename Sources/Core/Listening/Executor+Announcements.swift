@@ -29,7 +29,7 @@ extension Executor {
             case .flushed(let partition):
                 let listeners = node.listeners[partition]
                 listeners.forgetTrackers(node)
-                for key in listeners.queues.keys { listeners.askToLook(at: key, node.post) }
+                for key in listeners.queues.keys { listeners.askToLook(at: key, node.clientEvents) }
                 hasFlushed = true
                 if partition == Slots.partitionCount - 1 { tellOfFlush() }
             case .event, .message: break
@@ -55,17 +55,17 @@ extension Executor {
             node.listeners[partition].invalidate(key.name, writtenBy: writer, node)
         }
         if partitions[partition].pointee.hasWaiters, !hasServed {
-            node.listeners[partition].askToLook(at: key, node.post)
+            node.listeners[partition].askToLook(at: key, node.clientEvents)
         }
         if node.audience.hearsAllWrites.load(ordering: .relaxed) {
-            node.tracking.broadcast(key.name, writtenBy: writer, node.post)
+            node.tracking.broadcast(key.name, writtenBy: writer, node.clientEvents)
         }
     }
 
     /// Behind the last partition of a flush, and at each tick for one that takes long or has lost its client.
     public mutating func tellOfFlush() {
         guard exchange(&hasFlushed, with: false), node.tracking.clientCount > 0 else { return }
-        for loop in node.post.loops { node.post.post(.invalidateAll, to: loop) }
+        for loop in node.clientEvents.loops { node.clientEvents.post(.invalidateAll, to: loop) }
     }
 
     /// To this node's subscribers only: each peer tells its own when it applies the frame.

@@ -21,7 +21,7 @@ extension Executor {
         for key in waiter.keys { run(.removeWaiter(key), in: key.partition) }
     }
 
-    /// `Letter.look`. The caller has checked that clients may write.
+    /// `ClientEvent.look`. The caller has checked that clients may write.
     public mutating func look(at key: WaitedKey, with others: PartitionSet) {
         held = others.union(PartitionSet(key.partition))
         if held.intersects(reserved) { return }
@@ -66,7 +66,7 @@ extension Executor {
         while let key = ready.popFirst() {
             let listeners = node.listeners[key.partition]
             guard let queue = listeners.queues[key] else { continue }
-            queue.hasLetter = false
+            queue.isLookPending = false
             listeners.stalled.remove(key)
             guard queue.first != nil else { continue }
             for waiter in queue.waiters where !waiter.isClaimed {
@@ -74,7 +74,7 @@ extension Executor {
                 if type == nil, !queue.hasReaders { break }
                 if waiter.type != type, waiter.type != .stream { continue }
                 if let destination = waiter.destination, !tryToHold(destination.partition) {
-                    listeners.askToLook(at: key, node.post)
+                    listeners.askToLook(at: key, node.clientEvents)
                     break
                 }
                 if run(for: waiter), let destination = waiter.destination { ready.append(destination) }
@@ -124,7 +124,7 @@ extension Executor {
 
     /// After the commit, so that a reply never leaves ahead of its frame.
     mutating func postServed() {
-        for (waiter, reply) in served { node.post.post(.served(waiter, reply: reply), to: waiter.client.loop) }
+        for (waiter, reply) in served { node.clientEvents.post(.served(waiter, reply: reply), to: waiter.client.loop) }
         served.removeAll(keepingCapacity: true)
     }
 }

@@ -207,7 +207,7 @@ extension QuotaExchange {
             node.quotas.extendLease(
                 steady: promises[last].until.monotonicMilliseconds, wall: promises[last].until.unixMilliseconds)
         }
-        if !had, hasLease(now) { node.quotas.news.add(1, ordering: .sequentiallyConsistent) }
+        if !had, hasLease(now) { node.quotas.changeCount.add(1, ordering: .sequentiallyConsistent) }
         let isIsolated =
             !hasLease(now)
             && now.monotonicMilliseconds - shares.roster.startMilliseconds > settings.timing.recoveryMilliseconds * 2

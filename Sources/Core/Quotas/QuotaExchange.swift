@@ -58,7 +58,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             tickListed(now)
             if mayWrite(now) { keepQuotasUp(now) }
             // A QUOTASET may wait for the upkeep, here or at a peer.
-            if nextPartition == 0 { node.quotas.news.add(1, ordering: .sequentiallyConsistent) }
+            if nextPartition == 0 { node.quotas.changeCount.add(1, ordering: .sequentiallyConsistent) }
         }
         guard let position = node.backlog.log?.withheldPosition, position > syncedPosition else { return }
         syncedPosition = position
@@ -74,7 +74,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             case .offer(let offer): pursue(message.key, now) { $0.hear(offer, from: sender, isAnswer: false) }
             case .answer(let offer):
                 pursue(message.key, now) { $0.hear(offer, from: sender, isAnswer: true) }
-                node.quotas.news.add(1, ordering: .sequentiallyConsistent)
+                node.quotas.changeCount.add(1, ordering: .sequentiallyConsistent)
             case .question(let life, let wanted, let needed):
                 let offer = pursue(message.key, now) { quota in
                     // A gift to a node that hears nothing of it would be of use to neither.
@@ -163,7 +163,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
                         to: node)
                 }
             }
-            if wasAsking, !quota.isAsking { node.quotas.news.add(1, ordering: .sequentiallyConsistent) }
+            if wasAsking, !quota.isAsking { node.quotas.changeCount.add(1, ordering: .sequentiallyConsistent) }
             return result
         }
     }

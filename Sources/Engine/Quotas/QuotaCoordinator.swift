@@ -77,7 +77,7 @@ public final class QuotaCoordinator: Sendable {
     /// There are accounts or ledgers to look after.
     public let isUsed = Atomic<Bool>(false)
     /// Counts whatever may let a waiting client go on.
-    public let news = Atomic<UInt64>(0)
+    public let changeCount = Atomic<UInt64>(0)
     /// `quota-wait`.
     public let waitMilliseconds = Atomic<Int64>(0)
 
@@ -88,7 +88,7 @@ public final class QuotaCoordinator: Sendable {
         set {
             guard current.withLock({ exchange(&$0, with: newValue) }) != newValue else { return }
             version.add(1, ordering: .releasing)
-            news.add(1, ordering: .sequentiallyConsistent)
+            changeCount.add(1, ordering: .sequentiallyConsistent)
         }
     }
 

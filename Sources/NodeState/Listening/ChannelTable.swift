@@ -18,18 +18,18 @@ public final class ChannelTable: Sendable {
     }
 
     private let state = Guarded(State())
-    private let post: PostOffice
+    private let clientEvents: ClientEvents
     private let interest: PeerInterest
 
-    init(_ post: PostOffice, _ interest: PeerInterest) {
-        self.post = post
+    init(_ clientEvents: ClientEvents, _ interest: PeerInterest) {
+        self.clientEvents = clientEvents
         self.interest = interest
     }
 
     /// One client of a loop has subscribed (1) or unsubscribed (-1).
     public func count(_ topic: Topic, _ change: Int, onLoop loop: Int) {
         func apply(_ table: inout [Topic: [Int]]) {
-            var counts = table[topic] ?? post.loops.map { _ in 0 }
+            var counts = table[topic] ?? clientEvents.loops.map { _ in 0 }
             counts[loop] += change
             table[topic] = counts.contains { $0 > 0 } ? counts : nil
         }
@@ -40,7 +40,7 @@ public final class ChannelTable: Sendable {
     /// To the subscribers of this node.
     public func deliver(_ publication: Publication) {
         let counts = state.withLock { $0.receivers(of: publication.channel) }
-        for loop in counts.indices where counts[loop] > 0 { post.post(.message(publication), to: loop) }
+        for loop in counts.indices where counts[loop] > 0 { clientEvents.post(.message(publication), to: loop) }
     }
 
     /// With those of patterns.

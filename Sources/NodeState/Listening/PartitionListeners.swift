@@ -10,7 +10,7 @@ public final class WaitQueue {
     public fileprivate(set) var waiters: ArraySlice<Waiter> = []
     fileprivate var waitingCount = 0
     /// A loop has been asked to look at the key, and has not yet.
-    public var hasLetter = false
+    public var isLookPending = false
     /// Readers of a stream take nothing from each other, and those of a group have to hear that the key is gone.
     public fileprivate(set) var hasReaders = false
 
@@ -59,19 +59,21 @@ public final class PartitionListeners: @unchecked Sendable {
     }
 
     /// Asks the loop of the key's first waiter to serve it. Only a loop knows whether clients may write now.
-    public func askToLook(at key: WaitedKey, again: Bool = false, _ post: PostOffice) {
-        guard let queue = queues[key], again || !queue.hasLetter, let first = queue.first else { return }
-        queue.hasLetter = true
+    public func askToLook(at key: WaitedKey, again: Bool = false, _ clientEvents: ClientEvents) {
+        guard let queue = queues[key], again || !queue.isLookPending, let first = queue.first else { return }
+        queue.isLookPending = true
         stalled.insert(key)
-        post.post(
+        clientEvents.post(
             .look(key, first.destination.map { PartitionSet($0.partition) } ?? PartitionSet()), to: first.client.loop)
     }
 
     /// Any frame of a peer may be the one that an ordered reader of a stream waits for.
-    public func wakeStalledReaders(_ post: PostOffice) {
+    public func wakeStalledReaders(_ clientEvents: ClientEvents) {
         if stalled.isEmpty { return }
-        let streams = stalled.filter { queues[$0].map { $0.hasReaders && !$0.hasLetter } == true }
-        for key in streams.sorted(by: { $0.name.lexicographicallyPrecedes($1.name) }) { askToLook(at: key, post) }
+        let streams = stalled.filter { queues[$0].map { $0.hasReaders && !$0.isLookPending } == true }
+        for key in streams.sorted(by: { $0.name.lexicographicallyPrecedes($1.name) }) {
+            askToLook(at: key, clientEvents)
+        }
     }
 
     public func noteUse(of queue: Topic, _ key: WaitedKey, _ nowMilliseconds: Int64, _ interest: PeerInterest) {
@@ -84,7 +86,7 @@ public final class PartitionListeners: @unchecked Sendable {
         if !stalled.isEmpty {
             stalled = stalled.filter { queues[$0] != nil }
             for key in stalled.sorted(by: { $0.name.lexicographicallyPrecedes($1.name) }) {
-                askToLook(at: key, again: true, node.post)
+                askToLook(at: key, again: true, node.clientEvents)
             }
         }
         if !trackers.isEmpty { trimTrackers(node) }

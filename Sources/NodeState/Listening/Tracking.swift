@@ -81,11 +81,11 @@ public final class TrackingTable: Sendable {
         }
     }
 
-    public func broadcast(_ key: [UInt8], writtenBy client: UInt64?, _ post: PostOffice) {
+    public func broadcast(_ key: [UInt8], writtenBy client: UInt64?, _ clientEvents: ClientEvents) {
         state.withLock { state in
             for (prefix, trackers) in state.prefixes where key.starts(with: prefix) {
                 for tracker in trackers where tracker.hears(writeOf: client) {
-                    post.post(.invalidate(tracker.address, key: key, prefix: prefix), to: tracker.address.loop)
+                    clientEvents.post(.invalidate(tracker.address, key: key, prefix: prefix), to: tracker.address.loop)
                 }
             }
         }
@@ -118,7 +118,7 @@ extension PartitionListeners {
                 trackers[key] = [reader]
                 continue
             }
-            node.post.post(.invalidate(reader.address, key: key, prefix: nil), to: reader.address.loop)
+            node.clientEvents.post(.invalidate(reader.address, key: key, prefix: nil), to: reader.address.loop)
             node.tracking.itemCount.subtract(1, ordering: .relaxed)
         }
         if trackers[key] == nil { node.tracking.keyCount.subtract(1, ordering: .relaxed) }

@@ -4,7 +4,7 @@ import Engine
 
 public struct Session: ~Copyable {
     public let id: UInt64
-    /// Where letters reach the client.
+    /// Where events reach the client.
     public var place: ClientAddress
     /// Where the client connects from: "127.0.0.1:50123".
     public var address: [UInt8] = []

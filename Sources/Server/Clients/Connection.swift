@@ -102,7 +102,7 @@ struct Connection: ~Copyable {
         /// BLPOP and its kin.
         case blocked(Waiter)
         /// A peer has been asked for tokens of a quota.
-        case tokens(Transaction, news: UInt64, untilMilliseconds: Int64)
+        case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
 
         /// The peer thread wakes the loop for it.
         var awaitsPeers: Bool {

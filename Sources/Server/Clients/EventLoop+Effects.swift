@@ -26,7 +26,7 @@ extension EventLoop {
         let flags = command?.pointee.flags ?? []
         // A listener gets the events of its own command after the reply, and before the next reply.
         let listens = flags.contains(.subscribes) || session.pointee.isSubscribed || session.pointee.tracking != nil
-        if listens { readLetters() }
+        if listens { deliverClientEvents() }
         if flags.contains(.noAuth), command?.pointee.hasPassword(in: arguments) == true {
             warnings.notePassword(from: connection)
         }
@@ -63,7 +63,7 @@ extension EventLoop {
         if modeBefore != .on || session.pointee.replyMode != .on {
             suppressReply(since: flags.contains(.subscribes) ? reply.pointee.mark : mark, modeBefore, connection)
         }
-        if listens { readLetters() } else { followUsers() }
+        if listens { deliverClientEvents() } else { followUsers() }
         return true
     }
 

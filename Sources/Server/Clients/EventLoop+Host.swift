@@ -61,7 +61,7 @@ extension EventLoop {
 
     // MARK: Mail
 
-    func readMail() {
+    func readMailbox() {
         let messages = shared.mailboxes[index].takeAll()
         followUsers()
         for message in messages {
@@ -76,7 +76,7 @@ extension EventLoop {
                 parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
             case .peersAcknowledged: lookAfterHeld()
             case .logDurable: break  // Every turn looks at its end.
-            case .reserve(let partitions, let post): post.deliver(partitions, to: self)
+            case .reserve(let partitions, let reserver): reserver.deliver(partitions, to: self)
             case .scriptEnded(let job): conclude(job)
             case .drain: drain()
             }

@@ -13,23 +13,23 @@ extension EventLoop {
     ) {
         hold(
             slot, connection,
-            .tokens(command, news: wait.news, untilMilliseconds: steadyMilliseconds + wait.milliseconds))
+            .tokens(command, changeCount: wait.changeCount, untilMilliseconds: steadyMilliseconds + wait.milliseconds))
         // The peer thread has not told this loop of what came before the client counted as waiting.
-        if node.quotas.news.load(ordering: .sequentiallyConsistent) != wait.news {
+        if node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != wait.changeCount {
             nextDeadlineMilliseconds = steadyMilliseconds
         }
     }
 
     /// Runs the command again where something has come, and for the last time when the wait is over.
     func lookAfterTokens(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        guard case .tokens(let kept, let news, let until) = connection.pointee.hold else { return }
+        guard case .tokens(let kept, let changeCount, let until) = connection.pointee.hold else { return }
         if connection.pointee.peerHasClosed {
             connection.reply.pointee.error(
                 "ERR the client has ended its input while it waited for tokens" as StaticString)
             return letGo(slot, connection)
         }
         let isOver = until <= steadyMilliseconds || isStopping
-        guard isOver || node.quotas.news.load(ordering: .sequentiallyConsistent) != news else {
+        guard isOver || node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != changeCount else {
             return nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
         }
         kept.forEach { found, arguments in
@@ -47,7 +47,7 @@ extension EventLoop {
                 noteSpending(connection)
                 return letGo(slot, connection)
             }
-            connection.pointee.hold = .tokens(kept, news: wait.news, untilMilliseconds: until)
+            connection.pointee.hold = .tokens(kept, changeCount: wait.changeCount, untilMilliseconds: until)
             nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, until)
         }
     }

@@ -126,11 +126,11 @@ final class EventLoop {
             if !unsent.isEmpty { scheduleUnsent() }
             if steadyMilliseconds >= nextDeadlineMilliseconds { lookAfterHeld() }
             if steadyMilliseconds >= blocked.nextDeadlineMilliseconds { timeOutBlocked() }
-            readLetters()
+            deliverClientEvents()
             executeReady()
             if !walking.isEmpty { stepWalks() }
-            if node.post.hasLetters(for: index) {
-                readLetters()
+            if node.clientEvents.hasEvents(for: index) {
+                deliverClientEvents()
                 executeReady()
             }
             ringForListeners()
@@ -149,7 +149,7 @@ final class EventLoop {
 
     @inline(__always)
     private func ringForListeners() {
-        shared.ringForLetters(except: index)
+        shared.wakeForClientEvents(except: index)
         if node.interest.hasNews || node.quotas.hasCalls { shared.peers.wakeUp.signal() }
     }
 
@@ -177,7 +177,7 @@ final class EventLoop {
     private var waitMilliseconds: Int {
         let hasWork =
             !ready.isEmpty || !rested.isEmpty || !unread.isEmpty || !unsent.isEmpty || !walking.isEmpty && !walksWait
-            || upkeep.isBehind || !pushed.isEmpty || !handshakes.due.isEmpty || node.post.hasLetters(for: index)
+            || upkeep.isBehind || !pushed.isEmpty || !handshakes.due.isEmpty || node.clientEvents.hasEvents(for: index)
         if hasWork { return 0 }
         let next = min(upkeep.nextTickMilliseconds, nextDeadlineMilliseconds, blocked.nextDeadlineMilliseconds)
         return max(Int(next - steadyMilliseconds), 0)
@@ -194,7 +194,7 @@ final class EventLoop {
     @inline(__always)
     private func take(_ event: PollEvent) {
         if event.token >= Acceptor.firstToken {
-            if event.token == Self.mailboxToken { return readMail() }
+            if event.token == Self.mailboxToken { return readMailbox() }
             return acceptor.accept(event.token, poller, limits) { adopt($0, $1) }
         }
         guard let slot = connections.slot(of: event.token), let connection = connections[slot] else { return }

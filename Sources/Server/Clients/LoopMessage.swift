@@ -19,7 +19,7 @@ enum LoopMessage: Sendable {
     /// The log may be durable up to more: send the replies that wait for that, or see to it.
     case logDurable
     /// Keep out of these partitions while another thread holds them; nil when that has ended.
-    case reserve(PartitionSet?, ReservationPost)
+    case reserve(PartitionSet?, PartitionReserver)
     case scriptEnded(ScriptJob)
     /// Serve what has arrived, send what is owed, then stop.
     case drain

@@ -40,7 +40,7 @@ struct Reservations {
 }
 
 /// One holder's way of telling the loops.
-final class ReservationPost: Sendable {
+final class PartitionReserver: Sendable {
     private let holder: Reservations.Holder
     private let wakeUp: WakeUp
     /// Messages that loops have not answered.

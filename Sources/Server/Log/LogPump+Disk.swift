@@ -25,13 +25,13 @@ extension LogPump {
 
     func syncIfDue(atOnce: Bool) throws(StorageError) {
         guard writer.durablePosition < writer.endPosition else {
-            if post.buffer.durablePosition < writtenPosition { noteDurable() }
+            if control.buffer.durablePosition < writtenPosition { noteDurable() }
             return
         }
         let start = SystemClock.monotonicNanoseconds
         let now = Int64(start / 1_000_000)
         let isDue =
-            atOnce || post.buffer.isSynchronous.load(ordering: .relaxed)
+            atOnce || control.buffer.isSynchronous.load(ordering: .relaxed)
             || now - lastSyncMilliseconds >= syncPauseMilliseconds
         guard isDue else { return }
         try writer.sync()
@@ -46,7 +46,7 @@ extension LogPump {
     }
 
     private var syncPauseMilliseconds: Int64 {
-        if !post.syncsLazily.load(ordering: .relaxed) { return Self.syncMilliseconds }
+        if !control.syncsLazily.load(ordering: .relaxed) { return Self.syncMilliseconds }
         let hasPeers = shared.peers.linkCount.load(ordering: .relaxed) > 0
         return hasPeers ? Self.lazySyncMillisecondsWithPeers : Self.lazySyncMilliseconds
     }
@@ -86,11 +86,11 @@ extension LogPump {
 
     /// What was held back because the log was behind.
     func letWritesGoOn() {
-        guard post.holdsWrites.load(ordering: .relaxed) else { return }
-        let hasLease = SystemClock.wallMilliseconds < post.buffer.leaseMilliseconds
-        let hasRoom = post.buffer.pendingBytes(end: backlog.end) < backlog.capacity / 4
-        guard hasLease, hasRoom, !post.isTooOld(SystemClock.monotonicMilliseconds) else { return }
-        post.holdsWrites.store(false, ordering: .sequentiallyConsistent)
+        guard control.holdsWrites.load(ordering: .relaxed) else { return }
+        let hasLease = SystemClock.wallMilliseconds < control.buffer.leaseMilliseconds
+        let hasRoom = control.buffer.pendingBytes(end: backlog.end) < backlog.capacity / 4
+        guard hasLease, hasRoom, !control.isTooOld(SystemClock.monotonicMilliseconds) else { return }
+        control.holdsWrites.store(false, ordering: .sequentiallyConsistent)
         for mailbox in shared.mailboxes { mailbox.post(.resumePaused) }
     }
 

@@ -19,7 +19,7 @@ import Synchronization
 
 final class LogPump: @unchecked Sendable {
     let shared: ProcessState
-    let post: LogPost
+    let control: LogControl
     let backlog: Backlog
     /// Guards everything below that changes and is not atomic.
     private let lock = Lock()
@@ -51,17 +51,17 @@ final class LogPump: @unchecked Sendable {
     /// Between tries to write a batch for which there was no room.
     private static let roomlessMilliseconds: Int64 = 50
 
-    init(_ shared: ProcessState, _ post: LogPost, _ store: Store) {
+    init(_ shared: ProcessState, _ control: LogControl, _ store: Store) {
         self.shared = shared
-        self.post = post
+        self.control = control
         writer = store.takeWriter()
         backlog = shared.node.backlog
         position = backlog.start
         writtenPosition = backlog.start
         counts = shared.node.persistence.withLock { $0 }
-        post.endPosition.store(writer.endPosition, ordering: .relaxed)
-        post.durableEnd.store(writer.durablePosition, ordering: .relaxed)
-        post.buffer.note(LogPlace(backlog: position, log: writer.endPosition))
+        control.endPosition.store(writer.endPosition, ordering: .relaxed)
+        control.durableEnd.store(writer.durablePosition, ordering: .relaxed)
+        control.buffer.note(LogPlace(backlog: position, log: writer.endPosition))
     }
 
     // MARK: The threads that turn it
@@ -78,7 +78,7 @@ final class LogPump: @unchecked Sendable {
     }
 
     /// By the log thread.
-    func turn(_ requests: [LogPost.Request], isEnding: Bool) -> Rest {
+    func turn(_ requests: [LogControl.Request], isEnding: Bool) -> Rest {
         lock.lock()
         defer { leave(for: nil) }
         // Pauses go by the monotonic clock.
@@ -87,7 +87,7 @@ final class LogPump: @unchecked Sendable {
             try obey(requests, isEnding: isEnding, now)
         } catch {
             // Before another thread comes in and finds only that the log is closed.
-            post.die(error)
+            control.die(error)
         }
         letWritesGoOn()
         if now >= nextReportMilliseconds { publish(now) }
@@ -97,15 +97,15 @@ final class LogPump: @unchecked Sendable {
             lastWriteMilliseconds: lastWriteMilliseconds)
     }
 
-    private func obey(_ requests: [LogPost.Request], isEnding: Bool, _ now: Int64) throws(StorageError) {
+    private func obey(_ requests: [LogControl.Request], isEnding: Bool, _ now: Int64) throws(StorageError) {
         var wantsSync = isEnding
         for request in requests {
             switch request {
             case .dropBefore(let position):
                 if try writer.removeSegments(endingBefore: position) > 0 {
-                    post.buffer.forgetPlaces(before: writer.firstPosition)
+                    control.buffer.forgetPlaces(before: writer.firstPosition)
                 }
-            case .servePeersFrom(let position): post.buffer.forgetPlaces(before: writer.segmentStart(of: position))
+            case .servePeersFrom(let position): control.buffer.forgetPlaces(before: writer.segmentStart(of: position))
             case .sync: wantsSync = true
             case .end: break
             }
@@ -134,7 +134,7 @@ final class LogPump: @unchecked Sendable {
             // What was written before the policy was this one.
             try syncIfDue(atOnce: true)
         } catch {
-            post.die(error)
+            control.die(error)
         }
         letWritesGoOn()
         if now >= nextReportMilliseconds { publish(now) }
@@ -151,7 +151,7 @@ final class LogPump: @unchecked Sendable {
             publish(SystemClock.monotonicMilliseconds)
             return end
         } catch {
-            post.die(error)
+            control.die(error)
         }
     }
 
@@ -195,9 +195,9 @@ final class LogPump: @unchecked Sendable {
 
     /// Everything that has been written is on the disk.
     func noteDurable() {
-        post.durableEnd.store(writer.durablePosition, ordering: .releasing)
-        post.buffer.noteDurable(upTo: writtenPosition)
-        post.unsyncedSinceMilliseconds.store(0, ordering: .relaxed)
+        control.durableEnd.store(writer.durablePosition, ordering: .releasing)
+        control.buffer.noteDurable(upTo: writtenPosition)
+        control.unsyncedSinceMilliseconds.store(0, ordering: .relaxed)
         hasNews = true
     }
 
@@ -209,7 +209,7 @@ final class LogPump: @unchecked Sendable {
         if try !flushWhole(now) { return }
         while position < end, let entry = backlog.entryForLog(at: position) {
             if let kind = LogRecordKind(entry.kind)?.rawValue {
-                if let beside = post.buffer.takeBeside(position) {
+                if let beside = control.buffer.takeBeside(position) {
                     // By itself, if there is room for what came before it.
                     _ = try flushWhole(now)
                     try take(entry.length, kind, beside)
@@ -222,7 +222,7 @@ final class LogPump: @unchecked Sendable {
                 openGroups += entry.kind == .groupBegins ? 1 : -1
             }
             position = entry.next
-            post.buffer.consume(upTo: position)
+            control.buffer.consume(upTo: position)
             if batch.count >= Self.batchBytesMax, try !flushWhole(now) { return }
         }
         if try flushWhole(now), openGroups == 0 { batch.shrink(to: 4 * Self.batchBytesMax) }
@@ -243,7 +243,7 @@ final class LogPump: @unchecked Sendable {
     /// Returns whether there was room.
     private func flush(_ now: Int64) throws(StorageError) -> Bool {
         if now < nextFlushMilliseconds { return false }
-        writer.writesAhead = post.buffer.isSynchronous.load(ordering: .relaxed)
+        writer.writesAhead = control.buffer.isSynchronous.load(ordering: .relaxed)
         do throws(StorageError) {
             try writer.append(batch.view, entryCount: batchEntries, unixMilliseconds: SystemClock.wallMilliseconds)
         } catch {
@@ -258,10 +258,10 @@ final class LogPump: @unchecked Sendable {
         writtenPosition = position
         lastWriteMilliseconds = now
         counts.batches &+= 1
-        post.endPosition.store(writer.endPosition, ordering: .releasing)
-        post.buffer.note(LogPlace(backlog: writtenPosition, log: writer.endPosition))
-        if post.unsyncedSinceMilliseconds.load(ordering: .relaxed) == 0 {
-            post.unsyncedSinceMilliseconds.store(now, ordering: .relaxed)
+        control.endPosition.store(writer.endPosition, ordering: .releasing)
+        control.buffer.note(LogPlace(backlog: writtenPosition, log: writer.endPosition))
+        if control.unsyncedSinceMilliseconds.load(ordering: .relaxed) == 0 {
+            control.unsyncedSinceMilliseconds.store(now, ordering: .relaxed)
         }
         return true
     }

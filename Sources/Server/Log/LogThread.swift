@@ -12,7 +12,7 @@ import Synchronization
 
 final class LogThread {
     let shared: ProcessState
-    let post: LogPost
+    let control: LogControl
     let pump: LogPump
     let poller: Poller
     private var nextLeaseMilliseconds: Int64 = 0
@@ -32,12 +32,12 @@ final class LogThread {
     /// An orderly end waits this long for room on a full disk.
     private static let roomMillisecondsMax: Int64 = 1000
 
-    init(_ shared: ProcessState, _ post: LogPost, _ pump: LogPump) throws(SystemError) {
+    init(_ shared: ProcessState, _ control: LogControl, _ pump: LogPump) throws(SystemError) {
         self.shared = shared
-        self.post = post
+        self.control = control
         self.pump = pump
         poller = try Poller(capacity: 4)
-        try poller.add(post.bell.wakeUp.descriptor, token: 0, for: .read)
+        try poller.add(control.bell.wakeUp.descriptor, token: 0, for: .read)
     }
 
     /// Turns until told to end.
@@ -54,10 +54,10 @@ final class LogThread {
             }
             let end = pump.finish()
             // A node that still asks for its past has to ask again.
-            post.keeper.note(post.buffer.placesNow.sample)
-            if post.hasAllOwnWrites.load(ordering: .acquiring) { try post.keeper.markClean(logPosition: end) }
+            control.keeper.note(control.buffer.placesNow.sample)
+            if control.hasAllOwnWrites.load(ordering: .acquiring) { try control.keeper.markClean(logPosition: end) }
         } catch {
-            post.die(error)
+            control.die(error)
         }
     }
 
@@ -80,7 +80,7 @@ final class LogThread {
     }
 
     private func turn() throws(StorageError) -> LogPump.Rest {
-        let requests = post.mailbox.takeAll()
+        let requests = control.mailbox.takeAll()
         if requests.contains(where: { $0.isEnd }) { isEnding = true }
         let now = SystemClock.monotonicMilliseconds
         // The pump may be turned meanwhile: no client's replies wait for this.
@@ -91,12 +91,12 @@ final class LogThread {
     }
 
     private func renewLease(_ now: Int64) throws(StorageError) {
-        let isOver = SystemClock.wallMilliseconds >= post.buffer.leaseMilliseconds
-        let isStale = post.isEndingStale.exchange(false, ordering: .acquiringAndReleasing)
+        let isOver = SystemClock.wallMilliseconds >= control.buffer.leaseMilliseconds
+        let isStale = control.isEndingStale.exchange(false, ordering: .acquiringAndReleasing)
         guard now >= nextLeaseMilliseconds || isOver || isStale else { return }
-        post.keeper.note(post.buffer.placesNow.sample)
-        hasMissedPartition = try !post.renewLease(
-            shared, logPosition: post.durableEnd.load(ordering: .acquiring), SystemClock.wallMilliseconds)
+        control.keeper.note(control.buffer.placesNow.sample)
+        hasMissedPartition = try !control.renewLease(
+            shared, logPosition: control.durableEnd.load(ordering: .acquiring), SystemClock.wallMilliseconds)
         nextLeaseMilliseconds = now + (hasMissedPartition ? Self.leaseRetryMilliseconds : Self.leaseCheckMilliseconds)
     }
 
@@ -110,10 +110,10 @@ final class LogThread {
         if report.isSaving { lastSavingMilliseconds = now }
         guard !report.isSaving, !isEnding else { return }
         let after = max(shared.node.settings.integer(.snapshotAfterBytes), report.bytes)
-        let end = post.endPosition.load(ordering: .acquiring)
+        let end = control.endPosition.load(ordering: .acquiring)
         guard end > report.start, end - report.start > UInt64(after) else { return }
         if report.hasFailed, now - lastSavingMilliseconds < Self.retryMilliseconds { return }
-        post.snapshots.ask()
+        control.snapshots.ask()
     }
 
     private func sleep(_ rest: LogPump.Rest) {
@@ -121,17 +121,17 @@ final class LogThread {
         if rest.hasOpenGroup { return pause(milliseconds: 1) }
         if rest.hasBatch { return pause(milliseconds: 50) }
         let hasWritten = SystemClock.monotonicMilliseconds - rest.lastWriteMilliseconds < 200
-        let isSynchronous = post.buffer.isSynchronous.load(ordering: .relaxed)
+        let isSynchronous = control.buffer.isSynchronous.load(ordering: .relaxed)
         if rest.hasUnsynced || hasWritten, !isSynchronous {
             return pause(milliseconds: hasWritten ? Self.paceMilliseconds : 50)
         }
-        guard post.bell.arm(shared.node.backlog, seen: rest.position) else {
+        guard control.bell.arm(shared.node.backlog, seen: rest.position) else {
             // The loops see to it by themselves, and this thread would be in their way.
             if isSynchronous, pump.isDiskQuick.load(ordering: .relaxed) { pause(milliseconds: 1) }
             return
         }
         pause(milliseconds: hasMissedPartition ? Int(Self.leaseRetryMilliseconds) : 500)
-        post.bell.disarm()
+        control.bell.disarm()
     }
 
     /// Unless another thread asks for something, or waits for room in the backlog.

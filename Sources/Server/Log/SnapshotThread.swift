@@ -15,12 +15,12 @@ import Synchronization
 
 final class SnapshotThread {
     let shared: ProcessState
-    let log: LogPost
+    let log: LogControl
     let store: Store
     private let poller: Poller
     private var nextYieldNanoseconds: Int64 = 0
 
-    init(_ shared: ProcessState, _ log: LogPost, _ store: Store) throws(SystemError) {
+    init(_ shared: ProcessState, _ log: LogControl, _ store: Store) throws(SystemError) {
         self.shared = shared
         self.log = log
         self.store = store

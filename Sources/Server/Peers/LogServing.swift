@@ -17,11 +17,11 @@ final class LogServing: Sendable {
     }
 
     private let requests: Mailbox<Request>
-    private let answers: Mailbox<PeerMail>
+    private let answers: Mailbox<PeerThreadMessage>
     private let store: Store
 
     /// The thread lives as long as the process.
-    init(_ store: Store, answeringTo peers: PeerPost) throws(SystemError) {
+    init(_ store: Store, answeringTo peers: PeerControl) throws(SystemError) {
         self.store = store
         answers = peers.mailbox
         requests = Mailbox(try WakeUp())

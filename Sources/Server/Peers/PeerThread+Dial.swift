@@ -115,7 +115,7 @@ extension PeerThread where Machine: ~Copyable {
         socket.state = .open
         socket.hasRoom = true
         socket.mayHaveInput = true
-        post.linkCount.add(1, ordering: .relaxed)
+        control.linkCount.add(1, ordering: .relaxed)
         needsTurn = true
     }
 

@@ -82,7 +82,7 @@ extension PeerThread where Machine: ~Copyable {
             total += got
         }
         if total >= Self.turnBytesMax { socket.mayHaveInput = true }
-        post.inputBytes.add(UInt64(total), ordering: .relaxed)
+        control.inputBytes.add(UInt64(total), ordering: .relaxed)
     }
 
     private static func reason(_ result: Int, _ operation: String) -> String {
@@ -132,7 +132,7 @@ extension PeerThread where Machine: ~Copyable {
             output.pointee.consume(sent)
             total += sent
         }
-        post.outputBytes.add(UInt64(total), ordering: .relaxed)
+        control.outputBytes.add(UInt64(total), ordering: .relaxed)
         machine.noteSent(link: socket.link, byteCount: total, now)
         // The machine may have held back for want of room, or there is a rest that the socket takes at once.
         if total >= Self.bulkBytesMin, socket.hasRoom { needsTurn = true }
@@ -169,7 +169,7 @@ extension PeerThread where Machine: ~Copyable {
 
     /// The machine hears of it; the socket lingers where that may help the other end.
     func finish(_ socket: PeerSocket, _ reason: String) {
-        post.linkCount.subtract(1, ordering: .relaxed)
+        control.linkCount.subtract(1, ordering: .relaxed)
         if case .closing = socket.state, socket.endReason == nil, socket.hasRoom {
             Socket.endOutput(socket.descriptor)
             socket.state = .lingering(untilMilliseconds: now.monotonicMilliseconds + Self.closeMillisecondsMax)

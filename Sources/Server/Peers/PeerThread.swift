@@ -2,7 +2,7 @@
 ///
 /// It decides nothing about replication: what comes goes to the machine, what the machine has to send is sent, what it
 /// wants done is done. A turn is: events, mail, read all, the machine's turn, obey, write all. Between turns it sleeps
-/// until a socket, a letter, the bell (see `PeerPost`) or a deadline wakes it. Nothing here may block; names are
+/// until a socket, a message, the bell (see `PeerControl`) or a deadline wakes it. Nothing here may block; names are
 /// resolved elsewhere.
 import Base
 import Commands
@@ -37,7 +37,7 @@ struct FramePace {
 
 final class PeerThread<Machine: PeerMachine & ~Copyable> {
     let shared: ProcessState
-    let post: PeerPost
+    let control: PeerControl
     let options: PeerOptions
     let listeners: [Int32]
     let resolver: Resolver
@@ -85,10 +85,10 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         self.resolver = resolver
         self.serving = serving
         self.machine = machine
-        post = shared.peers
+        control = shared.peers
         poller = try Poller(capacity: 64)
         now = Self.moment
-        try poller.add(post.wakeUp.descriptor, token: Self.wakeUpToken, for: .read)
+        try poller.add(control.wakeUp.descriptor, token: Self.wakeUpToken, for: .read)
         try listen()
     }
 
@@ -103,7 +103,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         while true {
             let seen = shared.node.backlog.end
             pace.note(seen, now.monotonicMilliseconds)
-            shared.ringForLetters()
+            shared.wakeForClientEvents()
             let wanted = machine.turn(now)
             needsTurn = false
             if phase == .handingOver, machine.hasHandedOver(now) { sayGoodbye() }
@@ -111,7 +111,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             obey()
             flushAll()
             ringForLog()
-            shared.ringForLetters()
+            shared.wakeForClientEvents()
             closeWhatIsDone()
             expire()
             wakeThoseWhoWait()
@@ -146,21 +146,21 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         }
         let hasWork = needsTurn || sockets.values.contains { $0.wantsReading }
         var timeout = hasWork ? 0 : max(wake - SystemClock.monotonicMilliseconds, 0)
-        var isArmed = timeout > 0 && post.linkCount.load(ordering: .relaxed) > 0
+        var isArmed = timeout > 0 && control.linkCount.load(ordering: .relaxed) > 0
         if isArmed, pace.isSpent(now.monotonicMilliseconds) {
             isArmed = false
             timeout = 1
         }
-        if isArmed, !post.bell.arm(shared.node.backlog, seen: backlogSeen) { timeout = 0 }
+        if isArmed, !control.bell.arm(shared.node.backlog, seen: backlogSeen) { timeout = 0 }
         let count = poller.wait(timeoutMilliseconds: Int(clamping: timeout))
-        if isArmed { post.bell.disarm() }
+        if isArmed { control.bell.disarm() }
         now = Self.moment
         for position in 0..<count { take(poller[position]) }
         receiveAll()
     }
 
     private func take(_ event: PollEvent) {
-        if event.token == Self.wakeUpToken { return readMail() }
+        if event.token == Self.wakeUpToken { return readMailbox() }
         if event.token >= Self.listenerTokenFirst {
             return accept(listeners[Int(event.token - Self.listenerTokenFirst)])
         }
@@ -170,8 +170,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         if event.isWritable { socket.hasRoom = true }
     }
 
-    private func readMail() {
-        for message in post.mailbox.takeAll() {
+    private func readMailbox() {
+        for message in control.mailbox.takeAll() {
             switch message {
             case .request(let request): machine.request(request, now)
             case .resolved(let link, let addresses, let failure): resolved(link, addresses, failure)
@@ -241,7 +241,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     /// Tells the loops in which clients wait that peers have acknowledged something.
     private func wakeThoseWhoWait() {
         let count =
-            shared.node.acknowledgements.noteCount &+ shared.node.quotas.news.load(ordering: .sequentiallyConsistent)
+            shared.node.acknowledgements.noteCount
+            &+ shared.node.quotas.changeCount.load(ordering: .sequentiallyConsistent)
         guard count != noteCountSeen else { return }
         noteCountSeen = count
         for (index, counters) in shared.counters.enumerated()

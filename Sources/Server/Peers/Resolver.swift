@@ -10,10 +10,10 @@ final class Resolver: Sendable {
     }
 
     private let questions: Mailbox<Question>
-    private let answers: Mailbox<PeerMail>
+    private let answers: Mailbox<PeerThreadMessage>
 
     /// The thread lives as long as the process.
-    init(answeringTo peers: PeerPost) throws(SystemError) {
+    init(answeringTo peers: PeerControl) throws(SystemError) {
         answers = peers.mailbox
         questions = Mailbox(try WakeUp())
         _ = try Thread.start(name: "a2-names") { [self] in

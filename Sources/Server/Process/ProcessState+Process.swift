@@ -17,7 +17,7 @@ final class SharedBox: Sendable {
 
     var shared: ProcessState? { box.withLock { $0 } }
 
-    var peers: PeerPost? { box.withLock { $0?.peers } }
+    var peers: PeerControl? { box.withLock { $0?.peers } }
 
     var logger: Logger? { box.withLock { $0?.logger } }
 

@@ -41,12 +41,12 @@ final class ProcessState: Sendable {
     let pausesWritesOnly = Atomic<Bool>(false)
     let isDraining = Atomic<Bool>(false)
     let loopsRunning: Atomic<Int>
-    let peers: PeerPost
-    let scripts: ScriptPost
-    let joins: ReservationPost
+    let peers: PeerControl
+    let scripts: ScriptQueue
+    let joins: PartitionReserver
     let certificates: CertificateWatch
     /// Nil where nothing is kept on disk.
-    let log: LogPost?
+    let log: LogControl?
     private let limitsBox: Guarded<ConnectionLimits>
     private let rewriteRequests = Guarded<[PendingReply]>([])
     /// Asks the main thread to stop the process.
@@ -54,12 +54,13 @@ final class ProcessState: Sendable {
     let logger: Logger
 
     init(
-        node: Node, locks: PartitionLocks, mailboxes: [Mailbox<LoopMessage>], peers: PeerPost, log: LogPost? = nil,
+        node: Node, locks: PartitionLocks, mailboxes: [Mailbox<LoopMessage>], peers: PeerControl,
+        log: LogControl? = nil,
         stop: Stop,
         logger: Logger
     ) throws(SystemError) {
-        scripts = try ScriptPost()
-        joins = try ReservationPost(.peerThread)
+        scripts = try ScriptQueue()
+        joins = try PartitionReserver(.peerThread)
         certificates = CertificateWatch(logger)
         certificates.look(node.settings)
         self.node = node
@@ -74,10 +75,10 @@ final class ProcessState: Sendable {
         limitsBox = Guarded(ConnectionLimits(node.settings))
     }
 
-    /// At the end of a thread's turn: wakes the loops for which there are letters.
+    /// At the end of a thread's turn: wakes the loops that have client events.
     @inline(__always)
-    func ringForLetters(except own: Int? = nil) {
-        node.post.ring { if $0 != own { mailboxes[$0].wakeUp.signal() } }
+    func wakeForClientEvents(except own: Int? = nil) {
+        node.clientEvents.wakeLoops { if $0 != own { mailboxes[$0].wakeUp.signal() } }
     }
 
     /// Within two seconds. A loop that waits for the disk needs time, and no restart.

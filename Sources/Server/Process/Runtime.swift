@@ -148,21 +148,22 @@ final class Runtime {
         var mailboxes: [Mailbox<LoopMessage>] = []
         for _ in 0..<settings.threads { mailboxes.append(Mailbox(try WakeUp())) }
         let shared = try ProcessState(
-            node: node, locks: locks, mailboxes: mailboxes, peers: try PeerPost(), log: log, stop: stop, logger: logger)
+            node: node, locks: locks, mailboxes: mailboxes, peers: try PeerControl(), log: log, stop: stop,
+            logger: logger)
         box.fill(shared)
         return shared
     }
 
-    private static func makeLog(_ keeper: IdentityKeeper, _ logger: Logger) throws(SystemError) -> LogPost {
+    private static func makeLog(_ keeper: IdentityKeeper, _ logger: Logger) throws(SystemError) -> LogControl {
         let bell = try Bell()
         let buffer = LogBuffer(
             hastenReader: { bell.wakeUp.signal() },
             extendLease: { moment in
                 do throws(StorageError) {
                     return try keeper.renewLease(latestMilliseconds: moment, logPosition: 0)
-                } catch { LogPost.die(error, logger) }
+                } catch { LogControl.die(error, logger) }
             })
-        return try LogPost(buffer, keeper, bell, logger)
+        return try LogControl(buffer, keeper, bell, logger)
     }
 
     /// Reads the node back from its directory; to be called before `start`.

@@ -38,14 +38,14 @@ final class ScriptJob: @unchecked Sendable {
 }
 
 /// The script thread as the loops see it.
-final class ScriptPost: Sendable {
+final class ScriptQueue: Sendable {
     fileprivate let wakeUp: WakeUp
     fileprivate let jobs = Guarded<[ScriptJob]>([])
-    fileprivate let reservation: ReservationPost
+    fileprivate let reservation: PartitionReserver
 
     init() throws(SystemError) {
         wakeUp = try WakeUp()
-        reservation = try ReservationPost(.scriptThread)
+        reservation = try PartitionReserver(.scriptThread)
     }
 
     func post(_ job: ScriptJob) {
@@ -65,14 +65,14 @@ final class ScriptPost: Sendable {
 
 final class ScriptThread {
     private let shared: ProcessState
-    private let post: ScriptPost
+    private let queue: ScriptQueue
 
     /// Of every thread that runs Lua; pages that are never touched cost nothing.
     static let stackBytes = 16 << 20
 
     init(_ shared: ProcessState) {
         self.shared = shared
-        post = shared.scripts
+        queue = shared.scripts
     }
 
     func run() {
@@ -82,7 +82,8 @@ final class ScriptThread {
         while true {
             let hasExamined = executor.examineLibrary()
             if hasExamined { executor.lookAfterScripts() }
-            guard let job = post.takeJob(isExamining: hasExamined && shared.node.scripts.libraries.hasUnexamined) else {
+            guard let job = queue.takeJob(isExamining: hasExamined && shared.node.scripts.libraries.hasUnexamined)
+            else {
                 if !hasExamined { sleep() }
                 continue
             }
@@ -144,11 +145,11 @@ final class ScriptThread {
 
     /// Returns when all loops know. Once the process ends, they no longer answer, and no script runs any more.
     private func reserve(_ partitions: PartitionSet?) {
-        post.reservation.reserve(partitions, at: shared.mailboxes)
+        queue.reservation.reserve(partitions, at: shared.mailboxes)
     }
 
     private func sleep(milliseconds: Int = -1) {
-        post.wakeUp.wait(timeoutMilliseconds: milliseconds)
-        post.wakeUp.clear()
+        queue.wakeUp.wait(timeoutMilliseconds: milliseconds)
+        queue.wakeUp.clear()
     }
 }

@@ -1,4 +1,4 @@
-/// Letters from the threads that commit, and how what a client has not asked for gets between its replies.
+/// Events from the threads that commit, and how what a client has not asked for gets between its replies.
 import Base
 import Commands
 import Core
@@ -18,18 +18,18 @@ extension EventLoop {
 
     /// Only between two commands.
     @inline(__always)
-    func readLetters() {
-        guard node.post.hasLetters(for: index) else { return followUsers() }
-        let letters = node.post.takeLetters(for: index)
+    func deliverClientEvents() {
+        guard node.clientEvents.hasEvents(for: index) else { return followUsers() }
+        let events = node.clientEvents.takeAll(for: index)
         // A message that was published after a revocation must not arrive.
         followUsers()
-        read(letters)
+        read(events)
     }
 
-    private func read(_ letters: [Letter]) {
+    private func read(_ events: [ClientEvent]) {
         var broadcasts: [Broadcast: Set<[UInt8]>] = [:]
-        for letter in letters {
-            switch letter {
+        for event in events {
+            switch event {
             case .served(let waiter, let reply): answer(waiter, reply)
             // Otherwise the key's tick asks again.
             case .look(let key, let partitions): if takesWrites { executor.look(at: key, with: partitions) }
@@ -49,7 +49,7 @@ extension EventLoop {
         for (broadcast, keys) in broadcasts.sorted(by: { $0.key.prefix.lexicographicallyPrecedes($1.key.prefix) }) {
             invalidate(keys.sorted { $0.lexicographicallyPrecedes($1) }, for: broadcast.client)
         }
-        if letters.count > PostOffice.crowd { for mailbox in shared.mailboxes { mailbox.post(.resumePaused) } }
+        if events.count > ClientEvents.crowdedCount { for mailbox in shared.mailboxes { mailbox.post(.resumePaused) } }
     }
 
     // MARK: invalidations
@@ -60,7 +60,7 @@ extension EventLoop {
         guard let redirect = tracking.redirect else { return sendInvalidation(keys, to: client, isRedirected: false) }
         if let target = node.tracking.addresses.withLock({ $0[redirect] }) {
             if target.loop == index { return sendInvalidation(keys, to: target, isRedirected: true) }
-            return node.post.post(.redirected(target, keys: keys), to: target.loop)
+            return node.clientEvents.post(.redirected(target, keys: keys), to: target.loop)
         }
         connection.session.pointee.tracking?.isRedirectBroken = true
         guard connection.reply.pointee.protocolVersion == 3 else { return }

@@ -1,7 +1,7 @@
-/// Letters for clients that wait or listen, from the thread that commits to the loop that owns the connection.
+/// Events for clients that block or subscribe, from the thread that commits to the loop that owns the connection.
 ///
-/// A writer posts with its partition held, so two writes of a key are told in their order. It wakes the loops at the end of its
-/// turn, when it holds nothing.
+/// Unlike a mailbox, posting wakes no thread: a writer posts with its partition locked, which keeps the events of a key in
+/// order, and wakes the loops at the end of its turn. A loop also polls its queue between two commands.
 import Base
 import Replication
 import Synchronization
@@ -34,7 +34,7 @@ public struct Publication: Sendable {
     public var footprintBytes: Int { channel.name.count + payload.count + 128 }
 }
 
-public enum Letter: Sendable {
+public enum ClientEvent: Sendable {
     /// The command of a blocked client has run.
     case served(Waiter, reply: [UInt8])
     /// The key may have something for its waiting clients: serve them, with these partitions held as well.
@@ -48,50 +48,50 @@ public enum Letter: Sendable {
     case redirected(ClientAddress, keys: [[UInt8]]?)
 }
 
-public final class PostOffice: Sendable {
+public final class ClientEvents: Sendable {
     private final class Box: Sendable {
-        let letters = Guarded<[Letter]>([])
+        let events = Guarded<[ClientEvent]>([])
         let count = Atomic<Int>(0)
     }
 
     private let boxes: [Box]
-    private let hasUnrung = Atomic<Bool>(false)
+    private let needsWakeUp = Atomic<Bool>(false)
 
-    /// With more letters than this in a box, publishers wait.
-    public static let crowd = 1024
+    /// With more events than this in a box, publishers wait.
+    public static let crowdedCount = 1024
 
     init(loopCount: Int) { boxes = (0..<loopCount).map { _ in Box() } }
 
     public var loops: Range<Int> { boxes.indices }
 
-    public func post(_ letter: Letter, to loop: Int) {
+    public func post(_ event: ClientEvent, to loop: Int) {
         let box = boxes[loop]
-        box.letters.withLock {
-            $0.append(letter)
+        box.events.withLock {
+            $0.append(event)
             box.count.store($0.count, ordering: .relaxed)
         }
-        _ = hasUnrung.exchange(true, ordering: .acquiringAndReleasing)
+        _ = needsWakeUp.exchange(true, ordering: .acquiringAndReleasing)
     }
 
     @inline(__always)
-    public func hasLetters(for loop: Int) -> Bool { boxes[loop].count.load(ordering: .relaxed) > 0 }
+    public func hasEvents(for loop: Int) -> Bool { boxes[loop].count.load(ordering: .relaxed) > 0 }
 
-    public var isCrowded: Bool { boxes.contains { $0.count.load(ordering: .relaxed) > Self.crowd } }
+    public var isCrowded: Bool { boxes.contains { $0.count.load(ordering: .relaxed) > Self.crowdedCount } }
 
-    public func takeLetters(for loop: Int) -> [Letter] {
+    public func takeAll(for loop: Int) -> [ClientEvent] {
         let box = boxes[loop]
-        return box.letters.withLock {
+        return box.events.withLock {
             box.count.store(0, ordering: .relaxed)
             return exchange(&$0, with: [])
         }
     }
 
-    /// Shows the loops that have letters, if any was posted since the last call.
+    /// Shows the loops that have events, if any was posted since the last call.
     @inline(__always)
-    public func ring(_ wake: (Int) -> Void) {
-        guard hasUnrung.load(ordering: .relaxed), hasUnrung.exchange(false, ordering: .acquiringAndReleasing) else {
+    public func wakeLoops(_ wake: (Int) -> Void) {
+        guard needsWakeUp.load(ordering: .relaxed), needsWakeUp.exchange(false, ordering: .acquiringAndReleasing) else {
             return
         }
-        for loop in loops where hasLetters(for: loop) { wake(loop) }
+        for loop in loops where hasEvents(for: loop) { wake(loop) }
     }
 }

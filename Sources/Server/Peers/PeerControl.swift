@@ -6,7 +6,7 @@ import OS
 import Replication
 import Synchronization
 
-enum PeerMail: Sendable {
+enum PeerThreadMessage: Sendable {
     case request(PeerRequest)
     /// Where the name leads that a link is to be dialled to.
     case resolved(link: Int, [SocketAddress], failure: String?)
@@ -16,10 +16,10 @@ enum PeerMail: Sendable {
     case end
 }
 
-final class PeerPost: Sendable {
+final class PeerControl: Sendable {
     /// Rung while the thread sleeps and has peers to send to.
     let bell: Bell
-    let mailbox: Mailbox<PeerMail>
+    let mailbox: Mailbox<PeerThreadMessage>
     /// Until the thread has ended.
     let isRunning = Atomic<Bool>(false)
     let linkCount = Atomic<Int>(0)

@@ -16,7 +16,7 @@ enum FsyncPolicy: String, Sendable {
     init(_ settings: Settings) { self = FsyncPolicy(rawValue: settings.text(.fsync)) ?? .everysec }
 }
 
-final class LogPost: Sendable {
+final class LogControl: Sendable {
     enum Request: Sendable {
         /// No snapshot that is kept needs what lies before this position of the log.
         case dropBefore(UInt64)
@@ -33,7 +33,7 @@ final class LogPost: Sendable {
     let bell: Bell
     let mailbox: Mailbox<Request>
     let buffer: LogBuffer
-    let snapshots: SnapshotPost
+    let snapshots: SnapshotRequests
     let keeper: IdentityKeeper
     private let logger: Logger
     /// Clients' writes are held back: so much waits to be written, or it waits so long, that more would be lost; or the
@@ -67,7 +67,7 @@ final class LogPost: Sendable {
         self.bell = bell
         mailbox = Mailbox(bell.wakeUp)
         self.logger = logger
-        snapshots = try SnapshotPost()
+        snapshots = try SnapshotRequests()
     }
 
     /// Called by every thread that may have written. What is on the disk already is no reason to wake the log thread.
@@ -206,7 +206,7 @@ final class LogPost: Sendable {
 }
 
 /// What the snapshot thread is asked for.
-final class SnapshotPost: Sendable {
+final class SnapshotRequests: Sendable {
     private struct Wanted {
         var isWanted = false
         var replies: [PendingReply] = []
