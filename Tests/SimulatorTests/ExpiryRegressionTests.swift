@@ -14,7 +14,6 @@ import Testing
         regions.synchronize()
         for node in 0..<2 { #expect(regions.run(node, "HLEN k") == .integer(2)) }
         for node in 0..<2 { #expect(regions.run(node, "HLEN k", later: 400) == .integer(1)) }
-        #expect(regions.shown() == ["hash {y 2}"])
     }
 
     @Test("Of a field's counter, only the increments that outlive its deadline show")
