@@ -88,7 +88,7 @@ let package = Package(
         module("Client", ["Base", "RESP", "OS", "Options", "TLS"]),
         module("Bench", ["Base", "RESP", "OS", "Options", "TLS", "Client"]),
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
-        module("Console", ["Base", "RESP", "OS", "Options", "NodeState", "Commands", "TLS", "Client", "CEdit"]),
+        module("Console", ["Base", "RESP", "OS", "Options", "NodeState", "Commands", "Client", "CEdit"]),
         module(
             "Offline",
             [

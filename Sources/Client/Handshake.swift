@@ -21,10 +21,7 @@ struct Handshake {
     /// False when the server speaks RESP2 only.
     private func hello(_ connection: Connection) throws(ClientError) -> Bool {
         let endpoint = connection.endpoint
-        var words = ["HELLO", "3"]
-        if let password = endpoint.password { words += ["AUTH", endpoint.user ?? "default", password] }
-        if let clientName { words += ["SETNAME", clientName] }
-        let answer = try reply(connection, words)
+        let answer = try reply(connection, endpoint.helloCommand(clientName: clientName))
         guard let error = answer.errorText else {
             connection.greeting = answer
             return true
@@ -44,7 +41,7 @@ struct Handshake {
 
     private func authenticate(_ connection: Connection) throws(ClientError) {
         let endpoint = connection.endpoint
-        guard let password = endpoint.password else {
+        guard let command = endpoint.authCommand else {
             // Asked only to learn whether it is allowed to ask.
             let answer = try reply(connection, ["PING"])
             guard let error = answer.errorText else { return }
@@ -56,7 +53,7 @@ struct Handshake {
             }
             return
         }
-        let answer = try reply(connection, ["AUTH"] + (endpoint.user.map { [$0] } ?? []) + [password])
+        let answer = try reply(connection, command)
         guard let error = answer.errorText else { return }
         try failOnPassword(error, endpoint)
         throw .authentication("\(endpoint): \(error)")
@@ -87,5 +84,20 @@ struct Handshake {
     private func reply(_ connection: Connection, _ words: [String]) throws(ClientError) -> ReplyValue {
         try connection.send(words.map { Array($0.utf8) })
         return try connection.next(before: deadline)
+    }
+}
+
+extension Endpoint {
+    public func helloCommand(clientName: String?) -> [String] {
+        var words = ["HELLO", "3"]
+        if let password { words += ["AUTH", user ?? "default", password] }
+        if let clientName { words += ["SETNAME", clientName] }
+        return words
+    }
+
+    /// For a server without HELLO; nil without a password.
+    public var authCommand: [String]? {
+        guard let password else { return nil }
+        return if let user { ["AUTH", user, password] } else { ["AUTH", password] }
     }
 }

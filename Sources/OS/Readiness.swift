@@ -34,11 +34,8 @@ public struct Readiness: Sendable {
                 fd: each.descriptor, events: Int16((each.wantsRead ? POLLIN : 0) | (each.wantsWrite ? POLLOUT : 0)),
                 revents: 0)
         }
-        let count = Int32(list.count)
-        let ready = list.withUnsafeMutableBufferPointer { buffer -> Int32 in
-            guard let start = buffer.baseAddress else { return 0 }
-            return a2_poll(start, count, Int32(clamping: timeoutMilliseconds))
-        }
+        // An empty list still waits.
+        let ready = a2_poll(&list, Int32(all.count), Int32(clamping: timeoutMilliseconds))
         let ended = Int32(POLLHUP | POLLERR | POLLNVAL)
         for (index, entry) in list.enumerated() {
             let flags = ready > 0 ? Int32(entry.revents) : 0

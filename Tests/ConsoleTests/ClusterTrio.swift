@@ -1,5 +1,6 @@
 /// Three real nodes, and the console's views of them: within the test's own process, or by the program.
 import Base
+import Client
 import Foundation
 import Synchronization
 import TestSupport
@@ -41,7 +42,7 @@ final class ClusterTrio {
     func console(_ line: String, isJSON: Bool = true) throws -> (status: Int32, text: String) {
         let words = line.split(separator: " ").map(String.init)
         let printed = Mutex("")
-        var context = ViewContext(endpoints: [ClusterEndpoint(host: "127.0.0.1", port: UInt16(nodes[0].port))])
+        var context = ViewContext(endpoints: [Endpoint(host: "127.0.0.1", port: UInt16(nodes[0].port))])
         context.isJSON = isJSON
         context.print = { text in printed.withLock { $0 += text } }
         let command = try #require(ViewCommand.named(words[0]))

@@ -1,5 +1,6 @@
 /// Three real nodes, seen with nothing but the console: who lags, by how much, and which key has diverged.
 import Base
+import Client
 import Foundation
 import Options
 import Synchronization
@@ -128,7 +129,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
             _ = try server.connect().call("SET", "same", "v")
             _ = try server.connect().call("SET", "other", server.kind == .redis ? "a" : "b")
         }
-        let endpoints = [node, redis].map { ClusterEndpoint(host: "127.0.0.1", port: UInt16($0.port)) }
+        let endpoints = [node, redis].map { Endpoint(host: "127.0.0.1", port: UInt16($0.port)) }
         let questions = ClusterQuestions(gatherer: ClusterGatherer(endpoints))
         let reading = questions.nodes().reading
         #expect(reading.nodes[0].isAnswering)
@@ -152,7 +153,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
             ("nodes", "--what", "unknown flag '--what': :nodes"),
         ]
         for (name, words, message) in cases {
-            let context = ViewContext(endpoints: [ClusterEndpoint(host: "127.0.0.1", port: 1)])
+            let context = ViewContext(endpoints: [Endpoint(host: "127.0.0.1", port: 1)])
             #expect(throws: ViewUsage(description: message)) {
                 _ = try ViewCommand.named(name)?.run(words.split(separator: " ").map { Array($0.utf8) }, context)
             }

@@ -1,5 +1,6 @@
 /// Gathering from nodes that answer late, wrongly or not at all: a row that says so, and never a hang.
 import Base
+import Client
 import RESP
 import TestSupport
 import Testing
@@ -10,7 +11,7 @@ import Testing
     private let limits = ClusterLimits(
         connectMilliseconds: 20_000, silenceMilliseconds: 20_000, digestMilliseconds: 20_000)
 
-    private func endpoint(_ port: Int) -> ClusterEndpoint { ClusterEndpoint(host: "127.0.0.1", port: UInt16(port)) }
+    private func endpoint(_ port: Int) -> Endpoint { Endpoint(host: "127.0.0.1", port: UInt16(port)) }
 
     private func read(_ ports: Int...) -> ClusterReading {
         ClusterGatherer(ports.map(endpoint), limits: limits).read()
@@ -75,7 +76,7 @@ import Testing
     @Test("What is no RESP, wants a password or hangs up says so")
     func refusals() throws {
         let cases: [(ViewScriptedNode.Answer, String)] = [
-            (.bytes("HTTP/1.1 400 Bad Request\r\n\r\n"), "what answers does not speak RESP"),
+            (.bytes("HTTP/1.1 400 Bad Request\r\n\r\n"), "the server does not speak RESP"),
             (.bytes("-NOAUTH Authentication required.\r\n"), "NOAUTH Authentication required."),
             (.close, "the connection was closed before it answered"),
         ]
@@ -135,12 +136,12 @@ import Testing
 
     @Test("A loopback address told by another machine's node is taken for that machine")
     func sibling() {
-        let far = ClusterEndpoint(host: "db.example.org", port: 6379, username: "u", password: "p")
+        let far = Endpoint(host: "db.example.org", port: 6379, user: "u", password: "p")
         #expect(
             far.sibling("127.0.0.1:7002")
-                == ClusterEndpoint(host: "db.example.org", port: 7002, username: "u", password: "p"))
-        #expect(far.sibling("10.0.0.2:7002")?.address == "10.0.0.2:7002")
-        #expect(ClusterEndpoint(host: "127.0.0.1", port: 1).sibling("[::1]:7002")?.address == "[::1]:7002")
+                == Endpoint(host: "db.example.org", port: 7002, user: "u", password: "p"))
+        #expect(far.sibling("10.0.0.2:7002")?.description == "10.0.0.2:7002")
+        #expect(Endpoint(host: "127.0.0.1", port: 1).sibling("[::1]:7002")?.description == "[::1]:7002")
         #expect(far.sibling("") == nil)
     }
 

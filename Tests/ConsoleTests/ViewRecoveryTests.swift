@@ -1,5 +1,6 @@
 /// The views after a node has crashed, moved or left, and when they could not do all that was asked.
 import Base
+import Client
 import TestSupport
 import Testing
 
@@ -37,7 +38,7 @@ private final class ScriptedCluster {
         set { script.members.withLock { $0 = newValue } }
     }
 
-    var first: ClusterEndpoint { ClusterEndpoint(host: "127.0.0.1", port: UInt16(servers[0].port)) }
+    var first: Endpoint { Endpoint(host: "127.0.0.1", port: UInt16(servers[0].port)) }
 
     init() throws { members = try (1...3).map { ScriptedPeer(id: $0, port: try start($0)) } }
 
@@ -130,7 +131,7 @@ private final class RequestCounter: Sendable {
         }
         defer { for node in nodes { node.close() } }
         let gatherer = ClusterGatherer(
-            nodes.map { ClusterEndpoint(host: "127.0.0.1", port: UInt16($0.port)) }, limits: limits)
+            nodes.map { Endpoint(host: "127.0.0.1", port: UInt16($0.port)) }, limits: limits)
         gatherer.isStopped = { counter.count >= last }
         let view = ClusterQuestions(gatherer: gatherer).digest()
         #expect(view.lines(ViewStyle()).written(ViewStyle()) == "interrupted: the nodes were not compared\n")

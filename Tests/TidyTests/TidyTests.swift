@@ -40,6 +40,14 @@ import Testing
         check(SourceTree.swift, except: exemptions) { CodeRules.word("unsafelyUnwrapped", $0) }
     }
 
+    @Test("The console opens no socket itself: it connects through Client") func consoleSockets() {
+        let console = SourceTree.swift.filter { $0.target == "Console" }
+        #expect(!console.isEmpty)
+        for word in ["Socket", "SocketAddress", "TLSStream", "socket", "getaddrinfo"] {
+            check(console) { CodeRules.word(word, $0) }
+        }
+    }
+
     @Test("The process is given up only where nothing else is left") func givingUp() {
         let exemptions = Exemptions([
             "Sources/Engine/Table/CountedBlock.swift": "the same, for a value that the node has promised to keep",

@@ -21,11 +21,11 @@ final class ClusterGatherer {
         var hasPeers: Bool { !peerRequests.isEmpty }
 
         /// Of a shard: where it says that it is.
-        var ownAddress: String? { reading.shardAddresses.first.flatMap(link.endpoint.sibling)?.address }
+        var ownAddress: String? { reading.shardAddresses.first.flatMap(link.endpoint.sibling)?.description }
 
-        init(_ endpoint: ClusterEndpoint, label: String? = nil) {
+        init(_ endpoint: Endpoint, label: String? = nil) {
             link = ClusterLink(endpoint)
-            reading = NodeReading(label: label ?? endpoint.address, address: endpoint.address)
+            reading = NodeReading(label: label ?? endpoint.description, address: endpoint.description)
         }
     }
 
@@ -45,21 +45,21 @@ final class ClusterGatherer {
     private static let membersMax = 255
 
     init(
-        _ seeds: [ClusterEndpoint], discovers: Bool = true, limits: ClusterLimits = ClusterLimits(),
+        _ seeds: [Endpoint], discovers: Bool = true, limits: ClusterLimits = ClusterLimits(),
         memory: ClusterMemory = ClusterMemory()
     ) {
         self.discovers = discovers
         self.limits = limits
         self.memory = memory
-        firstAddress = seeds.first?.address ?? ""
-        for seed in seeds where !members.contains(where: { $0.link.endpoint.address == seed.address }) {
+        firstAddress = seeds.first?.description ?? ""
+        for seed in seeds where !members.contains(where: { $0.link.endpoint.description == seed.description }) {
             members.append(Member(seed))
             members.last?.isNamed = true
         }
     }
 
     /// The place in readings of the node that was named first.
-    var placeNamedFirst: Int { members.firstIndex { $0.link.endpoint.address == firstAddress } ?? 0 }
+    var placeNamedFirst: Int { members.firstIndex { $0.link.endpoint.description == firstAddress } ?? 0 }
 
     // MARK: Asking
 
@@ -169,7 +169,7 @@ final class ClusterGatherer {
         guard !hasRemembered else { return }
         hasRemembered = true
         for node in memory.nodes {
-            if let known = members.first(where: { $0.link.endpoint.address == node.endpoint.address }) {
+            if let known = members.first(where: { $0.link.endpoint.description == node.endpoint.description }) {
                 known.reading.id = known.reading.id ?? node.reading.id
                 known.reading.region = node.reading.region
                 known.reading.label = node.reading.label
@@ -210,7 +210,7 @@ final class ClusterGatherer {
             for endpoint in teller.reading.shardAddresses.compactMap(teller.link.endpoint.sibling)
             where members.count < Self.membersMax {
                 // The user may have named a node otherwise than the others do.
-                let isKnown = members.contains { [$0.link.endpoint.address, $0.ownAddress].contains(endpoint.address) }
+                let isKnown = members.contains { [$0.link.endpoint.description, $0.ownAddress].contains(endpoint.description) }
                 if isKnown { continue }
                 members.append(Member(endpoint))
                 members.last?.reading.isShard = true
@@ -221,7 +221,7 @@ final class ClusterGatherer {
                     if !unaddressed.contains(where: { $0.id == peer.id }) { unaddressed.append(peer) }
                     continue
                 }
-                if members.contains(where: { $0.link.endpoint.address == endpoint.address }) { continue }
+                if members.contains(where: { $0.link.endpoint.description == endpoint.description }) { continue }
                 guard members.count < Self.membersMax else { return }
                 let member = Member(endpoint, label: peer.name.isEmpty ? nil : peer.name)
                 member.reading.id = peer.id
@@ -246,7 +246,7 @@ final class ClusterGatherer {
             let linked = reports(ofSilent: old).first { $0.peer.isPresent && $0.peer.incoming != "down" }
             guard !done.contains(place), let linked,
                 let endpoint = linked.teller.link.endpoint.sibling(linked.peer.clientAddress),
-                !members.contains(where: { $0.link.endpoint.address == endpoint.address })
+                !members.contains(where: { $0.link.endpoint.description == endpoint.description })
             else { return false }
             members[place] = Member(endpoint, label: old.reading.label)
             (members[place].reading.id, members[place].reading.region) = (old.reading.id, old.reading.region)
@@ -265,7 +265,7 @@ final class ClusterGatherer {
     private func identifySilent() {
         for member in members where member.reading.condition.isSilent && member.reading.id == nil {
             let told = members.lazy.flatMap(\.reading.peers).first {
-                $0.isPresent && $0.clientAddress == member.link.endpoint.address
+                $0.isPresent && $0.clientAddress == member.link.endpoint.description
             }
             guard let told, !members.contains(where: { $0.reading.id == told.id }) else { continue }
             member.reading.id = told.id

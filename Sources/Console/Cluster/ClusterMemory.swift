@@ -1,10 +1,11 @@
 /// The nodes that any view of the console found last. When the node that the console is connected to goes, the others
 /// still know of the cluster.
+import Client
 
 /// A node that has been found: what it said of itself, and where its clients connect.
 struct ClusterNode {
     let reading: NodeReading
-    let endpoint: ClusterEndpoint
+    let endpoint: Endpoint
 }
 
 final class ClusterMemory {
@@ -16,7 +17,7 @@ final class ClusterMemory {
     }
 
     /// It may have moved: the next time the others are asked where it is.
-    func forget(_ address: String) { nodes.removeAll { $0.endpoint.address == address } }
+    func forget(_ address: String) { nodes.removeAll { $0.endpoint.description == address } }
 
     func forgetAll() { nodes = [] }
 

@@ -1,5 +1,4 @@
 /// Asks several nodes at once and waits for all of them, each with its own time limit: what every view gathers with.
-import Glibc
 import OS
 
 /// How long a node may take.
@@ -35,11 +34,8 @@ enum ClusterPoll {
     }
 
     /// Returns when there is something to do for a link or one of `others`, after the time, or on a signal.
-    @discardableResult
-    static func sleep(until links: [ClusterLink], others: [Int32] = [], timeoutMilliseconds: Int64) -> [Int32] {
-        var entries = others.map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) } + links.compactMap(\.interest)
-        let count = nfds_t(entries.count)
-        guard poll(&entries, count, Int32(clamping: timeoutMilliseconds)) > 0 else { return [] }
-        return entries.prefix(others.count).filter { $0.revents != 0 }.map(\.fd)
+    static func sleep(until links: [ClusterLink], others: [Int32] = [], timeoutMilliseconds: Int64) {
+        var interests = others.map { Readiness($0) } + links.compactMap(\.interest)
+        _ = Readiness.wait(&interests, timeoutMilliseconds: Int(timeoutMilliseconds))
     }
 }

@@ -1,15 +1,14 @@
-/// Replies of nodes, asked for by name: maps of either protocol, INFO's lines, stamps.
+/// A node's reply as the views read it: texts are safe to print, and counts are small enough for arithmetic.
 ///
-/// What a node sends is not believed: what is missing or of another kind is nil.
+/// Replies are untrusted. A field that is missing or has another type is nil.
 import Base
+import Client
 import RESP
 
 struct ClusterReply {
     let value: ReplyValue
 
-    init(_ value: ReplyValue) {
-        if case .attributed(_, let inner) = value { self.value = inner } else { self.value = value }
-    }
+    init(_ value: ReplyValue) { self.value = value.plain }
 
     var bytes: [UInt8]? {
         switch value {
@@ -23,11 +22,9 @@ struct ClusterReply {
     /// On one line, whatever is in it.
     var text: String? { bytes.map { ViewText.plain(String(decoding: $0, as: UTF8.self)) } }
 
-    var error: String? {
-        if case .error(let bytes) = value { ViewText.plain(String(decoding: bytes, as: UTF8.self)) } else { nil }
-    }
+    var error: String? { value.errorText.map { ViewText.plain($0) } }
 
-    var isNull: Bool { value == .null || value == .nullArray }
+    var isNull: Bool { value.isNull }
 
     var number: Int64? {
         switch value {
@@ -45,21 +42,10 @@ struct ClusterReply {
         }
     }
 
-    var elements: [ClusterReply]? {
-        switch value {
-        case .array(let values), .set(let values), .push(let values): values.map { ClusterReply($0) }
-        default: nil
-        }
-    }
+    var elements: [ClusterReply]? { value.elements?.map { ClusterReply($0) } }
 
-    /// A map, or RESP2's flat array of keys and values.
     var members: [(name: ClusterReply, value: ClusterReply)]? {
-        switch value {
-        case .map(let pairs): pairs.map { (ClusterReply($0.key), ClusterReply($0.value)) }
-        case .array(let values) where values.count.isMultiple(of: 2):
-            stride(from: 0, to: values.count, by: 2).map { (ClusterReply(values[$0]), ClusterReply(values[$0 + 1])) }
-        default: nil
-        }
+        value.entries?.map { (ClusterReply($0.key), ClusterReply($0.value)) }
     }
 
     subscript(name: String) -> ClusterReply? { members?.first { $0.name.text == name }?.value }

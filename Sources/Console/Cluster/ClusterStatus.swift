@@ -2,19 +2,19 @@
 ///
 /// Asked in turns of the prompt's own poll loop, at most once a second, and never waited for. Where no node of a2
 /// answers, it is asked once.
-import Glibc
+import Client
 import OS
 
 final class ClusterStatus {
     private let watch: ClusterWatch
 
-    init(_ endpoints: [ClusterEndpoint], memory: ClusterMemory = ClusterMemory()) {
+    init(_ endpoints: [Endpoint], memory: ClusterMemory = ClusterMemory()) {
         let limits = ClusterLimits(connectMilliseconds: 1500, silenceMilliseconds: 1500, digestMilliseconds: 10_000)
         watch = ClusterWatch(ClusterGatherer(endpoints, limits: limits, memory: memory))
     }
 
     /// What to poll for besides one's own.
-    var interests: [pollfd] { watch.links.compactMap(\.interest) }
+    var interests: [Readiness] { watch.links.compactMap(\.interest) }
 
     /// A server of another kind has no cluster to tell of, and would see each question in its MONITOR and its counts.
     private var isOver = false

@@ -4,6 +4,7 @@
 /// long. What digests cost is bounded: between two comparisons there are at least fifty times as long as one took, or
 /// five times where something has happened since that the last one cannot know of.
 import Base
+import Client
 import OS
 
 final class ClusterWatch {
@@ -93,7 +94,7 @@ final class ClusterWatch {
     /// What this watch has asked the node at a place.
     func commandsSent(_ place: Int) -> Int64 {
         let link = gatherer.link(place)
-        return link.commandsSent + (digestLinks[link.endpoint.address]?.commandsSent ?? 0)
+        return link.commandsSent + (digestLinks[link.endpoint.description]?.commandsSent ?? 0)
     }
 
     /// There is a reading, and what its digests differed in has been looked at twice.
@@ -170,9 +171,9 @@ final class ClusterWatch {
 
     private func link(_ place: Int) -> ClusterLink {
         let endpoint = gatherer.link(place).endpoint
-        if let link = digestLinks[endpoint.address] { return link }
+        if let link = digestLinks[endpoint.description] { return link }
         let link = ClusterLink(endpoint)
-        digestLinks[endpoint.address] = link
+        digestLinks[endpoint.description] = link
         return link
     }
 

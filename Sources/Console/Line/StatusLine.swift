@@ -5,10 +5,6 @@
 import Client
 import OS
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 final class StatusLine {
     private let session: Session
     private var asked: [Endpoint] = []
@@ -19,12 +15,7 @@ final class StatusLine {
 
     func text(columns: Int) -> String { status?.text(columns: columns) ?? "" }
 
-    var interests: [Readiness] {
-        (status?.interests ?? []).map { entry in
-            Readiness(
-                entry.fd, wantsRead: entry.events & Int16(POLLIN) != 0, wantsWrite: entry.events & Int16(POLLOUT) != 0)
-        }
-    }
+    var interests: [Readiness] { status?.interests ?? [] }
 
     var timeoutMilliseconds: Int {
         if !session.settings.showsStatus || session.prompt.isMonitoring { return -1 }
@@ -46,7 +37,7 @@ final class StatusLine {
         guard let status else {
             if SystemClock.monotonicMilliseconds < beginsAt { return false }
             asked = session.viewedNodes
-            let begun = ClusterStatus(asked.map { ClusterEndpoint($0) }, memory: session.cluster)
+            let begun = ClusterStatus(asked, memory: session.cluster)
             status = begun
             return begun.turn()
         }

@@ -36,8 +36,8 @@ extension Session {
 
     /// As the user has named it, else as the views call it; with the database of the prompt.
     private func endpoint(of node: ClusterNode) -> Endpoint {
-        if let own = ownNodes.first(where: { $0.description == node.endpoint.address }) { return own }
-        var endpoint = Endpoint(node.endpoint)
+        if let own = ownNodes.first(where: { $0.description == node.endpoint.description }) { return own }
+        var endpoint = node.endpoint
         endpoint.name = node.reading.label
         endpoint.database = prompt.database
         return endpoint
@@ -48,7 +48,7 @@ extension Session {
     private func readCluster(
         limitMilliseconds: Int64? = nil
     ) -> (nodes: [ClusterNode], unaddressed: [PeerReading]) {
-        let gatherer = ClusterGatherer(viewedNodes.map { ClusterEndpoint($0) }, memory: cluster)
+        let gatherer = ClusterGatherer(viewedNodes, memory: cluster)
         defer { gatherer.close() }
         if let limitMilliseconds {
             gatherer.limits.connectMilliseconds = limitMilliseconds

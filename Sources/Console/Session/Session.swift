@@ -102,7 +102,7 @@ final class Session {
         let made = try open(other, timeoutMilliseconds: timeoutMilliseconds)
         lost()
         (endpoint, others, shardNodes) = (other, [:], [])
-        if !cluster.nodes.contains(where: { $0.endpoint.address == other.description }) {
+        if !cluster.nodes.contains(where: { $0.endpoint.description == other.description }) {
             cluster.forgetAll()
             colour = nil
         }

@@ -83,7 +83,7 @@ final class ClientSurvey: Survey {
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
         var clients = ClientReading.list(try replies[0].checked().bytes ?? []).filter {
-            $0["name"] != ClusterEndpoint.clientName
+            $0["name"] != ClusterLink.clientName
         }
         let now = SystemClock.monotonicMilliseconds
         defer { found[node.address] = (clients, now) }

@@ -17,7 +17,7 @@ private struct SlowCommand {
 
     /// A console has sent it by itself.
     var isOfConsole: Bool {
-        client.hasSuffix(ClusterEndpoint.clientName)
+        client.hasSuffix(ClusterLink.clientName)
             || client.hasSuffix(Session.clientName) && words.hasPrefix("COMMAND")
     }
 

@@ -41,7 +41,7 @@ final class HotSurvey: Survey {
     func monitor(_ node: ClusterNode, milliseconds: Int64, isStopped: @escaping () -> Bool) {
         do throws(ClientError) {
             let connection = try Connection(
-                Endpoint(node.endpoint), clientName: ClusterEndpoint.clientName, isGivenUp: isStopped)
+                node.endpoint, clientName: ClusterLink.clientName, isGivenUp: isStopped)
             if let error = try connection.call("MONITOR").errorText { throw .refused(error) }
             let start = SystemClock.monotonicMilliseconds
             var (lines, counts) = ([ReplyValue](), Counts())

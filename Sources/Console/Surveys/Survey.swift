@@ -1,5 +1,6 @@
 /// A question to all nodes whose answer is a list: clients, events, hot keys. The same survey is a view of its own and a
 /// pane of `:top`, so nothing here waits.
+import Client
 import OS
 
 protocol Survey: AnyObject {
@@ -31,7 +32,7 @@ final class SurveyRun {
         var isWhole = false
         var failure: String?
 
-        init(_ endpoint: ClusterEndpoint) { link = ClusterLink(endpoint) }
+        init(_ endpoint: Endpoint) { link = ClusterLink(endpoint) }
     }
 
     private let survey: any Survey

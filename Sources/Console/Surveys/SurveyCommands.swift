@@ -1,4 +1,5 @@
 /// The surveys as commands: their flags, and the wait until every node has answered.
+import Client
 import OS
 
 enum SurveyCommands {
@@ -66,7 +67,7 @@ enum SurveyCommands {
     static func memory(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
         let context = invocation.context
         let end = try invocation.milliseconds("limit").map { SystemClock.monotonicMilliseconds + $0 } ?? .max
-        let survey = MemorySurvey(address: context.endpoints.first?.address ?? "")
+        let survey = MemorySurvey(address: context.endpoints.first?.description ?? "")
         // A peer that hangs would hold up the first guess, and has nothing to add to it.
         invocation.questions.gatherer.discoversPeers = false
         let isLive = context.isTerminal && !context.isJSON

@@ -1,6 +1,7 @@
 /// The names of the keys that have diverged, for the sentences of `:top`. The comparison waits for nodes, so it has a
 /// thread and connections of its own.
 import Base
+import Client
 import OS
 
 final class DivergedKeySearch: Sendable {
@@ -15,7 +16,7 @@ final class DivergedKeySearch: Sendable {
     /// The search writes the keys, the console's thread cancels.
     private let state = Guarded<(keys: [Key]?, isCancelled: Bool)>((nil, false))
 
-    init(partitions: [Int], _ endpoints: [ClusterEndpoint], _ limits: ClusterLimits) throws(SystemError) {
+    init(partitions: [Int], _ endpoints: [Endpoint], _ limits: ClusterLimits) throws(SystemError) {
         self.partitions = partitions
         _ = try Thread.start(name: "a2-compare") { [self] in
             let gatherer = ClusterGatherer(endpoints, discovers: false, limits: limits)

@@ -1,5 +1,6 @@
 /// What `:top` asks and remembers between two screens. Only the pane that is shown asks, so that an open `:top` costs a
 /// node less than five commands a second.
+import Client
 import OS
 
 final class ViewTopSession {
@@ -38,7 +39,7 @@ final class ViewTopSession {
         pastRun = SurveyRun(past, gatherer)
         runs = [
             .memory: SurveyRun(
-                MemorySurvey(address: context.endpoints.first?.address ?? ""), gatherer, database: context.database),
+                MemorySurvey(address: context.endpoints.first?.description ?? ""), gatherer, database: context.database),
             .hot: SurveyRun(HotSurvey(), gatherer, repeatMilliseconds: 1000),
             .clients: SurveyRun(clients, gatherer, repeatMilliseconds: 2000),
             .slow: SurveyRun(SlowSurvey(), gatherer, repeatMilliseconds: 2000),

@@ -18,7 +18,7 @@ enum ColonViews {
             return session.fail("read-only: :probe writes", ExitStatus.negative)
         }
         session.output.flush()
-        var context = ViewContext(endpoints: session.viewedNodes.map { ClusterEndpoint($0) })
+        var context = ViewContext(endpoints: session.viewedNodes)
         context.memory = session.cluster
         context.database = session.prompt.database
         context.style = session.viewStyle
@@ -63,22 +63,4 @@ extension Session {
     }
 
     var viewStyle: ViewStyle { style.view }
-}
-
-extension ClusterEndpoint {
-    init(_ endpoint: Endpoint) {
-        self.init(
-            host: endpoint.host, port: endpoint.port, username: endpoint.user ?? "", password: endpoint.password ?? "")
-        socketPath = endpoint.socketPath
-        scheme = endpoint.scheme
-    }
-}
-
-extension Endpoint {
-    init(_ node: ClusterEndpoint) {
-        self.init(
-            host: node.host, port: node.port, socketPath: node.socketPath,
-            user: node.username.isEmpty ? nil : node.username, password: node.password.isEmpty ? nil : node.password)
-        scheme = node.scheme
-    }
 }

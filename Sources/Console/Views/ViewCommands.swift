@@ -3,6 +3,7 @@
 /// To add one: a row of Options/ConsoleCommands and one here, and a `Survey`, or a question in `ClusterQuestions` with
 /// its view. All take --json and --timeout.
 import Base
+import Client
 import Glibc
 import OS
 import Options
@@ -10,7 +11,7 @@ import Options
 /// What a view needs to know of the console it is asked from.
 struct ViewContext {
     /// The nodes that were named; the others are learned from them.
-    var endpoints: [ClusterEndpoint]
+    var endpoints: [Endpoint]
     var memory = ClusterMemory()
     var database = 0
     var style = ViewStyle()

@@ -66,8 +66,7 @@ final class ViewScreen {
 
     /// Keys that have been pressed; nil at the end of the terminal.
     func keys() -> [ViewTopSession.Key]? {
-        var entry = pollfd(fd: 0, events: Int16(POLLIN), revents: 0)
-        guard poll(&entry, 1, 0) > 0 else { return [] }
+        guard Readiness.wait(0, timeoutMilliseconds: 0) == .ready else { return [] }
         var bytes = [UInt8](repeating: 0, count: 256)
         let count = read(0, &bytes, bytes.count)
         if count < 0 { return errno == EINTR || errno == EAGAIN ? [] : nil }
