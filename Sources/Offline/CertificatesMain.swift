@@ -1,4 +1,5 @@
 /// `a2 certificates`: an authority, and what it signs for nodes and users.
+import Base
 import OS
 import Options
 import TLS
@@ -40,7 +41,7 @@ public enum CertificatesMain {
         let certificate = try Certificate(purpose, for: key, days: days, signedBy: issuer)
         try Files.create(keyPath, key.pem, permissions: 0o600)
         try Files.create(certificatePath, certificate.pem, permissions: 0o644)
-        let facts: [(StaticString, String)] = [
+        let facts: [(String, String)] = [
             ("certificate", certificatePath), ("key", keyPath), ("sha256", certificate.fingerprint),
         ]
         if tool.isJSON {

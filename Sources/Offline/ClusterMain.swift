@@ -1,4 +1,5 @@
 /// `a2 cluster`: commands for a cluster as a whole.
+import Base
 import Client
 import Glibc
 import OS

@@ -27,8 +27,8 @@ struct Tool {
     // MARK: output
 
     /// One document on standard output.
-    func printJSON(_ body: (inout JSONOutput) -> Void) {
-        var json = JSONOutput()
+    func printJSON(_ body: (inout JSONWriter) -> Void) {
+        var json = JSONWriter()
         json.object {
             $0.field("schema_version", Self.schemaVersion)
             body(&$0)

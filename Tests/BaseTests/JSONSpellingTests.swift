@@ -11,6 +11,29 @@ import Testing
         #expect(JSONSpelling.quoted("\u{0}\u{1F}\u{7F}\u{9B}") == #""\u0000\u001f\u007f\u009b""#)
     }
 
+    @Test("A tree is written on one line or indented, and reads back")
+    func layouts() throws {
+        let value: JSONValue = [
+            "a": .list([.number(0.5), .number(Double.nan), .number(1.0 / 3)]), "b": ["c": .list([.null]), "d": [:]],
+            "e": .bytes([0xFF]),
+        ]
+        let line = #"{"a":[0.5,null,0.3333333333333333],"b":{"c":[null],"d":{}},"e":{"b64":"/w=="}}"#
+        #expect(value.text == line)
+        #expect(try JSONReader.read(line).text == line)
+        let indented = """
+            {
+              "a": [0.5, null, 0.333333],
+              "b": {
+                "c": [null],
+                "d": {}
+              },
+              "e": {"b64": "/w=="}
+            }
+
+            """
+        #expect(value.indentedText == indented)
+    }
+
     @Test("Base64 goes there and back, at every length")
     func base64() {
         let known = [("", ""), ("a", "YQ=="), ("ab", "YWI="), ("abc", "YWJj")]

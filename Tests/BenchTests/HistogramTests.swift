@@ -102,7 +102,7 @@ import Testing
     @Test("Base64 and zlib as others write them")
     func containers() {
         #expect(
-            ["", "f", "fo", "foo", "foob"].map { Base64.encode(Array($0.utf8)) } == [
+            ["", "f", "fo", "foo", "foob"].map { $0.withBytes(Base64.encoded) } == [
                 "", "Zg==", "Zm8=", "Zm9v", "Zm9vYg==",
             ])
         #expect(Zlib.adler32(Array("Wikipedia".utf8)) == 0x11E6_0398)

@@ -194,7 +194,7 @@ import Testing
             let row = rows.first { $0.first == Substring(wanted) && $0.count == 7 }
             #expect(row?.last == Substring("\(result.steps[step].errors)"), "\(text)")
         }
-        let document = RunJSON.run(result, percentiles: [99], serverCPU: nil).document
+        let document = RunJSON.run(result, percentiles: [99], serverCPU: nil).indentedText
         #expect(document.contains("\"steps\"") && document.contains("\"wanted_rps\""))
     }
 
@@ -209,6 +209,6 @@ import Testing
         let text = RunText(result: result, options: try BenchOptions(.run, [], operands: []), servers: [])
         #expect(text.notes.contains { $0.hasPrefix("WARNING: a thread of this client was busy") } == isTold)
         #expect(
-            RunJSON.run(result, percentiles: [99], serverCPU: nil).document.contains("\"is_bottleneck\": \(isTold)"))
+            RunJSON.run(result, percentiles: [99], serverCPU: nil).indentedText.contains("\"is_bottleneck\": \(isTold)"))
     }
 }

@@ -106,7 +106,7 @@ import Testing
 
     @Test("Documents are JSON whatever the keys are made of")
     func json() {
-        let value: ViewJSON = ["a": .text("q\"\\\n\u{1}é"), "b": .bytes([0xFF, 0, 0x41, 0x42]), "c": .number(nil)]
+        let value: JSONValue = ["a": .text("q\"\\\n\u{1}é"), "b": .bytes([0xFF, 0, 0x41, 0x42]), "c": .number(nil)]
         #expect(value.text == #"{"a":"q\"\\\n\u0001é","b":{"b64":"/wBBQg=="},"c":null}"#)
     }
 

@@ -1,6 +1,7 @@
 /// What each view prints, at several widths, to the letter.
 ///
 /// To change what a view prints on purpose, look at the difference and copy it here.
+import Base
 import Testing
 
 @testable import Console

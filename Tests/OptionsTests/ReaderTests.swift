@@ -10,16 +10,16 @@ import Testing
         try TOMLDocument.read(text).members.map { "\($0.path.joined(separator: ".")) \(spelled($0.value))" }
     }
 
-    private func spelled(_ value: ConfigurationValue) -> String {
+    private func spelled(_ value: JSONValue) -> String {
         switch value {
-        case .string(let text): JSONSpelling.quoted(text)
+        case .text(let text): JSONSpelling.quoted(text)
         case .integer(let number): "\(number)"
-        case .float(let number): "f\(number)"
+        case .number(let number): "f\(number)"
         case .boolean(let on): "\(on)"
         case .null: "null"
-        case .array(let elements): "[" + elements.map(spelled).joined(separator: " ") + "]"
-        case .table(let members):
-            "{" + members.map { "\($0.path.last ?? "")=\(spelled($0.value))" }.joined(separator: " ") + "}"
+        case .list(let elements): "[" + elements.map(spelled).joined(separator: " ") + "]"
+        case .object(let members):
+            "{" + members.map { "\($0.name)=\(spelled($0.value))" }.joined(separator: " ") + "}"
         }
     }
 
@@ -71,7 +71,7 @@ import Testing
             ("a = \"\u{1}\"", "1:6: a control character in a string must be escaped"),
         ])
     func malformedTOML(_ text: String, _ expected: String) {
-        let error = #expect(throws: ConfigurationError.self) { _ = try TOMLDocument.read(text) }
+        let error = #expect(throws: SyntaxError.self) { _ = try TOMLDocument.read(text) }
         #expect(error?.description == expected)
     }
 
@@ -101,7 +101,7 @@ import Testing
             ("[" + String(repeating: "[", count: 99), "1:66: nested too deeply"),
         ])
     func malformedJSON(_ text: String, _ expected: String) {
-        let error = #expect(throws: ConfigurationError.self) { _ = try JSONReader.read(text) }
+        let error = #expect(throws: SyntaxError.self) { _ = try JSONReader.read(text) }
         #expect(error?.description == expected)
     }
 

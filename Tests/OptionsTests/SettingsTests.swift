@@ -197,11 +197,7 @@ import Testing
         for text in [settings.report, settings.jsonReport] {
             #expect(!text.contains("hunter2") && text.contains("(redacted)"))
         }
-        guard case .table(let members) = try JSONReader.read(settings.jsonReport) else {
-            Issue.record("no object")
-            return
-        }
-        #expect(members.map { $0.path } == [["schema_version"], ["options"]])
+        #expect(try JSONReader.read(settings.jsonReport).members.map(\.name) == ["schema_version", "options"])
     }
 
     @Test("A rewritten file keeps its comments and order, and reads back as the settings")

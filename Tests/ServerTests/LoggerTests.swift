@@ -1,4 +1,5 @@
 /// Log lines: formats, levels, reopening, lines of several threads.
+import Base
 import Glibc
 import OS
 import Options
@@ -26,13 +27,13 @@ import Testing
                 + "\n")
         #expect(line(.plain, "hello", ["n": "x"]) == "<5>hello n=x\n")
         let json = line(.json, "say \"x\"", fields)
-        guard case .table(let members)? = try? JSONReader.read(json) else {
+        guard case .object(let members)? = try? JSONReader.read(json) else {
             Issue.record("not JSON: \(json)")
             return
         }
-        #expect(members.map { $0.path[0] } == ["time", "level", "message", "peer", "port", "up", "name"])
+        #expect(members.map(\.name) == ["time", "level", "message", "peer", "port", "up", "name"])
         #expect(members[4].value == .integer(6379) && members[5].value == .boolean(true))
-        #expect(members[6].value == .string("a\"\u{1B}[31m\n"))
+        #expect(members[6].value == .text("a\"\u{1B}[31m\n"))
         #expect(line(.pretty(colour: true), "x", [:]).contains("\u{1B}[32mnotice"))
     }
 

@@ -132,51 +132,48 @@ struct ConvergeReport {
         return text
     }
 
-    var json: JSONText {
-        .object([
-            ("nodes", .list(nodes.map { .object([("id", .count($0.id)), ("target", .text($0.target.name))]) })),
-            ("visibility", .list(pairs.map(json))),
-            ("visibility_resolution_us", .integer(resolutionMicroseconds)),
-            ("drain_seconds", .optional(drainSeconds)), ("drain_resolution_seconds", .number(drainStepSeconds)),
-            ("compared_by", .text(nodes.allSatisfy(\.hasDigest) ? "digest" : "values")),
-            ("partitions", .list(outcomes.map(json))), ("peak_backlog_frames", .integer(peak.frames)),
-            ("peak_backlog_bytes", .integer(peak.bytes)), ("peak_lag_ms", .integer(peak.lagMilliseconds)),
-            ("correctness", .list(checks.map(json))), ("is_correct", .flag(checks.allSatisfy(\.isRight))),
-            ("replication_bytes", .integer(bytesSent)), ("replication_bytes_per_request", .optional(bytesPerRequest)),
-            (
-                "node_cpu_share",
-                .list(
+    var json: JSONValue {
+        [
+            "nodes": .list(nodes.map { ["id": .number($0.id), "target": .text($0.target.name)] }),
+            "visibility": .list(pairs.map(json)),
+            "visibility_resolution_us": .integer(resolutionMicroseconds),
+            "drain_seconds": .optional(drainSeconds), "drain_resolution_seconds": .number(drainStepSeconds),
+            "compared_by": .text(nodes.allSatisfy(\.hasDigest) ? "digest" : "values"),
+            "partitions": .list(outcomes.map(json)), "peak_backlog_frames": .integer(peak.frames),
+            "peak_backlog_bytes": .integer(peak.bytes), "peak_lag_ms": .integer(peak.lagMilliseconds),
+            "correctness": .list(checks.map(json)), "is_correct": .boolean(checks.allSatisfy(\.isRight)),
+            "replication_bytes": .integer(bytesSent), "replication_bytes_per_request": .optional(bytesPerRequest),
+            "node_cpu_share": .list(
                     servers.map { server in
                         .optional(server.cpuMicroseconds.map { $0 / 1e6 / max(result.seconds, 1e-9) })
-                    })
-            ),
-        ])
+                    }),
+        ]
     }
 
-    private func json(_ pair: VisibilityObserver.Pair) -> JSONText {
-        .object([
-            ("from", .count(nodes[pair.from].id)), ("to", .count(nodes[pair.to].id)),
-            ("samples", .integer(pair.latency.totalCount)), ("unseen", .count(pair.unseen)),
-            ("p50_us", .integer(pair.latency.value(atPercentile: 50))),
-            ("p99_us", .integer(pair.latency.value(atPercentile: 99))), ("max_us", .integer(pair.latency.maximum)),
-        ])
+    private func json(_ pair: VisibilityObserver.Pair) -> JSONValue {
+        [
+            "from": .number(nodes[pair.from].id), "to": .number(nodes[pair.to].id),
+            "samples": .integer(pair.latency.totalCount), "unseen": .number(pair.unseen),
+            "p50_us": .integer(pair.latency.value(atPercentile: 50)),
+            "p99_us": .integer(pair.latency.value(atPercentile: 99)), "max_us": .integer(pair.latency.maximum),
+        ]
     }
 
-    private func json(_ outcome: PartitionDriver.Outcome) -> JSONText {
-        .object([
-            ("left", .list(outcome.plan.left.map { .count($0) })),
-            ("right", .list(outcome.plan.right.map { .count($0) })),
-            ("from_seconds", .number(outcome.plan.fromSeconds)), ("to_seconds", .number(outcome.plan.toSeconds)),
-            ("heal_seconds", .optional(outcome.healSeconds)), ("peak_backlog_frames", .integer(outcome.peakFrames)),
-            ("peak_backlog_bytes", .integer(outcome.peakBytes)),
-        ])
+    private func json(_ outcome: PartitionDriver.Outcome) -> JSONValue {
+        [
+            "left": .list(outcome.plan.left.map { .number($0) }),
+            "right": .list(outcome.plan.right.map { .number($0) }),
+            "from_seconds": .number(outcome.plan.fromSeconds), "to_seconds": .number(outcome.plan.toSeconds),
+            "heal_seconds": .optional(outcome.healSeconds), "peak_backlog_frames": .integer(outcome.peakFrames),
+            "peak_backlog_bytes": .integer(outcome.peakBytes),
+        ]
     }
 
-    private func json(_ check: ConvergeCheck) -> JSONText {
-        .object([
-            ("node", .count(nodes[check.node].id)), ("value", .integer(check.value)),
-            ("acknowledged", .integer(check.acknowledged)), ("unanswered", .integer(check.unanswered)),
-            ("lost", .integer(check.lost)), ("duplicate", .integer(check.duplicate)),
-        ])
+    private func json(_ check: ConvergeCheck) -> JSONValue {
+        [
+            "node": .number(nodes[check.node].id), "value": .integer(check.value),
+            "acknowledged": .integer(check.acknowledged), "unanswered": .integer(check.unanswered),
+            "lost": .integer(check.lost), "duplicate": .integer(check.duplicate),
+        ]
     }
 }

@@ -157,9 +157,9 @@ struct ConvergeVerb {
         if let path = options.jsonPath {
             let run = RunJSON.run(report.result, percentiles: options.percentiles, serverCPU: report.serverCPU)
             let document = RunJSON.document(
-                options, servers: report.servers, runs: [run], extra: [("converge", report.json)],
+                options, servers: report.servers, runs: [run], extra: ["converge": report.json],
                 startMilliseconds: started, isInterrupted: report.result.signal != 0, failures: report.failures)
-            try BenchFiles.write(document.document, to: path)
+            try BenchFiles.write(document.indentedText, to: path)
         }
         options.show(report.text)
         for failure in report.failures { Terminal.printError("a2 bench: \(failure)\n") }

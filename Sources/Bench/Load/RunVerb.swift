@@ -7,7 +7,7 @@ struct RunVerb {
     let options: BenchOptions
     let interruption: Interruption?
     private var facts: [ServerFacts] = []
-    private var documents: [JSONText] = []
+    private var documents: [JSONValue] = []
     private var failures: [String] = []
     private var log: HistogramLog?
     private var signal: Int32 = 0
@@ -43,7 +43,7 @@ struct RunVerb {
             let document = RunJSON.document(
                 options, servers: facts, runs: documents, startMilliseconds: startMilliseconds,
                 isInterrupted: signal != 0, failures: failures)
-            try BenchFiles.write(document.document, to: path)
+            try BenchFiles.write(document.indentedText, to: path)
         }
         if let log, let path = options.hdrPath { try BenchFiles.write(log.text, to: path) }
         for failure in failures { Terminal.printError("a2 bench: \(failure)\n") }

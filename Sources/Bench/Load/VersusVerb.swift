@@ -48,7 +48,7 @@ struct VersusVerb {
             options.show(
                 (plans.count > 1 ? match.name + ": " : "") + match.sentence(threshold: options.threshold) + "\n")
         }
-        if let path = options.jsonPath { try BenchFiles.write(document(matches, signal).document, to: path) }
+        if let path = options.jsonPath { try BenchFiles.write(document(matches, signal).indentedText, to: path) }
         return signal == 0 ? 0 : 128 + signal
     }
 
@@ -92,25 +92,25 @@ struct VersusVerb {
 
     private static func row(_ cells: [String]) -> String { cells.map { padded($0, 11) }.joined() + "\n" }
 
-    private func document(_ matches: [Match], _ signal: Int32) -> JSONText {
-        let loads = matches.map { match -> JSONText in
-            let rounds = match.rounds.map { round -> JSONText in
-                .object([
-                    ("a_rps", .number(round[0].requestsPerSecond)), ("b_rps", .number(round[1].requestsPerSecond)),
-                    ("a_p99_us", .number(round[0].p99Microseconds)), ("b_p99_us", .number(round[1].p99Microseconds)),
-                ])
+    private func document(_ matches: [Match], _ signal: Int32) -> JSONValue {
+        let loads = matches.map { match -> JSONValue in
+            let rounds = match.rounds.map { round -> JSONValue in
+                [
+                    "a_rps": .number(round[0].requestsPerSecond), "b_rps": .number(round[1].requestsPerSecond),
+                    "a_p99_us": .number(round[0].p99Microseconds), "b_p99_us": .number(round[1].p99Microseconds),
+                ]
             }
-            return .object([
-                ("name", .text(match.name)), ("sentence", .text(match.sentence(threshold: options.threshold))),
-                ("rps", match.change(\.requestsPerSecond)?.json(threshold: options.threshold) ?? .null),
-                ("p99", match.change(\.p99Microseconds)?.json(threshold: options.threshold) ?? .null),
-                ("rounds", .list(rounds)),
-            ])
+            return [
+                "name": .text(match.name), "sentence": .text(match.sentence(threshold: options.threshold)),
+                "rps": match.change(\.requestsPerSecond)?.json(threshold: options.threshold) ?? .null,
+                "p99": match.change(\.p99Microseconds)?.json(threshold: options.threshold) ?? .null,
+                "rounds": .list(rounds),
+            ]
         }
-        return .object([
-            ("schema_version", .count(RunJSON.schemaVersion)), ("tool", .text("a2 bench")), ("verb", .text("versus")),
-            ("version", .text(Version.number)), ("interrupted", .flag(signal != 0)),
-            ("a", .text(options.targets[0].name)), ("b", .text(options.targets[1].name)), ("loads", .list(loads)),
-        ])
+        return [
+            "schema_version": .number(RunJSON.schemaVersion), "tool": .text("a2 bench"), "verb": .text("versus"),
+            "version": .text(Version.number), "interrupted": .boolean(signal != 0),
+            "a": .text(options.targets[0].name), "b": .text(options.targets[1].name), "loads": .list(loads),
+        ]
     }
 }

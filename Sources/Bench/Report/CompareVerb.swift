@@ -57,7 +57,7 @@ struct CompareVerb {
         for difference in files[0].differences(from: files[1]) {
             Terminal.printError("a2 bench: the runs differ, so the comparison may mislead: \(difference)\n")
         }
-        if let path = options.jsonPath { try BenchFiles.write(document(rows, failures).document, to: path) }
+        if let path = options.jsonPath { try BenchFiles.write(document(rows, failures).indentedText, to: path) }
         options.show(text(rows))
         for failure in failures { Terminal.printError("a2 bench: \(failure)\n") }
         return worse.isEmpty && failures.isEmpty ? 0 : 1
@@ -122,28 +122,28 @@ struct CompareVerb {
         return text + (worse.isEmpty ? "No regression.\n" : "REGRESSION: \(worse.joined(separator: ", "))\n")
     }
 
-    private func document(_ rows: [Row], _ failures: [String]) -> JSONText {
-        let list = rows.map { row in
-            JSONText.object([
-                ("run", .text(row.run)), ("metric", .text(row.metric.name)), ("before", .number(row.before.value)),
-                ("after", .number(row.after.value)), ("change", row.change.isFinite ? .number(row.change) : .null),
-                ("noise_before", .optional(row.before.noise)), ("noise_after", .optional(row.after.noise)),
-                ("verdict", .text(row.verdict.rawValue)),
-            ])
+    private func document(_ rows: [Row], _ failures: [String]) -> JSONValue {
+        let list: [JSONValue] = rows.map { row in
+            [
+                "run": .text(row.run), "metric": .text(row.metric.name), "before": .number(row.before.value),
+                "after": .number(row.after.value), "change": .number(row.change),
+                "noise_before": .optional(row.before.noise), "noise_after": .optional(row.after.noise),
+                "verdict": .text(row.verdict.rawValue),
+            ]
         }
-        return .object([
-            ("schema_version", .count(RunJSON.schemaVersion)), ("tool", .text("a2 bench")), ("verb", .text("compare")),
-            ("version", .text(Version.number)), ("threshold", .number(options.threshold)), ("rows", .list(list)),
-            ("is_regression", .flag(rows.contains { $0.verdict == .worse })),
-            ("failed", .list(failures.map { .text($0) })),
-        ])
+        return [
+            "schema_version": .number(RunJSON.schemaVersion), "tool": .text("a2 bench"), "verb": .text("compare"),
+            "version": .text(Version.number), "threshold": .number(options.threshold), "rows": .list(list),
+            "is_regression": .boolean(rows.contains { $0.verdict == .worse }),
+            "failed": .list(failures.map { .text($0) }),
+        ]
     }
 }
 
 /// A file of `--json`, read back.
 struct BenchFile {
-    private let runs: [ConfigurationValue]
-    private let configuration: ConfigurationValue?
+    private let runs: [JSONValue]
+    private let configuration: JSONValue?
     let names: [String]
 
     init(_ path: String) throws(BenchFailure) {
@@ -151,13 +151,13 @@ struct BenchFile {
     }
 
     init(text: String, path: String) throws(BenchFailure) {
-        let value: ConfigurationValue
+        let value: JSONValue
         do {
             value = try JSONReader.read(text)
         } catch {
             throw BenchFailure(description: "\(path): \(error)", exitStatus: 5)
         }
-        guard value["tool"]?.text == "a2 bench", case .integer(let version)? = value["schema_version"] else {
+        guard value["tool"]?.string == "a2 bench", case .integer(let version)? = value["schema_version"] else {
             throw BenchFailure(description: "\(path) is not the output of a2 bench --json", exitStatus: 5)
         }
         guard version == RunJSON.schemaVersion else {
@@ -165,31 +165,30 @@ struct BenchFile {
                 description: "\(path) has schema version \(version); this a2 reads \(RunJSON.schemaVersion)",
                 exitStatus: 5)
         }
-        guard case .array(let runs)? = value["runs"], !runs.isEmpty else {
+        guard case .list(let runs)? = value["runs"], !runs.isEmpty else {
             throw BenchFailure(description: "\(path) has no runs", exitStatus: 5)
         }
         self.runs = runs
         configuration = value["config"]
         var names: [String] = []
-        for run in runs { if let name = run["name"]?.text, !names.contains(name) { names.append(name) } }
+        for run in runs { if let name = run["name"]?.string, !names.contains(name) { names.append(name) } }
         self.names = names
     }
 
     /// Settings that make two files no comparison of like with like; where a server stood and which keys chance
     /// chose are none.
     func differences(from other: BenchFile) -> [String] {
-        guard case .table(let members)? = configuration else { return [] }
-        return members.compactMap { member in
-            guard let name = member.path.last, !["targets", "seed", "interval_seconds"].contains(name),
-                let theirs = other.configuration?[name], theirs.plain != member.value.plain
+        (configuration?.members ?? []).compactMap { member in
+            guard !["targets", "seed", "interval_seconds"].contains(member.name),
+                let theirs = other.configuration?[member.name], theirs.plain != member.value.plain
             else { return nil }
-            return "\(name) was \(member.value.plain), then \(theirs.plain)"
+            return "\(member.name) was \(member.value.plain), then \(theirs.plain)"
         }
     }
 
     /// A metric of all runs of a name: their mean, and what it scatters.
     func side(_ name: String, _ metric: BenchMetric) -> CompareVerb.Side? {
-        let runs = runs.filter { $0["name"]?.text == name }
+        let runs = runs.filter { $0["name"]?.string == name }
         let values = runs.compactMap { Self.value($0, metric) }
         guard !values.isEmpty else { return nil }
         let mean = values.reduce(0, +) / Double(values.count)
@@ -197,22 +196,22 @@ struct BenchFile {
         return CompareVerb.Side(value: mean, noise: Self.relativeError(samples))
     }
 
-    private static func value(_ run: ConfigurationValue, _ metric: BenchMetric) -> Double? {
+    private static func value(_ run: JSONValue, _ metric: BenchMetric) -> Double? {
         switch metric {
-        case .requestsPerSecond: run["rps"]?.number
-        case .errors: run["error_count"]?.number
-        case .errorRate: run["error_rate"]?.number
-        case .misses: run["nulls"]?.number
-        case .clientCPU: run["client"]?["cpu_us_per_request"]?.number
-        case .serverCPU: run["server_cpu_us_per_request"]?.number
-        case .average: run["latency_us"]?["avg"]?.number
-        case .minimum, .percentile, .maximum: run["latency_us"]?[metric.name]?.number
+        case .requestsPerSecond: run["rps"]?.double
+        case .errors: run["error_count"]?.double
+        case .errorRate: run["error_rate"]?.double
+        case .misses: run["nulls"]?.double
+        case .clientCPU: run["client"]?["cpu_us_per_request"]?.double
+        case .serverCPU: run["server_cpu_us_per_request"]?.double
+        case .average: run["latency_us"]?["avg"]?.double
+        case .minimum, .percentile, .maximum: run["latency_us"]?[metric.name]?.double
         }
     }
 
     /// By interval; short ones at the end are none.
-    private static func samples(_ run: ConfigurationValue, _ metric: BenchMetric) -> [Double] {
-        guard case .array(let series)? = run["series"] else { return [] }
+    private static func samples(_ run: JSONValue, _ metric: BenchMetric) -> [Double] {
+        guard case .list(let series)? = run["series"] else { return [] }
         let field: String
         switch metric {
         case .requestsPerSecond: field = "rps"
@@ -223,8 +222,8 @@ struct BenchFile {
         case .clientCPU, .serverCPU: field = "rps"
         default: return []
         }
-        let longest = series.compactMap { $0["length"]?.number }.max() ?? 0
-        return series.filter { ($0["length"]?.number ?? 0) > longest / 2 }.compactMap { $0[field]?.number }
+        let longest = series.compactMap { $0["length"]?.double }.max() ?? 0
+        return series.filter { ($0["length"]?.double ?? 0) > longest / 2 }.compactMap { $0[field]?.double }
     }
 
     /// The standard error of the mean, as a share of it.
@@ -238,36 +237,17 @@ struct BenchFile {
     }
 }
 
-extension ConfigurationValue {
-    /// A member of an object.
-    subscript(name: String) -> ConfigurationValue? {
-        guard case .table(let members) = self else { return nil }
-        return members.first { $0.path.last == name }?.value
-    }
-
-    var text: String? {
-        if case .string(let text) = self { return text }
-        return nil
-    }
-
+extension JSONValue {
     /// A scalar as JSON has it, lists by their elements.
-    var plain: String {
+    fileprivate var plain: String {
         switch self {
-        case .string(let text): text
+        case .text(let text): text
         case .integer(let number): "\(number)"
-        case .float(let number): "\(number)"
+        case .number(let number): "\(number)"
         case .boolean(let on): "\(on)"
         case .null: "none"
-        case .array(let elements): elements.map(\.plain).joined(separator: ", ")
-        case .table(let members): members.map { "\($0.path.last ?? "") \($0.value.plain)" }.joined(separator: ", ")
-        }
-    }
-
-    var number: Double? {
-        switch self {
-        case .integer(let number): Double(number)
-        case .float(let number): number
-        default: nil
+        case .list(let elements): elements.map(\.plain).joined(separator: ", ")
+        case .object(let members): members.map { "\($0.name) \($0.value.plain)" }.joined(separator: ", ")
         }
     }
 }

@@ -108,7 +108,7 @@ extension Histogram {
         bytes.append(bigEndian: Self.compressedCookie)
         bytes.append(bigEndian: UInt32(stream.count))
         bytes.append(stream)
-        return Base64.encode(bytes.array)
+        return Base64.encoded(bytes.view)
     }
 }
 
@@ -156,24 +156,6 @@ enum Zlib {
             high = (high + low) % 65521
         }
         return high << 16 | low
-    }
-}
-
-enum Base64 {
-    private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
-
-    static func encode(_ bytes: [UInt8]) -> String {
-        var text: [UInt8] = []
-        text.reserveCapacity((bytes.count + 2) / 3 * 4)
-        for at in stride(from: 0, to: bytes.count, by: 3) {
-            let group = bytes[at..<min(at + 3, bytes.count)]
-            let word = group.reduce(UInt32(0)) { $0 << 8 | UInt32($1) } << UInt32(8 * (3 - group.count))
-            for position in 0..<4 {
-                let isPadding = position > group.count
-                text.append(isPadding ? UInt8(ascii: "=") : alphabet[Int(word >> UInt32(18 - 6 * position) & 63)])
-            }
-        }
-        return String(decoding: text, as: UTF8.self)
     }
 }
 

@@ -45,9 +45,9 @@ struct PairedChange {
         String(fixed: abs(share) * 100, decimals: abs(share) < 0.02 ? 1 : 0) + "%"
     }
 
-    func json(threshold: Double) -> JSONText {
-        .object([
-            ("change", .number(ratio - 1)), ("noise", .number(noise)), ("counts", .flag(counts(threshold: threshold))),
-        ])
+    func json(threshold: Double) -> JSONValue {
+        [
+            "change": .number(ratio - 1), "noise": .number(noise), "counts": .boolean(counts(threshold: threshold)),
+        ]
     }
 }

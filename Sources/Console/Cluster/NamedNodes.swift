@@ -62,12 +62,8 @@ struct NamedNodes {
     }
 
     private mutating func take(_ member: ConfigurationMember) throws(ClientError) {
-        if case .table(let members) = member.value {
-            for inner in members { try take(inner) }
-            return
-        }
         let place = member.path.joined(separator: ".")
-        guard case .string(let text) = member.value else { throw .usage("\(place) is not a string") }
+        guard case .text(let text) = member.value else { throw .usage("\(place) is not a string") }
         switch member.path[3...].joined(separator: ".") {
         case "", "uri":
             var endpoint = try Endpoint(uri: text)

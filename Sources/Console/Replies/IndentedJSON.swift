@@ -1,5 +1,5 @@
 /// A value that is an object or an array of JSON, indented. Only the blanks change: numbers and escapes stay as they are.
-import Options
+import Base
 
 enum IndentedJSON {
     static func isDocument(_ bytes: [UInt8]) -> Bool {

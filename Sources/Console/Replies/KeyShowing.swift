@@ -1,5 +1,6 @@
 /// `:show KEY`: a key of whatever type, with its size and time to live. Of a large collection it reads the beginning
 /// alone, so that looking at a key never holds a server up.
+import Base
 import Client
 import Options
 import RESP
@@ -103,7 +104,7 @@ struct KeyShowing {
         func text(_ text: String) -> ReplyValue { .bulk(Array(text.utf8)) }
         func number(_ number: Int64?) -> ReplyValue { number.map { .integer($0) } ?? .null }
         let members: KeyValuePairs<String, ReplyValue> = [
-            "schema_version": .integer(ViewJSON.schemaVersion), "view": text("show"), "key": .bulk(key),
+            "schema_version": .integer(JSONValue.viewSchemaVersion), "view": text("show"), "key": .bulk(key),
             "type": text(type),
             "size": number(size), "memory_bytes": number(memoryBytes), "ttl_ms": number(millisecondsToLive),
             "whole": .boolean(!value.isNull && shownCount >= size ?? 0), "value": value, "groups": .array(groups),

@@ -1,4 +1,4 @@
-/// Replies as JSON that any reader takes: bytes that are no UTF-8 become {"b64": …}, errors {"error": …}.
+/// Replies as JSON. Bytes that are not UTF-8 become {"b64": …}, and errors become {"error": …}.
 import Base
 import Client
 import RESP
@@ -7,47 +7,38 @@ struct JSONFormat {
     let output: Output
 
     func write(_ reply: ReplyValue) {
+        var json = JSONWriter()
+        write(reply, to: &json)
+        output.append(json.takeBytes())
+    }
+
+    private func write(_ reply: ReplyValue, to json: inout JSONWriter) {
+        // A long reply is printed in pieces, so that Ctrl-C can stop it.
+        if json.bytes.count >= 16 * 1024 { output.append(json.takeBytes()) }
         switch reply {
-        case .null, .nullArray: output.append("null")
-        case .integer(let number): output.append(String(number))
-        case .double(let number): output.append(number.isFinite ? doubleText(number) : Array("\"\(number)\"".utf8))
-        case .boolean(let value): output.append(value ? "true" : "false")
+        case .null, .nullArray: json.value(.null)
+        case .integer(let number): json.value(number)
+        case .double(let number) where !number.isFinite: json.value("\(number)")
+        case .double(let number): json.literal(String(decoding: doubleText(number), as: UTF8.self))
+        case .boolean(let value): json.value(.boolean(value))
         case .bigNumber(let digits):
-            output.append(digits.first == UInt8(ascii: "+") ? Array(digits.dropFirst()) : digits)
-        case .simple(let bytes), .bulk(let bytes), .verbatim(_, let bytes): string(bytes)
-        case .error(let text):
-            output.append("{\"error\":")
-            string(text)
-            output.append("}")
-        case .array(let elements), .set(let elements), .push(let elements): list(elements)
-        case .map(let pairs): object(pairs)
-        case .attributed(_, let value): write(value)
+            json.literal(String(decoding: digits.dropFirst(digits.first == UInt8(ascii: "+") ? 1 : 0), as: UTF8.self))
+        case .simple(let bytes), .bulk(let bytes), .verbatim(_, let bytes): json.value(.bytes(bytes))
+        case .error(let text): json.object { $0.field("error", text) }
+        case .array(let elements), .set(let elements), .push(let elements):
+            json.array { for element in elements where !output.isStopped { write(element, to: &$0) } }
+        case .map(let pairs):
+            json.object { json in
+                for pair in pairs where !output.isStopped {
+                    json.key(key(pair.key))
+                    write(pair.value, to: &json)
+                }
+            }
+        case .attributed(_, let value): write(value, to: &json)
         }
     }
 
-    private func list(_ elements: [ReplyValue]) {
-        output.append("[")
-        for (index, element) in elements.enumerated() {
-            if output.isStopped { return }
-            if index > 0 { output.append(",") }
-            write(element)
-        }
-        output.append("]")
-    }
-
-    private func object(_ pairs: [ReplyPair]) {
-        output.append("{")
-        for (index, pair) in pairs.enumerated() {
-            if output.isStopped { return }
-            if index > 0 { output.append(",") }
-            output.append(JSONSpelling.quoted(key(pair.key)))
-            output.append(":")
-            write(pair.value)
-        }
-        output.append("}")
-    }
-
-    /// JSON's keys are text: aggregates and bytes become some.
+    /// JSON keys are strings, so an aggregate is written as its JSON text, and other bytes are quoted.
     private func key(_ value: ReplyValue) -> String {
         guard let bytes = value.bytes else {
             let inner = Output()
@@ -56,13 +47,5 @@ struct JSONFormat {
             return String(decoding: inner.captured(), as: UTF8.self)
         }
         return String(validating: bytes, as: UTF8.self) ?? Quoting.quoted(bytes)
-    }
-
-    private func string(_ bytes: [UInt8]) {
-        if let text = String(validating: bytes, as: UTF8.self) {
-            output.append(JSONSpelling.quoted(text))
-        } else {
-            output.append("{\"b64\":\"\(bytes.withView { Base64.encoded($0) })\"}")
-        }
     }
 }

@@ -150,15 +150,17 @@ enum KeyModes {
     ) {
         let types = tallies.keys.sorted()
         if session.format == .json {
-            let rows = types.map { type -> String in
+            let rows = types.map { type in
                 let tally = tallies[type] ?? Tally()
-                let top = tally.top.map { "{\"key\":\(json($0.key)),\"size\":\($0.size)}" }.joined(separator: ",")
-                return "\(JSONSpelling.quoted(type)):{\"count\":\(tally.count),\"sum\":\(tally.sum),"
-                    + "\"largest\":\(tally.top.first?.size ?? 0),\"largest_key\":\(json(tally.top.first?.key ?? [])),"
-                    + "\"top\":[\(top)]}"
+                let row: JSONValue = [
+                    "count": .number(tally.count), "sum": .number(tally.sum),
+                    "largest": .integer(tally.top.first?.size ?? 0), "largest_key": .bytes(tally.top.first?.key ?? []),
+                    "top": .list(tally.top.map { ["key": .bytes($0.key), "size": .integer($0.size)] }),
+                ]
+                return JSONValue.Member(type, row)
             }
-            session.output.append(
-                "{\"schema_version\":1,\"keys\":\(keyCount),\"types\":{\(rows.joined(separator: ","))}}\n")
+            let document: JSONValue = ["schema_version": .integer(1), "keys": .integer(keyCount), "types": .object(rows)]
+            session.output.append(document.text + "\n")
         } else {
             session.output.append("\nSampled \(keyCount) keys; their names take \(nameBytes) bytes.\n\n")
             for type in types {
@@ -179,12 +181,5 @@ enum KeyModes {
             }
         }
         session.output.flush()
-    }
-
-    private static func json(_ key: [UInt8]) -> String {
-        let output = Output()
-        output.capture()
-        JSONFormat(output: output).write(.bulk(key))
-        return String(decoding: output.captured(), as: UTF8.self)
     }
 }

@@ -1,4 +1,5 @@
 /// `:clients`: the connections of all nodes, and what the blocked ones wait for.
+import Base
 import OS
 
 /// A line of CLIENT LIST.
@@ -105,14 +106,14 @@ final class ClientSurvey: Survey {
         }
         let blocked = all.filter(\.client.isBlocked)
         let rows = (showsBlockedOnly ? blocked : all).sorted { $0.measure > $1.measure }.map { node, client, _ in
-            let own: ViewJSON = [
+            let own: JSONValue = [
                 "node": .text(node.label), "blocked": .boolean(client.isBlocked),
                 "commands_per_second": .number(client.commandsPerSecond),
             ]
             let fields = client.fields.map { name, value in
                 let number = ["name", "user", "lib-name", "lib-ver", "waits-for"].contains(name) ? nil : Int64(value)
-                return ViewJSON.Member(
-                    name: String(name.map { $0 == "-" ? "_" : $0 }), value: number.map { .integer($0) } ?? .text(value))
+                return JSONValue.Member(
+                    String(name.map { $0 == "-" ? "_" : $0 }), number.map { .integer($0) } ?? .text(value))
             }
             return ViewList.Row(
                 cells: [reading.nameCell(node)] + client.cells, json: .object(own.members + fields),

@@ -1,4 +1,5 @@
 /// `:events` and `:slow`: what the nodes have noted in their logs and slow logs, merged.
+import Base
 import OS
 
 /// An entry of SLOWLOG GET.

@@ -1,5 +1,6 @@
 /// `:groups KEY`: the consumer groups of a stream, and what is pending with which consumer. Nodes that know the same
 /// share a row, so that a region which has handed out more than the others know of stands apart.
+import Base
 import OS
 
 final class GroupSurvey: Survey {
@@ -82,7 +83,7 @@ final class GroupSurvey: Survey {
                 ViewCell(nodes.count < found.count ? nodes.joined(separator: " ") : "", .warning)
             ],
             json: [
-                "group": .bytes(standing.group), "consumer": standing.consumer.map(ViewJSON.bytes) ?? .null,
+                "group": .bytes(standing.group), "consumer": standing.consumer.map(JSONValue.bytes) ?? .null,
                 "unread": .number(standing.undelivered),
                 "pending": .integer(standing.pending), "oldest_id": .text(standing.oldest), "held_ms": .number(held),
                 "deliveries": .number(standing.deliveries), "nodes": .list(nodes.map { .text($0) }),

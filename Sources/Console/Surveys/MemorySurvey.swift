@@ -2,6 +2,8 @@
 ///
 /// SCAN goes by the hashes of names, so the keys measured so far are a sample of all. A rare giant is found by the whole
 /// walk alone.
+import Base
+
 final class MemorySurvey: Survey {
     private struct Walk {
         /// Nil behind the last key.

@@ -1,4 +1,5 @@
 /// `:past`: the last hour of each node, out of A2.HISTORY. `:top` begins with it and adds what it reads itself.
+import Base
 import OS
 
 /// The figures of a node during a stretch of the console's clock.

@@ -1,4 +1,6 @@
 /// `:quota KEY`: what each node holds of a quota, and how much of that is free. Only a node itself knows the second.
+import Base
+
 final class QuotaSurvey: Survey {
     private let key: [UInt8]
     private var found: [String: ClusterReply] = [:]

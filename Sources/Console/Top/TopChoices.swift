@@ -1,4 +1,6 @@
 /// How the user wants `:top` shown, and what the user has told it to do.
+import Base
+
 struct TopChoices {
     enum Pane: String, CaseIterable {
         case nodes, lag, memory, hot, clients, slow, events
@@ -9,7 +11,7 @@ struct TopChoices {
         /// The past of the selected node.
         case opened
         /// All that is known of a row, as it was when the user chose it.
-        case reading(ViewJSON)
+        case reading(JSONValue)
         case confirming(NodeOrder)
     }
 

@@ -170,7 +170,7 @@ extension ViewTop {
 
     // MARK: Document
 
-    var json: ViewJSON {
+    var json: JSONValue {
         .view(
             "top",
             [
@@ -188,10 +188,10 @@ extension ViewTop {
             ])
     }
 
-    private func document(_ index: Int) -> ViewJSON {
+    private func document(_ index: Int) -> JSONValue {
         let node = reading.nodes[index]
         let isKnown = !node.condition.isSilent
-        func number(_ value: Int64) -> ViewJSON { isKnown ? .integer(value) : .null }
+        func number(_ value: Int64) -> JSONValue { isKnown ? .integer(value) : .null }
         let own = digest.flatMap { index < $0.byNode.count ? $0.byNode[index] : nil }
         return .node(
             node,

@@ -1,4 +1,5 @@
 /// What the keys of `:top` do.
+import Base
 import OS
 
 extension ViewTopSession {

@@ -1,9 +1,10 @@
 /// What all views have in common: text for a width, a document for programs, and whether the answer is bad news.
+import Base
 import Options
 
 protocol ClusterView {
     func lines(_ style: ViewStyle) -> [ViewLine]
-    var json: ViewJSON { get }
+    var json: JSONValue { get }
     /// Something is diverged, down or missing: a script that asked ends with 1.
     var isNegative: Bool { get }
     /// The nodes that were asked.
@@ -61,17 +62,6 @@ extension NodeReading {
         case .silent(let reason): ViewLine((label == address ? label : "\(label) (\(address))") + ": \(reason)", .bad)
         }
     }
-
-    /// The first members of a node in every document.
-    var jsonHead: [ViewJSON.Member] {
-        var reason: String?
-        if case .silent(let text) = condition { reason = text }
-        return [
-            .init(name: "name", value: .text(label)), .init(name: "id", value: .number(id.map { Int64($0) })),
-            .init(name: "address", value: .text(address)), .init(name: "state", value: .text(stateWord)),
-            .init(name: "reason", value: .text(reason)),
-        ]
-    }
 }
 
 extension ClusterReading {
@@ -83,12 +73,5 @@ extension ClusterReading {
                     "node \(peer.id)\(peer.name.isEmpty ? "" : " (\(peer.name))") is known at \(peer.address) only, its "
                         + "peer port: name its client address with --node", .warning)
             }
-    }
-}
-
-extension ViewJSON {
-    /// A node's members, head first.
-    static func node(_ node: NodeReading, _ members: KeyValuePairs<String, ViewJSON>) -> ViewJSON {
-        .object(node.jsonHead + members.map { Member(name: $0.key, value: $0.value) })
     }
 }

@@ -178,7 +178,7 @@ struct ViewDigest: ClusterView {
 
     // MARK: Document
 
-    var json: ViewJSON {
+    var json: JSONValue {
         .view(
             "digest",
             [
@@ -198,24 +198,24 @@ struct ViewDigest: ClusterView {
             ])
     }
 
-    private func numbers(_ agreement: Agreement) -> ViewJSON {
+    private func numbers(_ agreement: Agreement) -> JSONValue {
         .list(reading.partitions.indices.filter { reading.partitions[$0] == agreement }.map { .number($0) })
     }
 
-    private func document(_ missing: MissingWrites) -> ViewJSON {
+    private func document(_ missing: MissingWrites) -> JSONValue {
         [
             "node": .text(reading.label(missing.node)), "replica": .text("\(missing.replica)"),
             "partitions": .number(missing.partitions), "behind_ms": .integer(missing.milliseconds),
         ]
     }
 
-    private func document(_ key: KeyDifference) -> ViewJSON {
+    private func document(_ key: KeyDifference) -> JSONValue {
         [
             "database": .number(key.database), "key": .bytes(key.key), "partition": .number(key.partition),
             "bucket": .number(key.bucket), "state": .text(key.agreement.word),
             "fingerprints": .object(
                 key.fingerprints.enumerated().map {
-                    .init(name: reading.label($0.offset), value: .text($0.element))
+                    .init(reading.label($0.offset), .text($0.element))
                 }),
         ]
     }

@@ -85,7 +85,7 @@ struct ViewLag: ClusterView {
         return ViewCell(words.joined(separator: " "), tone)
     }
 
-    var json: ViewJSON {
+    var json: JSONValue {
         .view(
             "lag",
             [
@@ -95,7 +95,7 @@ struct ViewLag: ClusterView {
     }
 
     /// Also a part of other documents.
-    static func links(_ reading: ClusterReading) -> ViewJSON {
+    static func links(_ reading: ClusterReading) -> JSONValue {
         .list(
             reading.directions.map { reader, writer in
                 let link = reading.link(reader: reader, writer: writer)

@@ -1,8 +1,10 @@
 /// What a survey has found: a sentence, and a table with a document for each row.
+import Base
+
 struct ViewList: ClusterView {
     struct Row {
         var cells: [ViewCell]
-        var json: ViewJSON
+        var json: JSONValue
         /// What `k` does with it in `:top`.
         var removal: NodeOrder?
     }
@@ -12,7 +14,7 @@ struct ViewList: ClusterView {
     var columns: [ViewColumn]
     /// The most important first.
     var rows: [Row]
-    var facts: KeyValuePairs<String, ViewJSON> = [:]
+    var facts: JSONValue = [:]
     var notes: [String] = []
     /// Read like a log: the first row stands at the bottom, and the last column goes on in further lines.
     var isLog = false
@@ -56,19 +58,15 @@ struct ViewList: ClusterView {
         }
     }
 
-    var json: ViewJSON {
+    var json: JSONValue {
         let nodes = asked.map { node in
-            ViewJSON.node(node, ["failure": .text(failures.first { $0.node == node.label }?.reason)])
+            JSONValue.node(node, ["failure": .text(failures.first { $0.node == node.label }?.reason)])
         }
-        let rest: ViewJSON = [
+        let rest: JSONValue = [
             "rows": .list(rows.map(\.json)), "notes": .list(notes.map { .text($0) }), "nodes": .list(nodes),
         ]
-        return .object(ViewJSON.view(name, facts).members + rest.members)
+        return .view(name, facts.adding(rest))
     }
-}
-
-extension ViewJSON {
-    var members: [Member] { if case .object(let members) = self { members } else { [] } }
 }
 
 /// Numbers as bars, in block letters, which every font has.

@@ -92,7 +92,7 @@ struct ViewMap: ClusterView {
         return lines + ["}"]
     }
 
-    var json: ViewJSON {
+    var json: JSONValue {
         .view(
             "map",
             [

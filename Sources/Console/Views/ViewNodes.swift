@@ -36,7 +36,7 @@ struct ViewNodes: ClusterView {
         ]
     }
 
-    var json: ViewJSON {
+    var json: JSONValue {
         .view(
             "nodes",
             [
@@ -48,9 +48,9 @@ struct ViewNodes: ClusterView {
             ])
     }
 
-    private func document(_ node: NodeReading) -> ViewJSON {
+    private func document(_ node: NodeReading) -> JSONValue {
         let isKnown = !node.condition.isSilent
-        func number(_ value: Int64) -> ViewJSON { isKnown ? .integer(value) : .null }
+        func number(_ value: Int64) -> JSONValue { isKnown ? .integer(value) : .null }
         return .node(
             node,
             [
@@ -58,20 +58,14 @@ struct ViewNodes: ClusterView {
                 "cluster": .text(node.cluster), "keys": number(node.keys),
                 "operations_per_second": number(node.operationsPerSecond), "clients": number(node.clients),
                 "used_bytes": number(node.usedBytes), "uptime_seconds": number(node.uptimeSeconds),
-                "round_trip_ms": node.roundTripMilliseconds.map { .number($0) } ?? .null,
-                "clock_offset_ms": node.clockOffsetMilliseconds.map { .number($0) } ?? .null,
+                "round_trip_ms": .optional(node.roundTripMilliseconds),
+                "clock_offset_ms": .optional(node.clockOffsetMilliseconds),
                 "write_gate": .text(node.writeGate.isEmpty ? nil : node.writeGate),
                 "eviction_warning": .text(node.evictionWarning.isEmpty ? nil : node.evictionWarning),
                 "stable_ms": node.isAnswering ? .integer(node.stableMilliseconds) : .null,
                 "keys_repaired": node.isAnswering ? .integer(node.keysRepaired) : .null,
                 "keys_diverged": node.isAnswering ? .integer(node.keysDiverged) : .null,
             ])
-    }
-}
-
-extension ViewJSON: ExpressibleByDictionaryLiteral {
-    init(dictionaryLiteral elements: (String, ViewJSON)...) {
-        self = .object(elements.map { Member(name: $0.0, value: $0.1) })
     }
 }
 

@@ -81,7 +81,7 @@ struct ViewProbe: ClusterView {
             : ViewNumber.duration(milliseconds: microseconds / 1000)
     }
 
-    var json: ViewJSON {
+    var json: JSONValue {
         .view(
             "probe",
             [
@@ -91,29 +91,19 @@ struct ViewProbe: ClusterView {
             ])
     }
 
-    private func document(_ run: ProbeReading.Run) -> ViewJSON {
+    private func document(_ run: ProbeReading.Run) -> JSONValue {
         let others = run.outcomes.indices.filter { $0 != run.writer && run.outcomes[$0] != .unasked }
         return [
             "writer": .text(reading.cluster.nodes[run.writer].label), "failure": .text(run.failure),
-            "readers": .list(
-                others.map { node in
-                    var members: [Member] = [.init(name: "node", value: .text(reading.cluster.nodes[node].label))]
-                    switch run.outcomes[node] {
-                    case .seen(let microseconds):
-                        members += [
-                            .init(name: "state", value: .text("seen")),
-                            .init(name: "microseconds", value: .integer(microseconds)),
-                        ]
-                    case .failed(let reason):
-                        members += [
-                            .init(name: "state", value: .text("failed")), .init(name: "reason", value: .text(reason)),
-                        ]
-                    case .missing, .unasked: members.append(.init(name: "state", value: .text("missing")))
-                    }
-                    return .object(members)
-                }),
+            "readers": .list(others.map { document(run.outcomes[$0], at: reading.cluster.nodes[$0].label) }),
         ]
     }
 
-    private typealias Member = ViewJSON.Member
+    private func document(_ outcome: ProbeOutcome, at node: String) -> JSONValue {
+        switch outcome {
+        case .seen(let time): ["node": .text(node), "state": .text("seen"), "microseconds": .integer(time)]
+        case .failed(let reason): ["node": .text(node), "state": .text("failed"), "reason": .text(reason)]
+        case .missing, .unasked: ["node": .text(node), "state": .text("missing")]
+        }
+    }
 }

@@ -1,10 +1,11 @@
 /// Nodes side by side: a row for each thing they could differ in, a column for each node. What `:diff` and `:meta` show.
+import Base
 
 struct SideCell: Equatable {
     var text: String
-    var json: ViewJSON
+    var json: JSONValue
 
-    init(_ text: String, _ json: ViewJSON? = nil) {
+    init(_ text: String, _ json: JSONValue? = nil) {
         self.text = text
         self.json = json ?? .text(text)
     }
@@ -123,7 +124,7 @@ struct ViewSides: ClusterView {
         }
     }
 
-    var json: ViewJSON {
+    var json: JSONValue {
         .view(
             name,
             [
@@ -137,7 +138,7 @@ struct ViewSides: ClusterView {
                             "differs": .boolean(row.differs(among: answering)),
                             "values": .object(
                                 nodes.indices.map {
-                                    .init(name: nodes[$0].label, value: row.cells[$0]?.json ?? .null)
+                                    .init(nodes[$0].label, row.cells[$0]?.json ?? .null)
                                 }),
                         ]
                     }),

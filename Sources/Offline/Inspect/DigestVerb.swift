@@ -51,7 +51,7 @@ enum DigestVerb {
                             json.field("key", key.name)
                         }
                         json.array("digests") { json in
-                            for digest in line.digests { if let digest { json.value(digest) } else { json.null() } }
+                            for digest in line.digests { if let digest { json.value(digest) } else { json.value(.null) } }
                         }
                     }
                 }

@@ -23,7 +23,4 @@ public enum InspectMain {
 
 extension Tool {
     var dataDirectory: String { value("data-dir") ?? "./a2-data" }
-
-    /// A line of a stream, NDJSON.
-    func printLine(_ body: (inout JSONOutput) -> Void) { printJSON(body) }
 }

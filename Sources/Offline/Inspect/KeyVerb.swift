@@ -105,12 +105,12 @@ enum ReplyText {
     }
 }
 
-extension JSONOutput {
+extension JSONWriter {
     mutating func reply(_ reply: ReplyValue) {
         switch reply.plain {
         case .integer(let number): value(number)
-        case .null, .nullArray: null()
-        case .boolean(let flag): value(flag)
+        case .null, .nullArray: value(.null)
+        case .boolean(let flag): value(.boolean(flag))
         case .map(let pairs):
             object { json in
                 for pair in pairs {
@@ -147,7 +147,7 @@ enum InspectSnapshotVerb {
 
     private static func print(_ entry: StateEntry, _ partition: Int, _ tool: Tool) {
         if tool.isJSON {
-            return tool.printLine { json in
+            return tool.printJSON { json in
                 json.field("partition", partition)
                 json.entry(entry)
             }

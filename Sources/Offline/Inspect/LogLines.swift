@@ -77,7 +77,7 @@ extension Record {
         return name.shown + " " + parts.joined(separator: ", ")
     }
 
-    func write(to json: inout JSONOutput) {
+    func write(to json: inout JSONWriter) {
         guard case .key(let name, let delta) = self else {
             if case .clearDatabase(let database) = self {
                 json.field("db", database)
@@ -122,7 +122,7 @@ extension Record {
         writePatches(of: delta, to: &json)
     }
 
-    private func writePatches(of delta: Delta, to json: inout JSONOutput) {
+    private func writePatches(of delta: Delta, to json: inout JSONWriter) {
         if !delta.packs.isEmpty {
             json.array("packs") { json in
                 for pack in delta.packs {
@@ -217,8 +217,8 @@ struct LogStatistics {
         return rows + [("first", TimeText.utc(first.unixMilliseconds)), ("last", TimeText.utc(last.unixMilliseconds))]
     }
 
-    func write(to json: inout JSONOutput) {
-        func counts(_ counts: [String: Int], _ json: inout JSONOutput) {
+    func write(to json: inout JSONWriter) {
+        func counts(_ counts: [String: Int], _ json: inout JSONWriter) {
             json.object { json in
                 for (name, count) in counts.sorted(by: { $0.key < $1.key }) {
                     json.key(name)

@@ -204,7 +204,7 @@ struct LogPrinter {
         guard !countsOnly else { return }
         printed += 1
         if tool.isJSON {
-            tool.printLine { json in
+            tool.printJSON { json in
                 json.place(place, "frame")
                 json.field("partition", header.partition)
                 json.field("stamp", header.stamp)
@@ -231,7 +231,7 @@ struct LogPrinter {
         if let wanted = filter.partition, wanted != partition { return }
         printed += 1
         if tool.isJSON {
-            return tool.printLine { json in
+            return tool.printJSON { json in
                 json.place(place, kind)
                 if let partition { json.field("partition", partition) }
                 json.field("text", text)
@@ -248,7 +248,7 @@ struct LogPrinter {
     }
 }
 
-extension JSONOutput {
+extension JSONWriter {
     fileprivate mutating func place(_ place: LogPlace, _ kind: String) {
         field("kind", kind)
         field("segment", Int(place.segment))

@@ -105,7 +105,7 @@ enum PeersVerb {
     }
 }
 
-extension JSONOutput {
+extension JSONWriter {
     /// A map, also where RESP2 brings it as a flat array.
     mutating func pairs(_ reply: ReplyValue) {
         object { json in

@@ -49,14 +49,14 @@ enum StampText {
     }
 }
 
-extension JSONOutput {
-    mutating func field(_ name: StaticString, _ stamp: Stamp) { field(name, stamp.description) }
+extension JSONWriter {
+    mutating func field(_ name: String, _ stamp: Stamp) { field(name, stamp.description) }
 
-    mutating func field(_ name: StaticString, _ versions: VersionVector) {
+    mutating func field(_ name: String, _ versions: VersionVector) {
         array(name) { json in for stamp in versions.stamps { json.value(stamp.description) } }
     }
 
-    mutating func field(_ name: StaticString, _ amount: Amount) { field(name, StampText.amount(amount)) }
+    mutating func field(_ name: String, _ amount: Amount) { field(name, StampText.amount(amount)) }
 }
 
 extension JSONObject {

@@ -1,7 +1,6 @@
-/// Reading what `JSONOutput` wrote, one value after the other: lines, or the elements of one array. Only the value at
+/// Reading what `JSONWriter` wrote, one value after the other: lines, or the elements of one array. Only the value at
 /// hand is in memory.
 import Base
-import Options
 
 struct JSONInput {
     private let source: ByteSource
@@ -40,14 +39,7 @@ struct JSONInput {
         try takeObject(into: &text)
         count += 1
         do {
-            guard case .table(let members) = try JSONReader.read(text.view.string) else {
-                throw malformed("expected an object")
-            }
-            return JSONObject(members: members, place: "\(source.name), object \(count)")
-        } catch let error as ConfigurationError {
-            throw malformed("\(error)")
-        } catch let error as ToolFailure {
-            throw error
+            return JSONObject(try JSONReader.read(text.view.string), place: "\(source.name), object \(count)")
         } catch { throw malformed("\(error)") }
     }
 
@@ -114,13 +106,10 @@ struct JSONInput {
 
 /// One object, asked for its members; what is missing or of the wrong kind is said with its place.
 struct JSONObject {
-    private var members: [String: ConfigurationValue] = [:]
+    private let members: JSONValue
     let place: String
 
-    init(members list: [ConfigurationMember], place: String) {
-        for member in list { members[member.path.last ?? ""] = member.value }
-        self.place = place
-    }
+    init(_ members: JSONValue, place: String) { (self.members, self.place) = (members, place) }
 
     func wrong(_ name: String, _ wanted: String) -> ToolFailure {
         .corrupt("\(place): '\(name)' is not \(wanted)")
@@ -129,13 +118,13 @@ struct JSONObject {
     func has(_ name: String) -> Bool { members[name] != nil }
 
     func text(_ name: String) throws(ToolFailure) -> String {
-        guard case .string(let text)? = members[name] else { throw wrong(name, "a text") }
+        guard case .text(let text)? = members[name] else { throw wrong(name, "a text") }
         return text
     }
 
     func integer(_ name: String) throws(ToolFailure) -> Int {
         guard case .integer(let number)? = members[name] else { throw wrong(name, "a whole number") }
-        return number
+        return Int(number)
     }
 
     func optionalInteger(_ name: String) throws(ToolFailure) -> Int? { has(name) ? try integer(name) : nil }
@@ -149,60 +138,38 @@ struct JSONObject {
     }
 
     func bytes(_ name: String) throws(ToolFailure) -> [UInt8] {
-        guard let value = members[name], let bytes = Self.bytes(value) else {
-            throw wrong(name, #"a text or {"b64":…}"#)
-        }
+        if let text = members[name]?.string { return Array(text.utf8) }
+        guard let value = members[name], value.members.count == 1,
+            let bytes = value["b64"]?.string.flatMap(Base64.decoded)
+        else { throw wrong(name, #"a text or {"b64":…}"#) }
         return bytes
     }
 
-    private static func bytes(_ value: ConfigurationValue) -> [UInt8]? {
-        switch value {
-        case .string(let text): return Array(text.utf8)
-        case .table(let members):
-            guard members.count == 1, members[0].path.last == "b64", case .string(let text) = members[0].value else {
-                return nil
-            }
-            return Base64.decoded(text)
-        default: return nil
-        }
-    }
-
     func object(_ name: String) throws(ToolFailure) -> JSONObject {
-        guard case .table(let members)? = members[name] else { throw wrong(name, "an object") }
-        return JSONObject(members: members, place: place + ", " + name)
+        guard let object = members[name].flatMap({ child($0, name) }) else { throw wrong(name, "an object") }
+        return object
     }
 
-    /// None where the member is missing.
-    func objects(_ name: String) throws(ToolFailure) -> [JSONObject] {
-        guard let value = members[name] else { return [] }
-        guard case .array(let elements) = value else { throw wrong(name, "an array") }
-        var objects: [JSONObject] = []
-        for element in elements {
-            guard case .table(let members) = element else { throw wrong(name, "an array of objects") }
-            objects.append(JSONObject(members: members, place: place + ", " + name))
-        }
-        return objects
-    }
+    func objects(_ name: String) throws(ToolFailure) -> [JSONObject] { try list(name, of: "objects") { child($0, name) } }
 
     func integers(_ name: String) throws(ToolFailure) -> [Int] {
-        guard let value = members[name] else { return [] }
-        guard case .array(let elements) = value else { throw wrong(name, "an array") }
-        var numbers: [Int] = []
-        for element in elements {
-            guard case .integer(let number) = element else { throw wrong(name, "an array of numbers") }
-            numbers.append(number)
-        }
-        return numbers
+        try list(name, of: "numbers") { if case .integer(let number) = $0 { Int(number) } else { nil } }
     }
 
-    func texts(_ name: String) throws(ToolFailure) -> [String] {
+    func texts(_ name: String) throws(ToolFailure) -> [String] { try list(name, of: "strings") { $0.string } }
+
+    private func child(_ value: JSONValue, _ name: String) -> JSONObject? {
+        if case .object = value { JSONObject(value, place: place + ", " + name) } else { nil }
+    }
+
+    /// Empty if the member is missing.
+    private func list<Element>(
+        _ name: String, of kind: String, _ convert: (JSONValue) -> Element?
+    ) throws(ToolFailure) -> [Element] {
         guard let value = members[name] else { return [] }
-        guard case .array(let elements) = value else { throw wrong(name, "an array") }
-        var texts: [String] = []
-        for element in elements {
-            guard case .string(let text) = element else { throw wrong(name, "an array of strings") }
-            texts.append(text)
-        }
-        return texts
+        guard case .list(let elements) = value else { throw wrong(name, "an array") }
+        let converted = elements.compactMap(convert)
+        guard converted.count == elements.count else { throw wrong(name, "an array of \(kind)") }
+        return converted
     }
 }

@@ -3,7 +3,7 @@ import Base
 import CRDT
 
 extension LifetimeMark.Flags {
-    fileprivate static let names: [(flag: Self, name: StaticString)] = [
+    fileprivate static let names: [(flag: Self, name: String)] = [
         (.birth, "birth"), (.expire, "expire"), (.kept, "kept"), (.spansLives, "spans-lives"),
         (.replacesSettled, "replaces-settled"),
     ]
@@ -19,7 +19,7 @@ extension LifetimeMark.Flags {
     }
 }
 
-extension JSONOutput {
+extension JSONWriter {
     /// The zero stamp is left out: a record's mark has the stamp of its frame.
     mutating func mark(_ mark: LifetimeMark) {
         if !mark.dot.isZero { field("stamp", mark.dot) }
@@ -63,7 +63,7 @@ extension JSONObject {
 
     private func flags() throws(ToolFailure) -> LifetimeMark.Flags {
         var flags: LifetimeMark.Flags = []
-        for (flag, name) in LifetimeMark.Flags.names where try self.flag(name.description) { flags.insert(flag) }
+        for (flag, name) in LifetimeMark.Flags.names where try self.flag(name) { flags.insert(flag) }
         return flags
     }
 }

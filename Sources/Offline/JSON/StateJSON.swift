@@ -36,9 +36,9 @@ struct StateJSON {
 
 /// One buffer used for every line.
 private final class JSONOutputBox {
-    var output = JSONOutput()
+    var output = JSONWriter()
 
-    func begin(_ body: (inout JSONOutput) -> Void) {
+    func begin(_ body: (inout JSONWriter) -> Void) {
         output.removeAll()
         output.object(body)
     }
@@ -56,7 +56,7 @@ extension ToolFailure {
     }
 }
 
-extension JSONOutput {
+extension JSONWriter {
     fileprivate mutating func head(_ head: StateHead, partition: Int, pieces: [Int]) {
         field("kind", "partition")
         field("partition", partition)
@@ -223,7 +223,7 @@ extension JSONOutput {
 }
 
 extension ScoreMark {
-    var name: StaticString { self == .highest ? "highest" : "lowest" }
+    var name: String { self == .highest ? "highest" : "lowest" }
 }
 
 extension DatabaseKey {

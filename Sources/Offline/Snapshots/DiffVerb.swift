@@ -95,7 +95,7 @@ struct KeyedState {
 
     private var until: String { state.deadline(at: .min).map { " until \(TimeText.utc($0))" } ?? "" }
 
-    func write(to json: inout JSONOutput) { json.state(state) }
+    func write(to json: inout JSONWriter) { json.state(state) }
 }
 
 struct Comparison {

@@ -12,7 +12,7 @@ final class TextTarget: SnapshotTarget {
     init(_ path: String?, isArray: Bool, _ header: SnapshotHeader) throws(ToolFailure) {
         target = try ByteTarget(path: path)
         self.isArray = isArray
-        var json = JSONOutput()
+        var json = JSONWriter()
         json.object { $0.header(header) }
         if isArray { try target.write("[\n") }
         try line(json.bytes)
@@ -32,7 +32,7 @@ final class TextTarget: SnapshotTarget {
     }
 
     func finish(_ footer: SnapshotFooter) throws(ToolFailure) {
-        var json = JSONOutput()
+        var json = JSONWriter()
         json.object { $0.footer(footer) }
         try line(json.bytes)
         if isArray { try target.write("\n]\n") }
@@ -117,7 +117,7 @@ final class TextSnapshot: SnapshotSource {
     }
 }
 
-extension JSONOutput {
+extension JSONWriter {
     mutating func header(_ header: SnapshotHeader) {
         field("kind", "snapshot")
         field("schema_version", Tool.schemaVersion)

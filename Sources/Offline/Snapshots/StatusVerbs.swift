@@ -136,8 +136,8 @@ struct SnapshotSurvey {
         "\(header.owner.node)" + (header.owner.generation == 0 ? "" : ".\(header.owner.generation)")
     }
 
-    private var keysByType: [(name: StaticString, count: Int)] {
-        ValueType.allCases.map { ($0.rules.pluralName, digest.keys(of: $0)) }
+    private var keysByType: [(name: String, count: Int)] {
+        ValueType.allCases.map { ($0.rules.pluralName.description, digest.keys(of: $0)) }
     }
 
     var rows: [(String, String)] {
@@ -155,10 +155,10 @@ struct SnapshotSurvey {
             ("stable up to", cut.isZero ? "-" : TimeText.utc(cut.unixMilliseconds)),
             ("versions", versions.stamps.map(\.description).joined(separator: " ")),
         ]
-        return head + keysByType.map { ("\($0.name)", "\($0.count)") } + tail
+        return head + keysByType.map { ($0.name, "\($0.count)") } + tail
     }
 
-    func write(to json: inout JSONOutput) {
+    func write(to json: inout JSONWriter) {
         json.field("file", name)
         json.field("format-version", Int(SnapshotHeader.version))
         json.field("cluster", header.clusterName)

@@ -32,7 +32,7 @@ enum HistoryVerb {
         let history = try KeyHistory(key, partition, try ScratchNode(archive.identity, snapshot), tool) { version in
             if version.unixMilliseconds < from { return }
             count += 1
-            if tool.isJSON { tool.printLine { version.write(to: &$0) } } else { tool.print(version.line) }
+            if tool.isJSON { tool.printJSON { version.write(to: &$0) } } else { tool.print(version.line) }
         }
         try history.replay(archive, from: start)
         guard count > 0 else {
@@ -87,7 +87,7 @@ private struct KeyVersion {
         return ([TimeText.utc(unixMilliseconds)] + author + [event, look?.brief ?? "(gone)"]).joined(separator: "  ")
     }
 
-    func write(to json: inout JSONOutput) {
+    func write(to json: inout JSONWriter) {
         json.field("time-ms", unixMilliseconds)
         if let stamp {
             json.field("node", Int(stamp.replica.node))

@@ -1,4 +1,5 @@
 /// Puts the settings together: flags over A2_ variables over the file over defaults.
+import Base
 
 /// A value or name that is not accepted, and where it stands.
 public struct SettingsError: Error, Equatable, CustomStringConvertible {
@@ -42,18 +43,20 @@ public struct ConfigurationFile: Sendable {
     }
 
     func members() throws(SettingsError) -> [ConfigurationMember] {
+        let document: JSONValue
         do {
             if !isJSON { return try TOMLDocument.read(text).members }
-            guard case .table(let members) = try JSONReader.read(text) else {
-                throw SettingsError(place: "\(path):1:1", message: "expected an object")
-            }
-            return members.flatMap(\.leaves)
-        } catch let error as ConfigurationError {
-            throw SettingsError(place: "\(path):\(error.line):\(error.column)", message: error.message)
-        } catch let error as SettingsError {
-            throw error
-        } catch {
-            preconditionFailure("the readers throw nothing else")
+            document = try JSONReader.read(text)
+        } catch { throw SettingsError(place: "\(path):\(error.line):\(error.column)", message: error.message) }
+        guard case .object = document else { throw SettingsError(place: "\(path):1:1", message: "expected an object") }
+        return leaves(of: document, under: [])
+    }
+
+    private func leaves(of object: JSONValue, under table: [String]) -> [ConfigurationMember] {
+        object.members.flatMap { member in
+            let (keys, place) = (table + [member.name], TextScanner(text).error("", at: member.offset))
+            if case .object = member.value { return leaves(of: member.value, under: keys) }
+            return [ConfigurationMember(path: keys, value: member.value, line: place.line, column: place.column)]
         }
     }
 }
@@ -153,25 +156,25 @@ extension Settings {
 
 extension OptionRow {
     /// The value a file gives: of its own type, or a text as a flag would have it.
-    func value(of given: ConfigurationValue) throws(ValueError) -> OptionValue {
+    func value(of given: JSONValue) throws(ValueError) -> OptionValue {
         switch (given, kind) {
-        case (.string(let text), _): return try parse(text)
+        case (.text(let text), _): return try parse(text)
         case (.boolean(let on), .flag), (.boolean(let on), .choice): return try parse(on ? "yes" : "no")
         case (.integer(let number), .integer), (.integer(let number), .bytes): return try parse(String(number))
         case (.integer(let number), .percentiles), (.integer(let number), .list): return try parse(String(number))
-        case (.float(let number), .percentiles): return try parse("\(number)")
-        case (.array(let elements), .list), (.array(let elements), .percentiles),
-            (.array(let elements), .outputLimits):
+        case (.number(let number), .percentiles): return try parse("\(number)")
+        case (.list(let elements), .list), (.list(let elements), .percentiles),
+            (.list(let elements), .outputLimits):
             return try parse(try elements.map(Self.word).joined(separator: " "))
         default: throw ValueError("expected \(expected)")
         }
     }
 
-    private static func word(_ value: ConfigurationValue) throws(ValueError) -> String {
+    private static func word(_ value: JSONValue) throws(ValueError) -> String {
         switch value {
-        case .string(let text): return text
+        case .text(let text): return text
         case .integer(let number): return String(number)
-        case .float(let number): return "\(number)"
+        case .number(let number): return "\(number)"
         default: throw ValueError("expected texts or numbers in the array")
         }
     }

@@ -1,5 +1,17 @@
 /// A reader of TOML 1.0 without dates and arrays of tables, which no option needs: meeting one is an error,
 /// never a misreading.
+import Base
+
+/// A key of a configuration file whose value is not a table.
+public struct ConfigurationMember: Sendable {
+    /// From the top of the document.
+    public let path: [String]
+    public let value: JSONValue
+    public let line: Int
+    public let column: Int
+    /// The value's bytes in a TOML text, for CONFIG REWRITE.
+    var valueBytes = 0..<0
+}
 
 public struct TOMLDocument: Sendable {
     /// Every key with a value that is not a table, in the order of the text.
@@ -7,7 +19,7 @@ public struct TOMLDocument: Sendable {
     /// Tables with a header, the unnamed one first, and where another line of each can go.
     fileprivate(set) var tables: [(path: [String], end: Int)] = [([], 0)]
 
-    public static func read(_ text: String) throws(ConfigurationError) -> TOMLDocument {
+    public static func read(_ text: String) throws(SyntaxError) -> TOMLDocument {
         var reader = TOMLReader(text)
         while !reader.scanner.isAtEnd { try reader.line() }
         return reader.document
@@ -36,7 +48,7 @@ private struct TOMLReader {
         while scanner.current == 32 || scanner.current == 9 { scanner.at += 1 }
     }
 
-    private mutating func skipComment() throws(ConfigurationError) {
+    private mutating func skipComment() throws(SyntaxError) {
         guard scanner.current == UInt8(ascii: "#") else { return }
         while !scanner.isAtEnd, scanner.current != 10, !isLineEnd {
             if scanner.current != 9, scanner.current < 32 || scanner.current == 127 {
@@ -57,7 +69,7 @@ private struct TOMLReader {
     }
 
     /// Blanks, comments and line ends, inside arrays.
-    private mutating func skipSpace() throws(ConfigurationError) {
+    private mutating func skipSpace() throws(SyntaxError) {
         while true {
             skipBlanks()
             try skipComment()
@@ -65,10 +77,10 @@ private struct TOMLReader {
         }
     }
 
-    mutating func line() throws(ConfigurationError) {
+    mutating func line() throws(SyntaxError) {
         skipBlanks()
         if !scanner.isAtEnd, !isLineEnd, scanner.current != UInt8(ascii: "#") {
-            if scanner.current == UInt8(ascii: "[") { try header() } else { try member() }
+            if scanner.current == UInt8(ascii: "[") { try header() } else { _ = try member(in: table, depth: 0) }
             skipBlanks()
             try skipComment()
             document.tables[document.tables.count - 1].end = scanner.at
@@ -79,7 +91,7 @@ private struct TOMLReader {
         throw scanner.error("expected the end of the line, found \(scanner.found)")
     }
 
-    private mutating func header() throws(ConfigurationError) {
+    private mutating func header() throws(SyntaxError) {
         let start = scanner.at
         scanner.at += 1
         if scanner.current == UInt8(ascii: "[") { throw scanner.error("arrays of tables are not used here", at: start) }
@@ -101,18 +113,9 @@ private struct TOMLReader {
         document.tables.append((path, scanner.at))
     }
 
-    private mutating func member() throws(ConfigurationError) {
-        let found = try keyAndValue(in: table, depth: 0)
-        try define(found.path, in: table, place: found)
-        document.members += found.leaves
-    }
-
-    private mutating func define(
-        _ path: [String], in table: [String], place: ConfigurationMember
-    ) throws(ConfigurationError) {
-        func twice(_ path: [String]) -> ConfigurationError {
-            ConfigurationError(
-                line: place.line, column: place.column, message: "'\(path.joined(separator: "."))' is set twice")
+    private mutating func define(_ path: [String], in table: [String], at start: Int) throws(SyntaxError) {
+        func twice(_ path: [String]) -> SyntaxError {
+            scanner.error("'\(path.joined(separator: "."))' is set twice", at: start)
         }
         for length in (table.count + 1)..<max(path.count, table.count + 1) {
             let prefix = Array(path.prefix(length))
@@ -126,21 +129,25 @@ private struct TOMLReader {
         kinds[path] = .value
     }
 
-    private mutating func keyAndValue(
-        in table: [String], depth: Int
-    ) throws(ConfigurationError) -> ConfigurationMember {
-        let place = scanner.error("")
+    private mutating func member(in table: [String], depth: Int) throws(SyntaxError) -> JSONValue.Member {
+        let (keyStart, place) = (scanner.at, scanner.error(""))
         let path = table + (try keyPath())
         if !scanner.take("=") { throw scanner.error("expected '=' after the key, found \(scanner.found)") }
         skipBlanks()
         let start = scanner.at
         let value = try value(path: path, depth: depth + 1)
-        return ConfigurationMember(
-            path: path, value: value, line: place.line, column: place.column, valueBytes: start..<scanner.at)
+        try define(path, in: table, at: keyStart)
+        let member = JSONValue.Member(path.last ?? "", value)
+        // The members of an inline table have been added already.
+        if case .object = value { return member }
+        document.members.append(
+            ConfigurationMember(
+                path: path, value: value, line: place.line, column: place.column, valueBytes: start..<scanner.at))
+        return member
     }
 
     /// Keys between dots, blanks after the last one skipped.
-    private mutating func keyPath() throws(ConfigurationError) -> [String] {
+    private mutating func keyPath() throws(SyntaxError) -> [String] {
         var path: [String] = []
         repeat {
             skipBlanks()
@@ -151,7 +158,7 @@ private struct TOMLReader {
         return path
     }
 
-    private mutating func key() throws(ConfigurationError) -> String {
+    private mutating func key() throws(SyntaxError) -> String {
         if scanner.current == UInt8(ascii: "\"") { return try basicString() }
         if scanner.current == UInt8(ascii: "'") { return try literalString() }
         let start = scanner.at
@@ -164,47 +171,48 @@ private struct TOMLReader {
         byte &- 48 < 10 || (byte | 32) &- 97 < 26 || byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_")
     }
 
-    private mutating func value(path: [String], depth: Int) throws(ConfigurationError) -> ConfigurationValue {
+    private mutating func value(path: [String], depth: Int) throws(SyntaxError) -> JSONValue {
         if depth > TextScanner.depthMax { throw scanner.error("nested too deeply") }
         switch scanner.current {
         case UInt8(ascii: "\""):
-            return .string(scanner.take(word: "\"\"\"") ? try multilineBasicString() : try basicString())
+            return .text(scanner.take(word: "\"\"\"") ? try multilineBasicString() : try basicString())
         case UInt8(ascii: "'"):
-            return .string(scanner.take(word: "'''") ? try multilineLiteralString() : try literalString())
+            return .text(scanner.take(word: "'''") ? try multilineLiteralString() : try literalString())
         case UInt8(ascii: "["): return try array(path: path, depth: depth)
         case UInt8(ascii: "{"): return try inlineTable(path: path, depth: depth)
         default: return try word()
         }
     }
 
-    private mutating func array(path: [String], depth: Int) throws(ConfigurationError) -> ConfigurationValue {
+    private mutating func array(path: [String], depth: Int) throws(SyntaxError) -> JSONValue {
         scanner.at += 1
-        var elements: [ConfigurationValue] = []
+        var elements: [JSONValue] = []
+        // Tables inside an array are part of its value, not members of the document.
+        let memberCount = document.members.count
+        defer { document.members.removeSubrange(memberCount...) }
         while true {
             try skipSpace()
-            if scanner.take("]") { return .array(elements) }
+            if scanner.take("]") { return .list(elements) }
             elements.append(try value(path: path, depth: depth + 1))
             try skipSpace()
-            if scanner.take("]") { return .array(elements) }
+            if scanner.take("]") { return .list(elements) }
             if !scanner.take(",") { throw scanner.error("expected ',' or ']', found \(scanner.found)") }
         }
     }
 
-    private mutating func inlineTable(path: [String], depth: Int) throws(ConfigurationError) -> ConfigurationValue {
+    private mutating func inlineTable(path: [String], depth: Int) throws(SyntaxError) -> JSONValue {
         scanner.at += 1
-        var members: [ConfigurationMember] = []
+        var members: [JSONValue.Member] = []
         // Its keys cannot clash with others': it is closed once it ends. Among themselves they can.
         let outer = kinds
         defer { kinds = outer }
         skipBlanks()
-        if scanner.take("}") { return .table([]) }
+        if scanner.take("}") { return .object([]) }
         while true {
             skipBlanks()
-            let member = try keyAndValue(in: path, depth: depth)
-            try define(member.path, in: path, place: member)
-            members.append(member)
+            members.append(try member(in: path, depth: depth))
             skipBlanks()
-            if scanner.take("}") { return .table(members) }
+            if scanner.take("}") { return .object(members) }
             if !scanner.take(",") { throw scanner.error("expected ',' or '}', found \(scanner.found)") }
         }
     }
@@ -212,7 +220,7 @@ private struct TOMLReader {
 
 // Strings.
 extension TOMLReader {
-    private mutating func literalString() throws(ConfigurationError) -> String {
+    private mutating func literalString() throws(SyntaxError) -> String {
         let start = scanner.at
         scanner.at += 1
         let first = scanner.at
@@ -224,7 +232,7 @@ extension TOMLReader {
         return String(decoding: scanner.bytes[first..<(scanner.at - 1)], as: UTF8.self)
     }
 
-    private mutating func multilineLiteralString() throws(ConfigurationError) -> String {
+    private mutating func multilineLiteralString() throws(SyntaxError) -> String {
         let start = scanner.at - 3
         _ = takeLineEnd()
         let first = scanner.at
@@ -237,7 +245,7 @@ extension TOMLReader {
         return String(decoding: scanner.bytes[first..<(scanner.at - 3)], as: UTF8.self)
     }
 
-    private mutating func basicString() throws(ConfigurationError) -> String {
+    private mutating func basicString() throws(SyntaxError) -> String {
         let start = scanner.at
         scanner.at += 1
         var text: [UInt8] = []
@@ -248,7 +256,7 @@ extension TOMLReader {
         return String(decoding: text, as: UTF8.self)
     }
 
-    private mutating func multilineBasicString() throws(ConfigurationError) -> String {
+    private mutating func multilineBasicString() throws(SyntaxError) -> String {
         let start = scanner.at - 3
         _ = takeLineEnd()
         var text: [UInt8] = []
@@ -260,7 +268,7 @@ extension TOMLReader {
         return String(decoding: text, as: UTF8.self)
     }
 
-    private func refuseControl(openedAt start: Int, allowingLines: Bool) throws(ConfigurationError) {
+    private func refuseControl(openedAt start: Int, allowingLines: Bool) throws(SyntaxError) {
         if scanner.isAtEnd || (!allowingLines && isLineEnd) {
             throw scanner.error("this string does not end", at: start)
         }
@@ -269,7 +277,7 @@ extension TOMLReader {
         throw scanner.error("a control character in a string must be escaped")
     }
 
-    private mutating func character(into text: inout [UInt8], acrossLines: Bool) throws(ConfigurationError) {
+    private mutating func character(into text: inout [UInt8], acrossLines: Bool) throws(SyntaxError) {
         let start = scanner.at
         let byte = scanner.current
         scanner.at += 1
@@ -287,7 +295,7 @@ extension TOMLReader {
         case UInt8(ascii: "u"), UInt8(ascii: "U"):
             guard let code = scanner.hexadecimal(letter == UInt8(ascii: "u") ? 4 : 8), let scalar = UnicodeScalar(code)
             else { throw scanner.error("a malformed \\u escape", at: start) }
-            text.append(scalar: scalar)
+            text += scalar.utf8
         default: throw scanner.error("an unknown escape", at: start)
         }
     }
@@ -307,7 +315,7 @@ extension TOMLReader {
 
 // Numbers and booleans.
 extension TOMLReader {
-    private mutating func word() throws(ConfigurationError) -> ConfigurationValue {
+    private mutating func word() throws(SyntaxError) -> JSONValue {
         let start = scanner.at
         while isBare(scanner.current) || scanner.current == UInt8(ascii: "+") || scanner.current == UInt8(ascii: ".")
             || scanner.current == UInt8(ascii: ":")
@@ -319,9 +327,9 @@ extension TOMLReader {
         case "": throw scanner.error("expected a value, found \(scanner.found)", at: start)
         case "true": return .boolean(true)
         case "false": return .boolean(false)
-        case "inf", "+inf": return .float(.infinity)
-        case "-inf": return .float(-.infinity)
-        case "nan", "+nan", "-nan": return .float(.nan)
+        case "inf", "+inf": return .number(.infinity)
+        case "-inf": return .number(-.infinity)
+        case "nan", "+nan", "-nan": return .number(.nan)
         default: break
         }
         if let number = Self.number(text) { return number }
@@ -330,9 +338,9 @@ extension TOMLReader {
         throw scanner.error("'\(text)' is not a value; a text needs quotes", at: start)
     }
 
-    private static func number(_ text: String) -> ConfigurationValue? {
+    private static func number(_ text: String) -> JSONValue? {
         for (prefix, radix) in [("0x", 16), ("0o", 8), ("0b", 2)] where text.hasPrefix(prefix) {
-            return digits(text.dropFirst(2), radix: radix).flatMap { Int($0, radix: radix) }.map { .integer($0) }
+            return digits(text.dropFirst(2), radix: radix).flatMap { Int64($0, radix: radix) }.map { .integer($0) }
         }
         let sign = text.first == "-" ? "-" : ""
         let unsigned = text.first == "-" || text.first == "+" ? text.dropFirst() : text[...]
@@ -341,7 +349,7 @@ extension TOMLReader {
         guard parts.count <= 2, let whole = digits(parts[0], radix: 10), whole == "0" || whole.first != "0" else {
             return nil
         }
-        if unsigned.count == parts[0].count { return Int(sign + whole).map { .integer($0) } }
+        if unsigned.count == parts[0].count { return Int64(sign + whole).map { .integer($0) } }
         var spelled = sign + whole
         if parts.count == 2 {
             guard let fraction = digits(parts[1], radix: 10) else { return nil }
@@ -353,7 +361,7 @@ extension TOMLReader {
             guard let power = digits(signed ? exponent.dropFirst() : exponent, radix: 10) else { return nil }
             spelled += "e" + (exponent.first == "-" ? "-" : "") + power
         }
-        return Double(spelled).map { .float($0) }
+        return Double(spelled).map { .number($0) }
     }
 
     /// The digits without underscores, each of which must stand between two.

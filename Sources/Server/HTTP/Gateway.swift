@@ -2,7 +2,6 @@
 import Base
 import Commands
 import NodeState
-import Options
 import RESP
 
 struct HTTPRoute {
@@ -108,25 +107,26 @@ enum Gateway {
     }
 
     /// As a3.store had it. Without a document it reads.
-    private static func keyValue(_ key: [UInt8], _ document: ConfigurationValue?) throws(HTTPResponse) -> HTTPRoute {
+    private static func keyValue(_ key: [UInt8], _ document: JSONValue?) throws(HTTPResponse) -> HTTPRoute {
         var command = words("GET") + [key]
         if let document {
-            guard case .table(let members) = document,
-                case .string(let value) = members.first(where: { $0.path == ["value"] })?.value
-            else { throw HTTPResponse(.badRequest, error: "value must be a string") }
+            guard let value = document["value"]?.string else {
+                throw HTTPResponse(.badRequest, error: "value must be a string")
+            }
             command = words("SET") + [key] + words(value)
         }
         return HTTPRoute(commands: [command]) { replies in
             let value = ReplyJSON().value(replies[0])
-            if isError(replies[0]) { return HTTPResponse(.badRequest, value) }
+            if isError(replies[0]) { return HTTPResponse(.badRequest, value.text.utf8) }
             if document != nil { return HTTPResponse(#"{"status":"ok"}"#.utf8) }
-            return HTTPResponse(#"{"value":"#.utf8 + value + #","found":\#(replies[0] != .null)}"#.utf8)
+            let found: JSONValue = ["value": value, "found": .boolean(replies[0] != .null)]
+            return HTTPResponse(found.text.utf8)
         }
     }
 
     // MARK: bodies
 
-    private static func document(_ request: HTTPRequest) throws(HTTPResponse) -> ConfigurationValue {
+    private static func document(_ request: HTTPRequest) throws(HTTPResponse) -> JSONValue {
         guard let text = String(validating: request.body, as: UTF8.self) else {
             throw HTTPResponse(.badRequest, error: "the body is not valid UTF-8")
         }
@@ -135,19 +135,19 @@ enum Gateway {
         }
     }
 
-    private static func list(_ value: ConfigurationValue) throws(HTTPResponse) -> [ConfigurationValue] {
-        guard case .array(let elements) = value, !elements.isEmpty else { throw notCommand }
+    private static func list(_ value: JSONValue) throws(HTTPResponse) -> [JSONValue] {
+        guard case .list(let elements) = value, !elements.isEmpty else { throw notCommand }
         return elements
     }
 
     private static let notCommand = HTTPResponse(
         .badRequest, error: "a command must be an array of strings and numbers")
 
-    private static func command(_ value: ConfigurationValue) throws(HTTPResponse) -> [[UInt8]] {
+    private static func command(_ value: JSONValue) throws(HTTPResponse) -> [[UInt8]] {
         var command: [[UInt8]] = []
         for element in try list(value) {
             switch element {
-            case .string(let text): command += words(text)
+            case .text(let text): command += words(text)
             case .boolean(let truth): command += words("\(truth)")
             default: throw notCommand
             }

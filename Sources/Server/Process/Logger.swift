@@ -187,10 +187,10 @@ enum LogLine {
         var line = ""
         switch format {
         case .json:
-            line = "{\"time\":\"\(timestamp(wallMicroseconds))\",\"level\":\"\(level.name)\",\"message\":"
-            line += JSONSpelling.quoted(message)
-            for (name, value) in fields { line += "," + JSONSpelling.quoted(name) + ":" + json(value) }
-            line += "}"
+            let head: JSONValue = [
+                "time": .text(timestamp(wallMicroseconds)), "level": .text(level.name), "message": .text(message),
+            ]
+            line = head.adding(.object(fields.map { .init($0.key, json($0.value)) })).text
         case .plain:
             line = "<\(level.priority)>" + sentence(message, fields)
         case .pretty(let colour):
@@ -209,17 +209,17 @@ enum LogLine {
         oneLine(message) + fields.map { " \($0.key)=\(readable($0.value))" }.joined()
     }
 
-    private static func json(_ value: LogField) -> String {
+    private static func json(_ value: LogField) -> JSONValue {
         switch value {
-        case .text(let text): JSONSpelling.quoted(text)
-        case .number(let number): String(number)
-        case .flag(let on): on ? "true" : "false"
+        case .text(let text): .text(text)
+        case .number(let number): .number(number)
+        case .flag(let on): .boolean(on)
         }
     }
 
     /// In quotes where bare text would not read back as one word.
     private static func readable(_ value: LogField) -> String {
-        guard case .text(let text) = value else { return json(value) }
+        guard case .text(let text) = value else { return json(value).text }
         let isWord = !text.isEmpty && text.unicodeScalars.allSatisfy { $0.value > 32 && $0 != "\"" && $0 != "=" }
         return isWord ? oneLine(text) : JSONSpelling.quoted(text)
     }

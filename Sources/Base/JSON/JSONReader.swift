@@ -8,12 +8,10 @@ public struct JSONReader {
 
     private let keepsNumbersAsText: Bool
 
-    public static func read(_ text: String, keepsNumbersAsText: Bool = false) throws(ConfigurationError)
-        -> ConfigurationValue
-    {
+    public static func read(_ text: String, keepsNumbersAsText: Bool = false) throws(SyntaxError) -> JSONValue {
         var reader = JSONReader(scanner: TextScanner(text), keepsNumbersAsText: keepsNumbersAsText)
         reader.skipSpace()
-        let value = try reader.value(path: [], depth: 0)
+        let value = try reader.value(depth: 0)
         reader.skipSpace()
         if !reader.scanner.isAtEnd { throw reader.scanner.error("expected the end, found \(reader.scanner.found)") }
         return value
@@ -23,12 +21,12 @@ public struct JSONReader {
         while [32, 9, 10, 13].contains(scanner.current) { scanner.at += 1 }
     }
 
-    private mutating func value(path: [String], depth: Int) throws(ConfigurationError) -> ConfigurationValue {
+    private mutating func value(depth: Int) throws(SyntaxError) -> JSONValue {
         if depth > TextScanner.depthMax { throw scanner.error("nested too deeply") }
         switch scanner.current {
-        case UInt8(ascii: "{"): return .table(try members(path: path, depth: depth))
-        case UInt8(ascii: "["): return .array(try elements(path: path, depth: depth))
-        case UInt8(ascii: "\""): return .string(try string())
+        case UInt8(ascii: "{"): return .object(try members(depth: depth))
+        case UInt8(ascii: "["): return .list(try elements(depth: depth))
+        case UInt8(ascii: "\""): return .text(try string())
         case UInt8(ascii: "-"), UInt8(ascii: "0")...UInt8(ascii: "9"): return try number()
         default:
             if scanner.take(word: "true") { return .boolean(true) }
@@ -38,51 +36,46 @@ public struct JSONReader {
         }
     }
 
-    private mutating func members(path: [String], depth: Int) throws(ConfigurationError) -> [ConfigurationMember] {
+    private mutating func members(depth: Int) throws(SyntaxError) -> [JSONValue.Member] {
         scanner.at += 1
-        var (found, seen) = ([ConfigurationMember](), Set<String>())
+        var (found, seen) = ([JSONValue.Member](), Set<String>())
         skipSpace()
         if scanner.take("}") { return [] }
         while true {
             skipSpace()
-            let place = scanner.error("")
+            let start = scanner.at
             guard scanner.current == UInt8(ascii: "\"") else {
                 throw scanner.error("expected a key in quotes, found \(scanner.found)")
             }
             let key = try string()
-            if !seen.insert(key).inserted {
-                throw ConfigurationError(line: place.line, column: place.column, message: "'\(key)' is set twice")
-            }
+            if !seen.insert(key).inserted { throw scanner.error("'\(key)' is set twice", at: start) }
             skipSpace()
             if !scanner.take(":") { throw scanner.error("expected ':' after the key, found \(scanner.found)") }
             skipSpace()
-            let start = scanner.at
-            let value = try value(path: path + [key], depth: depth + 1)
-            found.append(
-                ConfigurationMember(
-                    path: path + [key], value: value, line: place.line, column: place.column,
-                    valueBytes: start..<scanner.at))
+            var member = JSONValue.Member(key, try value(depth: depth + 1))
+            member.offset = start
+            found.append(member)
             skipSpace()
             if scanner.take("}") { return found }
             if !scanner.take(",") { throw scanner.error("expected ',' or '}', found \(scanner.found)") }
         }
     }
 
-    private mutating func elements(path: [String], depth: Int) throws(ConfigurationError) -> [ConfigurationValue] {
+    private mutating func elements(depth: Int) throws(SyntaxError) -> [JSONValue] {
         scanner.at += 1
-        var found: [ConfigurationValue] = []
+        var found: [JSONValue] = []
         skipSpace()
         if scanner.take("]") { return [] }
         while true {
             skipSpace()
-            found.append(try value(path: path, depth: depth + 1))
+            found.append(try value(depth: depth + 1))
             skipSpace()
             if scanner.take("]") { return found }
             if !scanner.take(",") { throw scanner.error("expected ',' or ']', found \(scanner.found)") }
         }
     }
 
-    private mutating func string() throws(ConfigurationError) -> String {
+    private mutating func string() throws(SyntaxError) -> String {
         let start = scanner.at
         scanner.at += 1
         var text: [UInt8] = []
@@ -96,7 +89,7 @@ public struct JSONReader {
         }
     }
 
-    private mutating func escape(into text: inout [UInt8]) throws(ConfigurationError) {
+    private mutating func escape(into text: inout [UInt8]) throws(SyntaxError) {
         let start = scanner.at - 1
         let letter = scanner.current
         scanner.at += 1
@@ -109,7 +102,7 @@ public struct JSONReader {
         case UInt8(ascii: "t"): text.append(9)
         case UInt8(ascii: "u"):
             guard let scalar = surrogatePair() else { throw scanner.error("a malformed \\u escape", at: start) }
-            text.append(scalar: scalar)
+            text += scalar.utf8
         default: throw scanner.error("an unknown escape", at: start)
         }
     }
@@ -129,7 +122,7 @@ public struct JSONReader {
         return scanner.at > start
     }
 
-    private mutating func number() throws(ConfigurationError) -> ConfigurationValue {
+    private mutating func number() throws(SyntaxError) -> JSONValue {
         let start = scanner.at
         var isWhole = true
         _ = scanner.take("-")
@@ -147,9 +140,9 @@ public struct JSONReader {
         }
         let text = String(decoding: scanner.bytes[start..<scanner.at], as: UTF8.self)
         if !isWellFormed { throw scanner.error("a malformed number", at: start) }
-        if keepsNumbersAsText { return .string(text) }
-        if !isWhole, let float = Double(text), float.isFinite { return .float(float) }
-        if isWhole, let integer = Int(text) { return .integer(integer) }
+        if keepsNumbersAsText { return .text(text) }
+        if !isWhole, let float = Double(text), float.isFinite { return .number(float) }
+        if isWhole, let integer = Int64(text) { return .integer(integer) }
         throw scanner.error("a number out of range", at: start)
     }
 }

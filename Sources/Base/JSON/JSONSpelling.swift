@@ -1,13 +1,7 @@
 /// How text is written into JSON, wherever a2 writes any. Not for the hot path.
 public enum JSONSpelling {
     /// In quotes, and nothing in it that could end a line or reach a terminal as a command. TOML reads it back as well.
-    public static func quoted(_ text: String) -> String {
-        var result = "\""
-        for scalar in text.unicodeScalars {
-            if let escaped = escaped(scalar) { result += escaped } else { result.unicodeScalars.append(scalar) }
-        }
-        return result + "\""
-    }
+    public static func quoted(_ text: String) -> String { JSONValue.text(text).text }
 
     /// Controls, those of Latin-1 among them, and what means something inside quotes; nil for all that stands for itself.
     public static func escaped(_ scalar: UnicodeScalar) -> String? {
