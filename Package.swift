@@ -10,7 +10,7 @@ import PackageDescription
 ///     OS → Base CLinux                  TLS → OS COpenSSL
 ///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
 ///     Core Manual → Commands → NodeState CLua   NodeState → Engine RDB RESP Replication Options
-///     Engine RDB Replication → CRDT             CRDT RESP Options → Base → CIntrinsics      CLua → CIntrinsics
+///     Engine RDB Replication → CRDT             CRDT RESP Options → Base → CIntrinsics CCrypto   CLua → CCrypto
 let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"] != nil
 
 /// `A2_DEBUGGER=1 swift build` optimizes nothing and describes every variable. Other builds have line tables only,
@@ -63,11 +63,12 @@ let package = Package(
     targets: [
         .target(name: "CIntrinsics"),
         .target(name: "CLinux"),
+        .target(name: "CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
         // LuaJIT with its compiler off. Linked dynamically, so that Debian's security updates reach it.
         .target(
-            name: "CLua", dependencies: ["CIntrinsics"],
+            name: "CLua", dependencies: ["CCrypto"],
             linkerSettings: [.linkedLibrary("luajit-5.1"), .linkedLibrary("m")]),
-        module("Base", ["CIntrinsics"]),
+        module("Base", ["CIntrinsics", "CCrypto"]),
         module("CRDT", ["Base"]),
         module("RESP", ["Base"]),
         module("Replication", ["Base", "CIntrinsics", "CRDT"]),

@@ -1,7 +1,7 @@
 // The `redis` table: commands, errors, hashes, the log.
 #include "state.h"
 
-#include <CIntrinsics.h>
+#include <CCrypto.h>
 #include <math.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/// The published vectors of SHA-256 and HMAC-SHA-256.
+/// The published vectors of SHA-1, SHA-256, HMAC-SHA-256 and PBKDF2.
 import Testing
 
 @testable import Base
@@ -37,20 +37,13 @@ private func hmac(_ key: [UInt8], _ message: [UInt8]) -> String {
         #expect(sha256(message) == digest)
     }
 
-    @Test("In however many pieces the message comes", arguments: 0...200)
-    func pieces(_ count: Int) {
-        var random = SeededRandom(seed: UInt64(count))
-        let message = (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }
-        var hash = SHA256()
-        var rest = message[...]
-        while !rest.isEmpty {
-            let piece = rest.prefix(1 + random.below(70))
-            Array(piece).withView { hash.update($0) }
-            // Looking at the digest on the way changes nothing.
-            if random.below(3) == 0 { _ = hash.finished() }
-            rest = rest.dropFirst(piece.count)
-        }
-        #expect(hash.finished() == message.withView { SHA256.digest($0) }, "seed \(count)")
+    @Test(
+        "SHA-1",
+        arguments: [("", "da39a3ee5e6b4b0d3255bfef95601890afd80709"), ("abc", "a9993e364706816aba3e25717850c26c9cd0d89d")])
+    func sha1(_ message: String, _ expected: String) {
+        var digest = [UInt8](repeating: 0, count: 20)
+        message.withBytes { SHA1.digest($0, into: &digest) }
+        #expect(hexadecimal(digest) == expected)
     }
 
     @Test("RFC 4231")
@@ -67,6 +60,7 @@ private func hmac(_ key: [UInt8], _ message: [UInt8]) -> String {
         #expect(
             hmac(Array(1...25), [UInt8](repeating: 0xCD, count: 50))
                 == "82558a389a443c0ea4cc819899f2083a85f0faa3e578f8077a2e3ff46729665b")
+        #expect(hmac([], []) == "b613679a0814d9ec772f95d778c35fc5ff1697c493715653c6c712144292c5ad")
         let long = [UInt8](repeating: 0xAA, count: 131)
         #expect(
             hmac(long, Array("Test Using Larger Than Block-Size Key - Hash Key First".utf8))

@@ -1,5 +1,5 @@
 // What Swift has no spelling for and the pure core needs: prefetch, angles, the CRC32C
-// instruction, memory comparison, memory that may be refused, SHA-1 and SHA-256. No system calls, no state.
+// instruction, memory comparison, memory that may be refused. No system calls, no state.
 #pragma once
 
 #include <math.h>
@@ -58,17 +58,6 @@ uint32_t a2_crc32c(uint32_t crc, const void *_Nonnull bytes, size_t count);
 
 // The table form alone, so that a test can hold the two against each other.
 uint32_t a2_crc32c_portable(uint32_t crc, const void *_Nonnull bytes, size_t count);
-
-// SHA-1 of `count` bytes: 20 of them go to `sum`.
-void a2_sha1(const void *_Nonnull bytes, size_t count, uint8_t *_Nonnull sum);
-
-// Takes a block of 64 bytes into SHA-256's state of eight words.
-void a2_sha256_block(uint32_t *_Nonnull state, const void *_Nonnull block);
-
-// PBKDF2's rounds (RFC 8018) with HMAC-SHA-256: `code` is the first round's and becomes the sum of all. `inner` and `outer` are
-// the states that HMAC's two blocks of the key have made.
-void a2_sha256_stretch(const uint32_t *_Nonnull inner, const uint32_t *_Nonnull outer, uint32_t *_Nonnull code,
-                       uint32_t rounds);
 
 // ThreadSanitizer's runtime, there only in its build: what a lock does that it cannot see.
 extern void __tsan_acquire(void *_Nonnull address);

@@ -1,15 +1,12 @@
 /// A script as clients have sent it, and the hash that they call it by.
 import Base
-import CIntrinsics
 
 /// SHA-1 of the text.
 public struct ScriptHash: Hashable, Sendable {
     private var bytes = InlineArray<20, UInt8>(repeating: 0)
 
     public init(of text: ByteView) {
-        withUnsafeMutablePointer(to: &bytes) {
-            a2_sha1(text.start, text.count, UnsafeMutableRawPointer($0).assumingMemoryBound(to: UInt8.self))
-        }
+        withUnsafeMutablePointer(to: &bytes) { SHA1.digest(text, into: $0) }
     }
 
     /// Nil for what are not 40 hexadecimal digits.
