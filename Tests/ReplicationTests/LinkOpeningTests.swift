@@ -52,6 +52,17 @@ private func run(
 }
 
 @Suite struct LinkOpeningTests {
+    @Test(
+        "Only one TLS session from end to end replaces the seal: a relay between two sessions, or to plaintext, is refused",
+        arguments: [([1], [1]), ([1], [2]), ([1], []), ([], [1])] as [([UInt8], [UInt8])])
+    func channelBinding(_ diallers: [UInt8], _ acceptors: [UInt8]) {
+        var (one, two) = (dialler(), acceptor())
+        (one.binding, two.binding) = (diallers, acceptors)
+        let ending = run(one, two)
+        #expect(ending.refusal == (diallers == acceptors ? nil : .secretWrong))
+        #expect(ending.said.count == 4 && ending.dialler == nil && ending.acceptor == nil)
+    }
+
     @Test("Two that know the secret understand each other in both directions, whatever the pieces come in")
     func agreement() throws {
         let ending = run(dialler(), acceptor())
@@ -99,7 +110,7 @@ private func run(
     @Test("A stranger at the port hears a number, and no name and no proof to try guesses on")
     func silence() throws {
         var accepting = acceptor()
-        guard case .send(.greeting(_, let nonce)) = accepting.receive(.greeting(version: 1, nonce: 7)) else {
+        guard case .send(.greeting(_, let nonce)) = accepting.receive(.greeting(version: 2, nonce: 7)) else {
             Issue.record("no greeting")
             return
         }

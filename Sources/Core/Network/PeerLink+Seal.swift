@@ -1,5 +1,5 @@
 /// Between a link's messages and its connection, where the cluster has a secret: both ends prove that they know it, and
-/// from then on every byte goes sealed.
+/// from then on every byte is sealed, unless TLS protects it.
 import Base
 import Replication
 
@@ -7,7 +7,7 @@ final class SealedConnection {
     enum State {
         /// Neither end has proved anything, and no message of the link goes out or is taken.
         case opening(LinkOpening)
-        case open(LinkSeal)
+        case open(LinkSeal?)
     }
 
     private(set) var state: State
@@ -77,7 +77,8 @@ final class SealedConnection {
 
     func seal(_ output: inout ByteBuffer) {
         guard !output.isEmpty, case .open(var seal) = state else { return }
-        seal.seal(&output, into: &outgoing.pointee)
+        if seal == nil { Self.move(&output, to: outgoing) }
+        seal?.seal(&output, into: &outgoing.pointee)
         state = .open(seal)
         output.shrink(to: Self.bytesKept)
     }
@@ -85,8 +86,14 @@ final class SealedConnection {
     func open(_ bytes: inout ByteBuffer) throws(MessageFailure) {
         guard case .open(var seal) = state else { return }
         incoming.pointee.shrink(to: Self.bytesKept)
-        try seal.open(&bytes, into: &incoming.pointee)
+        if seal == nil { Self.move(&bytes, to: incoming) }
+        try seal?.open(&bytes, into: &incoming.pointee)
         state = .open(seal)
+    }
+
+    private static func move(_ bytes: inout ByteBuffer, to target: UnsafeMutablePointer<ByteBuffer>) {
+        target.pointee.append(bytes.view)
+        bytes.removeAll()
     }
 }
 

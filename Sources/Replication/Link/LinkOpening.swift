@@ -5,14 +5,15 @@
 ///                                                        ←  greeting: version, nonce
 ///     proof: where it believes to be, code               →
 ///                                                        ←  proof: where it is, code
-///     from here on everything is sealed, see LinkSeal
+///     from here on TLS protects the link, or LinkSeal does on a plaintext link
 ///
 /// The dialler proves first, so that a stranger at the port hears no name and gets nothing to try guesses on. Its
 /// code covers the address that it dialled: a stranger who answers at the address of one node and passes everything on to
 /// another is found out there. The codes are made under a label of the role and over both nonces, so neither a recording
 /// nor one's own proof sent back is worth anything. Refusals in here name no node.
 ///
-/// Over TLS the codes cover the session's binding. A middleman has one session with each node, so a proof that it passes on fails.
+/// Over TLS the codes cover the session's channel binding (RFC 9266). A man in the middle has one session with each node, so a
+/// proof that it relays fails. The proofs therefore authenticate the session itself, although no certificate is verified.
 import Base
 
 /// Where the acceptor's end of a connection is.
@@ -44,8 +45,8 @@ public struct LinkProof: Equatable, Sendable {
 public struct LinkOpening: Sendable {
     public enum Step {
         case send(LinkMessage)
-        /// Both have proved themselves: all that follows what is to be sent is sealed.
-        case opened(LinkSeal, send: LinkMessage?)
+        /// Both ends are authenticated. The seal applies to all bytes after `send`; it is nil over TLS.
+        case opened(LinkSeal?, send: LinkMessage?)
         /// The connection is to be closed, once what is to be sent has gone. `isTheirs`: the other side refused.
         case refused(Refusal, isTheirs: Bool, send: LinkMessage?)
     }
@@ -57,7 +58,7 @@ public struct LinkOpening: Sendable {
     }
 
     /// Of this conversation, whatever the messages behind it are.
-    private static let version: UInt8 = 1
+    private static let version: UInt8 = 2
 
     private let role: HandshakeRole
     private var key: [UInt8]
@@ -171,7 +172,9 @@ public struct LinkOpening: Sendable {
                 + (binding.isEmpty ? "" : ", and check that no proxy terminates their TLS"))
     }
 
-    private func seal(_ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128) -> LinkSeal {
+    private func seal(_ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128) -> LinkSeal? {
+        // Both ends decide alike: their proofs match only if their bindings are equal.
+        guard binding.isEmpty else { return nil }
         let ofDialler = code("dialler speaks", places, diallers, acceptors)
         let ofAcceptor = code("acceptor speaks", places, diallers, acceptors)
         return role == .dialler

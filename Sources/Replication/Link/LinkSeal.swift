@@ -1,4 +1,4 @@
-/// Bytes between two nodes of a cluster with a secret, from their proofs on: in pieces that each carry a code which only
+/// Bytes on a plaintext link of a cluster with a secret, from their proofs on: in pieces that each carry a code which only
 /// the two ends of this link can make. So a stranger on the way can add, change, leave out or repeat nothing.
 ///
 ///     length   u32   of the bytes
