@@ -111,11 +111,6 @@ public func asciiLowercased(_ byte: UInt8) -> UInt8 {
     byte &- 65 < 26 ? byte | 0x20 : byte
 }
 
-@inlinable
-public func asciiUppercased(_ byte: UInt8) -> UInt8 {
-    byte &- 97 < 26 ? byte & ~0x20 : byte
-}
-
 extension [UInt8] {
     /// Lends the array's bytes as a view for the length of `body`.
     @inlinable

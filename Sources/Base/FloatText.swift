@@ -1,7 +1,7 @@
 /// Floating-point numbers to and from text, digit for digit as C's printf and strtold do it for Redis.
 ///
 /// Printing goes through the exact decimal expansion of the binary number, rounded half to even: that is what
-/// "%.17Lf" and "%.17g" are defined to print, and what no shortest-digits printer gives.
+/// "%.17Lf" is defined to print, and what no shortest-digits printer gives.
 
 /// An exact non-negative decimal number: `digits` with the point after the first `pointOffset` of them.
 private struct ExactDecimal {
@@ -161,39 +161,4 @@ extension LongDouble {
         if value.isZero, hasNonzeroDigit { return nil }
         self = value
     }
-}
-
-/// A double as C's "%.17g" prints it.
-public func formatDouble(_ value: Double) -> [UInt8] {
-    if value.isNaN { return Array((value.sign == .minus ? "-nan" : "nan").utf8) }
-    if value.isInfinite { return Array((value.sign == .minus ? "-inf" : "inf").utf8) }
-    let minus: [UInt8] = value.sign == .minus ? [UInt8(ascii: "-")] : []
-    if value.isZero { return minus + [48] }
-    let significand = value.significandBitPattern | (value.isSubnormal ? 0 : 1 << 52)
-    let exponent = (value.isSubnormal ? -1022 : Int(value.exponent)) - 52
-    var decimal = ExactDecimal(significand: significand, exponent: exponent)
-    decimal.round(toDigits: 17)
-    var digits = decimal.digits
-    while digits.last == 0 { digits.removeLast() }
-    let power = decimal.pointOffset - 1
-    var text = minus
-    if power < -4 || power >= 17 {
-        text.append(digits[0] + 48)
-        if digits.count > 1 {
-            text.append(UInt8(ascii: "."))
-            text += digits[1...].map { $0 + 48 }
-        }
-        text += Array("e".utf8) + [power < 0 ? UInt8(ascii: "-") : UInt8(ascii: "+")]
-        text += Array((abs(power) < 10 ? "0\(abs(power))" : "\(abs(power))").utf8)
-    } else if power < 0 {
-        text += Array("0.".utf8) + repeatElement(48, count: -power - 1) + digits.map { $0 + 48 }
-    } else {
-        digits += repeatElement(0, count: max(power + 1 - digits.count, 0))
-        text += digits[...power].map { $0 + 48 }
-        if digits.count > power + 1 {
-            text.append(UInt8(ascii: "."))
-            text += digits[(power + 1)...].map { $0 + 48 }
-        }
-    }
-    return text
 }

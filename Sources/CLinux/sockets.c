@@ -135,8 +135,6 @@ int a2_set_user_timeout(int socket, int milliseconds) {
     return set_int(socket, IPPROTO_TCP, TCP_USER_TIMEOUT, milliseconds);
 }
 
-int a2_set_send_buffer(int socket, int bytes) { return set_int(socket, SOL_SOCKET, SO_SNDBUF, bytes); }
-
 int a2_set_unsent_limit(int socket, int bytes) {
     return set_int(socket, IPPROTO_TCP, TCP_NOTSENT_LOWAT, bytes);
 }

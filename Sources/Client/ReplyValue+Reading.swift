@@ -15,7 +15,7 @@ extension ReplyValue {
         case .simple(let bytes), .error(let bytes), .bulk(let bytes), .bigNumber(let bytes): bytes
         case .verbatim(_, let text): text
         case .integer(let number): Array(String(number).utf8)
-        case .double(let number): spelled(number)
+        case .double(let number): doubleText(number)
         case .boolean(let value): Array((value ? "true" : "false").utf8)
         case .attributed(_, let value): value.bytes
         case .null, .nullArray, .array, .map, .set, .push: nil
@@ -87,7 +87,7 @@ extension ReplyValue {
     }
 }
 
-private func spelled(_ number: Double) -> [UInt8] {
+public func doubleText(_ number: Double) -> [UInt8] {
     var buffer = ByteBuffer(capacity: 32)
     buffer.append(double: number)
     return buffer.array

@@ -117,18 +117,7 @@ public final class Transport {
     // MARK: Requests and replies
 
     /// Queues a command for `flush`.
-    public func append(_ arguments: [[UInt8]]) {
-        outgoing.append(UInt8(ascii: "*"))
-        outgoing.append(decimal: arguments.count)
-        outgoing.append("\r\n")
-        for argument in arguments {
-            outgoing.append(UInt8(ascii: "$"))
-            outgoing.append(decimal: argument.count)
-            outgoing.append("\r\n")
-            outgoing.append(argument)
-            outgoing.append("\r\n")
-        }
-    }
+    public func append(_ arguments: [[UInt8]]) { outgoing.append(request: arguments) }
 
     func append(raw bytes: [UInt8]) { outgoing.append(bytes) }
 
@@ -180,5 +169,21 @@ public final class Transport {
 
     private static func reason(_ result: Int) -> String {
         SystemError(operation: "", errno: Int32(clamping: -result)).reason
+    }
+}
+
+extension ByteBuffer {
+    /// Appends a command as an array of bulk strings.
+    public mutating func append(request arguments: [[UInt8]]) {
+        append(UInt8(ascii: "*"))
+        append(decimal: arguments.count)
+        append("\r\n")
+        for argument in arguments {
+            append(UInt8(ascii: "$"))
+            append(decimal: argument.count)
+            append("\r\n")
+            append(argument)
+            append("\r\n")
+        }
     }
 }

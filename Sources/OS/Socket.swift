@@ -113,11 +113,6 @@ public enum Socket {
         a2_set_user_timeout(socket, Int32(clamping: milliseconds))
     }
 
-    @discardableResult
-    public static func setSendBuffer(_ socket: Int32, bytes: Int) -> Int32 {
-        a2_set_send_buffer(socket, Int32(clamping: bytes))
-    }
-
     /// Takes no more to send while so much has not left this machine yet: the sender decides late what goes first.
     @discardableResult
     public static func setUnsentLimit(_ socket: Int32, bytes: Int) -> Int32 {

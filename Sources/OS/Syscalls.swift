@@ -41,9 +41,6 @@ public enum Errno {
     public static let wouldBlock = -11
     public static let connectionReset = -104
     public static let brokenPipe = -32
-    /// Out of descriptors, of this process or of the system: EMFILE, ENFILE.
-    public static let descriptorsOfProcess = -24
-    public static let descriptorsOfSystem = -23
     /// The peer gave up before it was accepted: ECONNABORTED.
     public static let connectionAborted = -103
 }

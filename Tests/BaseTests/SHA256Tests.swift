@@ -39,7 +39,9 @@ private func hmac(_ key: [UInt8], _ message: [UInt8]) -> String {
 
     @Test(
         "SHA-1",
-        arguments: [("", "da39a3ee5e6b4b0d3255bfef95601890afd80709"), ("abc", "a9993e364706816aba3e25717850c26c9cd0d89d")])
+        arguments: [
+            ("", "da39a3ee5e6b4b0d3255bfef95601890afd80709"), ("abc", "a9993e364706816aba3e25717850c26c9cd0d89d"),
+        ])
     func sha1(_ message: String, _ expected: String) {
         var digest = [UInt8](repeating: 0, count: 20)
         message.withBytes { SHA1.digest($0, into: &digest) }

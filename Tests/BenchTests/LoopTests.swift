@@ -209,6 +209,7 @@ import Testing
         let text = RunText(result: result, options: try BenchOptions(.run, [], operands: []), servers: [])
         #expect(text.notes.contains { $0.hasPrefix("WARNING: a thread of this client was busy") } == isTold)
         #expect(
-            RunJSON.run(result, percentiles: [99], serverCPU: nil).indentedText.contains("\"is_bottleneck\": \(isTold)"))
+            RunJSON.run(result, percentiles: [99], serverCPU: nil).indentedText.contains("\"is_bottleneck\": \(isTold)")
+        )
     }
 }

@@ -15,7 +15,7 @@ struct ConvergeNode: Sendable {
         self.target = target
         let connection = try ControlConnection(target)
         let info = try connection.call("INFO", "everything")
-        id = ServerInfo(info.text ?? "")["a2_node_id"].flatMap { Int($0) } ?? number + 1
+        id = InfoText(info.text ?? "")["a2_node_id"].flatMap { Int($0) } ?? number + 1
         if case .error = try connection.call("A2.DIGEST") { hasDigest = false } else { hasDigest = true }
     }
 }

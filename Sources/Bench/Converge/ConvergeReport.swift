@@ -144,9 +144,9 @@ struct ConvergeReport {
             "correctness": .list(checks.map(json)), "is_correct": .boolean(checks.allSatisfy(\.isRight)),
             "replication_bytes": .integer(bytesSent), "replication_bytes_per_request": .optional(bytesPerRequest),
             "node_cpu_share": .list(
-                    servers.map { server in
-                        .optional(server.cpuMicroseconds.map { $0 / 1e6 / max(result.seconds, 1e-9) })
-                    }),
+                servers.map { server in
+                    .optional(server.cpuMicroseconds.map { $0 / 1e6 / max(result.seconds, 1e-9) })
+                }),
         ]
     }
 

@@ -25,27 +25,14 @@ public struct LoadTarget: Sendable {
     var prologue: (bytes: [UInt8], replies: Int) {
         var commands: [[String]] = []
         if usesRESP3 {
-            let credentials = endpoint.password.map { ["AUTH", endpoint.user ?? "default", $0] } ?? []
-            commands.append(["HELLO", "3"] + credentials)
-        } else if let password = endpoint.password {
-            commands.append(["AUTH"] + (endpoint.user.map { [$0] } ?? []) + [password])
+            commands.append(endpoint.helloCommand(clientName: nil))
+        } else if let command = endpoint.authCommand {
+            commands.append(command)
         }
         if endpoint.database != 0 { commands.append(["SELECT", "\(endpoint.database)"]) }
         var buffer = ByteBuffer()
         for command in commands { buffer.append(request: command.map { Array($0.utf8) }) }
         return (buffer.array, commands.count)
-    }
-}
-
-extension ByteBuffer {
-    /// One request as an array of bulk strings. Not for the hot path.
-    mutating func append(request arguments: [[UInt8]]) {
-        append("*\(arguments.count)\r\n")
-        for argument in arguments {
-            append("$\(argument.count)\r\n")
-            append(argument)
-            append("\r\n")
-        }
     }
 }
 

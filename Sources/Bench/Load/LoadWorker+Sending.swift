@@ -1,5 +1,6 @@
 /// What a worker sends, and when.
 import Base
+import Client
 import OS
 import TLS
 

@@ -1,5 +1,6 @@
 /// `a2 bench replay FILE`: what MONITOR printed, sent again, at its own pace or another one.
 import Base
+import Client
 import OS
 
 /// Reads the lines of MONITOR: `1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`.

@@ -231,9 +231,6 @@ struct RequestRenderer: ~Copyable {
     @inline(__always)
     mutating func drawBelow(_ bound: Int) -> Int { random.below(bound) }
 
-    /// Exponentially distributed with a mean of 1.
-    mutating func drawUnit() -> Double { random.unit() }
-
     /// The next key in sequence is this one.
     @inline(__always)
     mutating func seek(to key: Int) { keys.seek(to: key) }

@@ -4,26 +4,8 @@ import Client
 import OS
 import RESP
 
-/// INFO, read.
-struct ServerInfo: Sendable {
-    /// In the order in which the server has them.
-    let fields: [(name: String, value: String)]
-    private let byName: [String: String]
-
-    init(_ text: String) {
-        var (fields, byName) = ([(name: String, value: String)](), [String: String]())
-        for line in text.split(whereSeparator: \.isNewline) where !line.hasPrefix("#") {
-            guard let colon = line.firstIndex(of: ":") else { continue }
-            let (name, value) = (String(line[..<colon]), String(line[line.index(after: colon)...]))
-            fields.append((name, value))
-            byName[name] = value
-        }
-        self.fields = fields
-        self.byName = byName
-    }
-
-    subscript(name: String) -> String? { byName[name] }
-    func number(_ name: String) -> Double? { byName[name].flatMap { Double($0) } }
+extension InfoText {
+    func number(_ name: String) -> Double? { self[name].flatMap { Double($0) } }
 
     /// Processor time the server has used.
     var cpuMicroseconds: Double? {
@@ -36,23 +18,13 @@ struct ServerInfo: Sendable {
         if let version = self["valkey_version"] { return "valkey \(version)" }
         return "redis \(self["redis_version"] ?? "unknown")"
     }
-
-    /// What stands in "name=value,name=value".
-    static func parts(_ text: String) -> [String: String] {
-        var parts: [String: String] = [:]
-        for pair in text.split(separator: ",") {
-            let sides = pair.split(separator: "=", maxSplits: 1)
-            if sides.count == 2 { parts[String(sides[0])] = String(sides[1]) }
-        }
-        return parts
-    }
 }
 
 /// A server beside a run.
 struct ServerFacts: Sendable {
     let target: LoadTarget
-    let before: ServerInfo?
-    var after: ServerInfo?
+    let before: InfoText?
+    var after: InfoText?
 
     /// Of the time between both.
     var cpuMicroseconds: Double? {
@@ -61,10 +33,10 @@ struct ServerFacts: Sendable {
     }
 
     /// INFO, nil where the server has none. The default sections and those a2 adds on request.
-    static func read(_ target: LoadTarget) throws(BenchFailure) -> ServerInfo? {
+    static func read(_ target: LoadTarget) throws(BenchFailure) -> InfoText? {
         let connection = try ControlConnection(target)
         guard case .bulk(let text) = try info(connection) else { return nil }
-        return ServerInfo(String(decoding: text, as: UTF8.self))
+        return InfoText(String(decoding: text, as: UTF8.self))
     }
 
     private static func info(_ connection: ControlConnection) throws(BenchFailure) -> ReplyValue {

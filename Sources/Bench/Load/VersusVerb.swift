@@ -1,5 +1,6 @@
 /// `a2 bench versus A B`: the same load on two servers in alternating rounds, and one sentence about it.
 import Base
+import Client
 import OS
 import Options
 
@@ -33,7 +34,7 @@ struct VersusVerb {
 
     func run() throws(BenchFailure) -> Int32 {
         for (letter, target) in zip(["A", "B"], options.targets) {
-            let information: ServerInfo? = try ServerFacts.read(target)
+            let information: InfoText? = try ServerFacts.read(target)
             options.show("\(letter) is \(target.name), \(information?.version ?? "unknown")\n")
         }
         let plans = try RunVerb(options, interruption).plans()

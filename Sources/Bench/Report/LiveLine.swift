@@ -4,8 +4,6 @@ import OS
 
 struct LiveLine {
     let isShown: Bool
-    private var lastReplies: Int64 = 0
-    private var lastAt: Int64 = 0
     private var width = 0
 
     /// Only where a user can see it: standard error is a terminal, and CI has none.

@@ -1,5 +1,6 @@
 /// Results as JSON: what `--json` writes and `compare` reads. The schema has a version; fields are only added to it.
 import Base
+import Client
 import OS
 import Options
 
@@ -30,7 +31,9 @@ enum RunJSON {
     private static func flags(_ options: BenchOptions) -> JSONValue {
         var seen: Set<String> = []
         let members = options.given.map(\.name).filter { seen.insert($0).inserted }.map { name in
-            let values = options.given.filter { $0.name == name }.map { JSONValue.text(isSecret(name) ? "…" : $0.value) }
+            let values = options.given.filter { $0.name == name }.map {
+                JSONValue.text(isSecret(name) ? "…" : $0.value)
+            }
             return JSONValue.Member(name, values.count == 1 ? values[0] : .list(values))
         }
         return .object(members)
@@ -52,14 +55,16 @@ enum RunJSON {
             "interval_seconds": .number(plan.intervalSeconds),
         ]
         guard case .open(let rates, let arrival) = plan.mode else { return settings }
-        let steps: [JSONValue] = rates.steps.map { ["per_second": .number($0.perSecond), "seconds": .number($0.seconds)] }
+        let steps: [JSONValue] = rates.steps.map {
+            ["per_second": .number($0.perSecond), "seconds": .number($0.seconds)]
+        }
         return settings.adding(["arrival": .text(arrival.rawValue), "rates": .list(steps)])
     }
 
     private static func server(_ facts: ServerFacts) -> JSONValue {
-        func info(_ info: ServerInfo?) -> JSONValue {
+        func info(_ info: InfoText?) -> JSONValue {
             guard let info else { return .null }
-            return .object(info.fields.map { .init($0.name, .text($0.value)) })
+            return .object(info.sections.flatMap(\.fields).map { .init($0.name, .text($0.value)) })
         }
         return [
             "target": .text(facts.target.name), "version": .text(facts.before?.version),
@@ -79,10 +84,10 @@ enum RunJSON {
             "errors": .object(result.errors.sorted { $0.key < $1.key }.map { .init($0.key, .integer($0.value)) }),
             "nulls": .integer(result.nulls), "wrong_replies": .integer(result.mismatches),
             "client": [
-                    "cpu_us": .integer(result.cpuMicroseconds),
-                    "cpu_us_per_request": perRequest(Double(result.cpuMicroseconds), result),
-                    "cpu_share_max": .number(result.cpuShareMax), "is_bottleneck": .boolean(result.isClientBound),
-                ], "server_cpu_us_per_request": .optional(serverCPU),
+                "cpu_us": .integer(result.cpuMicroseconds),
+                "cpu_us_per_request": perRequest(Double(result.cpuMicroseconds), result),
+                "cpu_share_max": .number(result.cpuShareMax), "is_bottleneck": .boolean(result.isClientBound),
+            ], "server_cpu_us_per_request": .optional(serverCPU),
             "latency_us": latency(result.latency, percentiles),
             "service_us": latency(result.all.service, percentiles),
         ]
@@ -101,7 +106,9 @@ enum RunJSON {
     }
 
     private static func latency(_ histogram: Histogram, _ percentiles: [Double]) -> JSONValue {
-        var members: [JSONValue.Member] = [.init("avg", .number(histogram.mean)), .init("min", .integer(histogram.minimum))]
+        var members: [JSONValue.Member] = [
+            .init("avg", .number(histogram.mean)), .init("min", .integer(histogram.minimum)),
+        ]
         for percentile in Set(percentiles + [50, 90, 95, 99, 99.9]).sorted() where percentile < 100 {
             let name = "p" + BenchMetric.shortest(percentile)
             members.append(.init(name, .integer(histogram.value(atPercentile: percentile))))

@@ -75,7 +75,6 @@ int a2_expect_no_congestion(int socket);
 int a2_set_keep_alive(int socket, int idle_seconds);
 // Gives a connection up when what was sent stays unacknowledged this long.
 int a2_set_user_timeout(int socket, int milliseconds);
-int a2_set_send_buffer(int socket, int bytes);
 // Takes no more to send while this much has not left yet.
 int a2_set_unsent_limit(int socket, int bytes);
 int a2_socket_error(int socket);

@@ -210,7 +210,9 @@ final class ClusterGatherer {
             for endpoint in teller.reading.shardAddresses.compactMap(teller.link.endpoint.sibling)
             where members.count < Self.membersMax {
                 // The user may have named a node otherwise than the others do.
-                let isKnown = members.contains { [$0.link.endpoint.description, $0.ownAddress].contains(endpoint.description) }
+                let isKnown = members.contains {
+                    [$0.link.endpoint.description, $0.ownAddress].contains(endpoint.description)
+                }
                 if isKnown { continue }
                 members.append(Member(endpoint))
                 members.last?.reading.isShard = true

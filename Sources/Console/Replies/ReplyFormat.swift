@@ -65,12 +65,6 @@ struct ReplyStyle: Sendable {
     func dim(_ text: String) -> String { paint(text, .dim) }
 }
 
-func doubleText(_ number: Double) -> [UInt8] {
-    var buffer = ByteBuffer(capacity: 32)
-    buffer.append(double: number)
-    return buffer.array
-}
-
 private struct TypedFormat {
     let output: Output
     let style: ReplyStyle

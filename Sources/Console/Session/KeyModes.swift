@@ -159,7 +159,9 @@ enum KeyModes {
                 ]
                 return JSONValue.Member(type, row)
             }
-            let document: JSONValue = ["schema_version": .integer(1), "keys": .integer(keyCount), "types": .object(rows)]
+            let document: JSONValue = [
+                "schema_version": .integer(1), "keys": .integer(keyCount), "types": .object(rows),
+            ]
             session.output.append(document.text + "\n")
         } else {
             session.output.append("\nSampled \(keyCount) keys; their names take \(nameBytes) bytes.\n\n")

@@ -151,12 +151,7 @@ extension ViewNumber {
 
     /// "2026-11-28 15:31:02.123Z".
     static func moment(unixMilliseconds: Int64) -> String {
-        let seconds = (unixMilliseconds - (unixMilliseconds % 1000 + 1000) % 1000) / 1000
-        let ofDay = (seconds % 86_400 + 86_400) % 86_400
-        let (year, month, day) = date(daysSinceEpoch: (seconds - ofDay) / 86_400)
-        let time = [ofDay / 3600, ofDay / 60 % 60, ofDay % 60].map { digits($0, 2) }.joined(separator: ":")
-        let fraction = digits((unixMilliseconds % 1000 + 1000) % 1000, 3)
-        return "\(digits(year, 4))-\(digits(month, 2))-\(digits(day, 2)) \(time).\(fraction)Z"
+        String(String(unixMilliseconds: unixMilliseconds).map { $0 == "T" ? " " : $0 })
     }
 
     /// "15:31:02", UTC.
@@ -169,22 +164,5 @@ extension ViewNumber {
         let day =
             unixMilliseconds < now - 43_200_000 ? moment(unixMilliseconds: unixMilliseconds).dropFirst(5).prefix(6) : ""
         return day + timeOfDay(unixMilliseconds: unixMilliseconds)
-    }
-
-    /// Of the Gregorian calendar, counted from a year that begins in March so that leap days come last.
-    private static func date(daysSinceEpoch: Int64) -> (year: Int64, month: Int64, day: Int64) {
-        let days = daysSinceEpoch + 719_468
-        let era = (days >= 0 ? days : days - 146_096) / 146_097
-        let ofEra = days - era * 146_097
-        let yearOfEra = (ofEra - ofEra / 1460 + ofEra / 36_524 - ofEra / 146_096) / 365
-        let ofYear = ofEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-        let fromMarch = (5 * ofYear + 2) / 153
-        let month = fromMarch < 10 ? fromMarch + 3 : fromMarch - 9
-        return (yearOfEra + era * 400 + (month <= 2 ? 1 : 0), month, ofYear - (153 * fromMarch + 2) / 5 + 1)
-    }
-
-    private static func digits(_ value: Int64, _ count: Int) -> String {
-        let text = "\(value)"
-        return String(repeating: "0", count: max(count - text.count, 0)) + text
     }
 }

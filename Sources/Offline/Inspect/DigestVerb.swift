@@ -51,7 +51,9 @@ enum DigestVerb {
                             json.field("key", key.name)
                         }
                         json.array("digests") { json in
-                            for digest in line.digests { if let digest { json.value(digest) } else { json.value(.null) } }
+                            for digest in line.digests {
+                                if let digest { json.value(digest) } else { json.value(.null) }
+                            }
                         }
                     }
                 }

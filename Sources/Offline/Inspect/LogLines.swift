@@ -51,8 +51,6 @@ extension Record {
         return types
     }
 
-    static let typeWords = ["clear", "set", "increment", "deadline", "patch", "flush"]
-
     var line: String {
         guard case .key(let name, let delta) = self else {
             if case .clearDatabase(let database) = self { return "\(database) flush" }

@@ -150,7 +150,9 @@ struct JSONObject {
         return object
     }
 
-    func objects(_ name: String) throws(ToolFailure) -> [JSONObject] { try list(name, of: "objects") { child($0, name) } }
+    func objects(_ name: String) throws(ToolFailure) -> [JSONObject] {
+        try list(name, of: "objects") { child($0, name) }
+    }
 
     func integers(_ name: String) throws(ToolFailure) -> [Int] {
         try list(name, of: "numbers") { if case .integer(let number) = $0 { Int(number) } else { nil } }

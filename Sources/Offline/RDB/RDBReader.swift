@@ -39,7 +39,6 @@ final class RDBReader {
     private(set) var isChecksummed = false
     private var scratch = ByteBuffer(capacity: 256)
 
-    static let versionMin = 1
     static let versionMax = 12
     static let valkeyVersionMax = 80
 

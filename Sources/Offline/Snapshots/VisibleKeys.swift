@@ -1,6 +1,7 @@
 /// What a state shows, key by key: for everything that is not a2 itself, and that knows no stamps.
 import Base
 import CRDT
+import Client
 import Commands
 import Engine
 import NodeState
@@ -193,7 +194,7 @@ final class RESPTarget: SnapshotTarget {
         var losses = losses
         try VisibleKeys.forEach(in: state, partition: partition, at: now, &losses) { (key) throws(ToolFailure) in
             for command in WriteCommands.of(key, selecting: key.database == database ? nil : key.database) {
-                scratch.append(command: command)
+                scratch.append(request: command)
             }
             if !key.isOfSystem { database = key.database }
             try target.write(scratch.view)
@@ -285,16 +286,5 @@ extension ValueType {
     fileprivate func asArguments(_ parts: ArraySlice<[UInt8]>) -> [[UInt8]] {
         guard rules.order == .score else { return Array(parts) }
         return stride(from: parts.startIndex, to: parts.endIndex, by: 2).flatMap { [parts[$0 + 1], parts[$0]] }
-    }
-}
-
-extension ByteBuffer {
-    mutating func append(command words: [[UInt8]]) {
-        append("*\(words.count)\r\n")
-        for word in words {
-            append("$\(word.count)\r\n")
-            append(word)
-            append("\r\n")
-        }
     }
 }

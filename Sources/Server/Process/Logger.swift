@@ -232,26 +232,5 @@ enum LogLine {
         }.joined()
     }
 
-    /// UTC, to the millisecond: 2026-10-01T09:30:00.123Z.
-    static func timestamp(_ wallMicroseconds: Int64) -> String {
-        let milliseconds = Int(wallMicroseconds / 1000)
-        let days = milliseconds / 86_400_000
-        let time = milliseconds % 86_400_000
-        // Days since 0000-03-01, in eras of 400 years: February, the odd one, comes last.
-        let shifted = days + 719_468
-        let dayOfEra = shifted % 146_097
-        let yearOfEra = (dayOfEra - dayOfEra / 1460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365
-        let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-        let monthFromMarch = (5 * dayOfYear + 2) / 153
-        let day = dayOfYear - (153 * monthFromMarch + 2) / 5 + 1
-        let month = monthFromMarch < 10 ? monthFromMarch + 3 : monthFromMarch - 9
-        let year = yearOfEra + shifted / 146_097 * 400 + (month <= 2 ? 1 : 0)
-        return "\(year)-\(padded(month))-\(padded(day))T\(padded(time / 3_600_000)):\(padded(time / 60_000 % 60))"
-            + ":\(padded(time / 1000 % 60)).\(padded(time % 1000, 3))Z"
-    }
-
-    private static func padded(_ number: Int, _ width: Int = 2) -> String {
-        let digits = String(number)
-        return String(repeating: "0", count: max(0, width - digits.count)) + digits
-    }
+    static func timestamp(_ wallMicroseconds: Int64) -> String { String(unixMilliseconds: wallMicroseconds / 1000) }
 }
