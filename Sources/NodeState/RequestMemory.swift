@@ -19,13 +19,13 @@ public struct RequestMemory {
     private let machineBytes: Int
     private let evicts: Bool
 
-    /// `countedBytes` is the part of `Node.clientBytes` that belongs to the request itself.
+    /// `countedBytes` is the part of `MemoryBudget.clientBytes` that belongs to the request itself.
     public init(_ node: Node, countedBytes: Int = 0) {
-        limitBytes = node.memoryLimitBytes.load(ordering: .relaxed)
-        dataBytes = node.usedBytes()
-        clientBytes = node.clientBytes.load(ordering: .relaxed) - countedBytes
+        limitBytes = node.memory.limitBytes
+        dataBytes = node.memory.dataBytes
+        clientBytes = node.memory.clientBytes.load(ordering: .relaxed) - countedBytes
         machineBytes = node.identity.usableMemoryBytes
-        evicts = node.evictionPolicy != .noEviction
+        evicts = node.memory.evictionPolicy != .noEviction
     }
 
     /// For memory that is given back after the request. A full node has to answer reads, so this comes on top of the data,

@@ -19,7 +19,7 @@ import Testing
             for line in ["GET first", "GET cold:\(number)", "GET first", "INCR second"] { _ = harness(line: line) }
         }
         pass(seconds: 5, harness)
-        let keys = harness.node.hotKeys.hottest(nowMilliseconds: harness.nowMilliseconds).keys
+        let keys = harness.node.statistics.hotKeys.hottest(nowMilliseconds: harness.nowMilliseconds).keys
         #expect(keys.map(\.name.text) == ["first", "second"])
         #expect(3400...4600 ~= keys[0].uses && keys[0].writes == 0 && keys[1].writes == keys[1].uses)
         #expect(harness(line: "A2.HOT 1").contains("first") && !harness(line: "A2.HOT 1").contains("second"))

@@ -108,7 +108,7 @@ struct PeerCommandsTests {
         let before = harness.node.backlog.end
         #expect(before > 0)
         #expect(harness("A2.PEERS").contains("$13 pending-bytes :\(before) "))
-        harness.node.acknowledgements.note(.applied, node: 3, upTo: before)
+        harness.node.cluster.acknowledgements.note(.applied, node: 3, upTo: before)
         #expect(harness("A2.PEERS").contains("$9 silent-ms :90000 $14 pending-frames :0 $13 pending-bytes :0 "))
         _ = harness("SET", "k", "w")
         #expect(harness("A2.PEERS").contains("$13 pending-bytes :\(harness.node.backlog.end - before) "))

@@ -158,10 +158,10 @@ struct ConfigurationCommandTests {
         process.onConfigurationChange = { _, options in seen.options.append(options) }
         let harness = NodeHarness(process: process)
         #expect(harness("CONFIG", "SET", "maxmemory", "100mb", "hz", "x").hasPrefix("-ERR CONFIG SET failed"))
-        #expect(harness.node.memoryLimitBytes.load(ordering: .relaxed) == 0)
+        #expect(harness.node.memory.limitBytes == 0)
         #expect(harness("CONFIG", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lfu") == "+OK")
-        #expect(harness.node.memoryLimitBytes.load(ordering: .relaxed) == 100 << 20)
-        #expect(harness.node.evictionPolicy == .allKeysLFU)
+        #expect(harness.node.memory.limitBytes == 100 << 20)
+        #expect(harness.node.memory.evictionPolicy == .allKeysLFU)
         #expect(seen.options == [[.maxmemory, .maxmemoryPolicy]])
         #expect(
             harness("CONFIG", "GET", "MaxMemory", "maxmemory-pol*", "MAXMEMORY")
@@ -199,7 +199,7 @@ struct ConfigurationCommandTests {
         _ = harness("CONFIG", "SET", "maxmemory", "1mb")
         let value = String(repeating: "x", count: 1000)
         for key in 0..<700 { #expect(harness("SET", "\(key)", value) == "+OK") }
-        harness.node.clientBytes.store(1 << 20, ordering: .relaxed)
+        harness.node.memory.clientBytes.store(1 << 20, ordering: .relaxed)
         let refusal = "-OOM command not allowed when used memory > 'maxmemory'."
         #expect(harness("SET", "k", value) == refusal)
         #expect(harness("GET", "k") == "$-1")
@@ -207,9 +207,9 @@ struct ConfigurationCommandTests {
         var replies: Set<String> = []
         for _ in 0..<20 { replies.insert(harness("SET", "k", value)) }
         #expect(replies.contains(refusal))
-        let left = harness.node.usedBytes()
+        let left = harness.node.memory.dataBytes
         #expect(left > 400_000 && left <= 1 << 19, "\(left)")
-        harness.node.clientBytes.store(0, ordering: .relaxed)
+        harness.node.memory.clientBytes.store(0, ordering: .relaxed)
         #expect(harness("SET", "k", value) == "+OK")
     }
 
@@ -221,14 +221,14 @@ struct ConfigurationCommandTests {
         _ = harness("MULTI")
         #expect(harness("SET", "a", "1") == "+QUEUED")
         #expect(harness("DEL", "b") == "+QUEUED")
-        harness.node.clientBytes.store(2 << 20, ordering: .relaxed)
+        harness.node.memory.clientBytes.store(2 << 20, ordering: .relaxed)
         _ = harness("SET", "c", "1")
         #expect(harness.session.pointee.transaction?.queuedBytes == 0)
         #expect(harness("EXEC").hasPrefix("-EXECABORT"))
-        harness.node.clientBytes.store(0, ordering: .relaxed)
+        harness.node.memory.clientBytes.store(0, ordering: .relaxed)
         _ = harness("MULTI")
         #expect(harness("SET", "a", "1") == "+QUEUED")
-        harness.node.clientBytes.store(2 << 20, ordering: .relaxed)
+        harness.node.memory.clientBytes.store(2 << 20, ordering: .relaxed)
         #expect(harness("EXEC") == "-EXECABORT Transaction discarded because of: \(refusal)")
         #expect(harness("EXISTS", "a") == ":0")
         _ = harness("MULTI")
@@ -250,7 +250,7 @@ struct ConfigurationCommandTests {
         harness.locking.step = 0
         #expect(harness("LATENCY", "HISTORY", "eviction-cycle") == "*1 *2 :1800000000 :7")
         // Even the tables of no keys take more than this, so the write is refused in the end.
-        #expect(harness.node.writesRefused.load(ordering: .relaxed) == 1)
+        #expect(harness.node.memory.writesRefused.load(ordering: .relaxed) == 1)
     }
 
     @Test("A reload keeps where values come from, and is all or nothing")

@@ -11,7 +11,7 @@ import Testing
 
     @Test("A peer counts once it has everything written before, not while a byte is missing")
     func counting() {
-        let marks = harness.node.acknowledgements
+        let marks = harness.node.cluster.acknowledgements
         #expect(harness("SET", "k", "v") == "+OK")
         let end = harness.node.backlog.end
         #expect(end > 0)
@@ -35,7 +35,7 @@ import Testing
 
     @Test("A peer that nothing is known of does not count even where nothing was written")
     func unknown() {
-        let marks = harness.node.acknowledgements
+        let marks = harness.node.cluster.acknowledgements
         #expect(marks.count(.applied, upTo: 0) == 0)
         marks.note(.applied, node: 9, upTo: 0)
         #expect(marks.count(.applied, upTo: 0) == 1 && marks.count(.durable, upTo: 0) == 0)
@@ -46,7 +46,7 @@ import Testing
 
     @Test("Inside MULTI both reply at once with what there is")
     func inTransaction() {
-        harness.node.acknowledgements.note(.applied, node: 2, upTo: 1 << 40)
+        harness.node.cluster.acknowledgements.note(.applied, node: 2, upTo: 1 << 40)
         for words in [["MULTI"], ["SET", "k", "v"], ["WAIT", "3", "0"], ["WAITAOF", "0", "3", "0"]] {
             _ = harness.run(words.map { Array($0.utf8) })
         }

@@ -45,7 +45,7 @@ final class PeerNode {
             do {
                 try PeerThread(
                     shared: shared, options: options, listeners: [listener], resolver: resolver,
-                    machine: ScriptedMachine(script, shared.node.acknowledgements)
+                    machine: ScriptedMachine(script, shared.node.cluster.acknowledgements)
                 ).run()
             } catch {
                 Issue.record(error)

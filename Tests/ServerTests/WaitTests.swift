@@ -31,7 +31,7 @@ import Testing
         #expect(waiting(node, 1))
         node.script.acknowledge(position, by: 2)
         node.script.acknowledge(position - 1, by: 3)
-        #expect(poll(forSeconds: 40) { node.shared.node.acknowledgements.noteCount == 2 })
+        #expect(poll(forSeconds: 40) { node.shared.node.cluster.acknowledgements.noteCount == 2 })
         // Written meanwhile by another: not what this client waits for.
         #expect(try node.client().call("SET", "other", "v") == .ok)
         #expect(waiting(node, 1))
@@ -48,7 +48,7 @@ import Testing
         let client = try node.client()
         #expect(try client.call("SET", "k", "v") == .ok)
         node.script.acknowledge(node.shared.node.backlog.end, by: 2)
-        #expect(poll(forSeconds: 40) { node.shared.node.acknowledgements.noteCount == 1 })
+        #expect(poll(forSeconds: 40) { node.shared.node.cluster.acknowledgements.noteCount == 1 })
         var reply: Reply?
         let taken = try secondsTaken { reply = try client.call("WAIT", "2", "200") }
         #expect(reply == .integer(1))

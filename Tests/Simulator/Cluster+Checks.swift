@@ -119,7 +119,7 @@ extension Cluster {
     /// Whoever has acknowledged all of a backlog has all that was written to it, or has lost its memory since. What a
     /// node wrote in a former life never stood in this backlog: it has that back from some, and others may lack it yet.
     private func checkAcknowledgements(_ index: Int, _ node: ClusterNode) {
-        let count = node.core.node.acknowledgements.count(.applied, upTo: node.core.node.backlog.end)
+        let count = node.core.node.cluster.acknowledgements.count(.applied, upTo: node.core.node.backlog.end)
         if count == 0 { return }
         let written = writtenStamps(node)
         let others = slots.indices.filter { $0 != index }

@@ -96,7 +96,7 @@ import NodeState
         @Test("Another node removes it if the last writer does not")
         func otherNode() {
             var absence = Absence(3)
-            absence.regions.simulation.nodes[0].node.sweepsExpired.store(false, ordering: .relaxed)
+            absence.regions.simulation.nodes[0].node.memory.sweepsExpired.store(false, ordering: .relaxed)
             absence.pass(seconds: 11)
             absence.run(0, "SET k v PX 500")
             absence.pass(seconds: 20)
@@ -226,7 +226,7 @@ import NodeState
         // MARK: maxmemory
 
         private func limit(_ absence: inout Absence, policy: String, spareBytes: Int) {
-            let limit = absence.regions.simulation.nodes[0].node.usedBytes() + spareBytes
+            let limit = absence.regions.simulation.nodes[0].node.memory.dataBytes + spareBytes
             #expect(absence.run(0, "CONFIG SET maxmemory-policy \(policy) maxmemory \(limit)") == .ok)
         }
 

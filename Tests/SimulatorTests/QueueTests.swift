@@ -98,7 +98,9 @@ import Testing
 
     #if DEBUG
         @Test("Without the pause between two turns jobs are done twice") func withoutPause() {
-            let done = work(.stream, seed: 1) { $0.node.interest.leavesPauseOut.store(true, ordering: .relaxed) }
+            let done = work(.stream, seed: 1) {
+                $0.node.listeners.interest.leavesPauseOut.store(true, ordering: .relaxed)
+            }
             #expect(done.contains { $0 > 1 })
         }
 

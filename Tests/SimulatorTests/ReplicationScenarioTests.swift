@@ -254,10 +254,10 @@ import Testing
         scenario.run(0, "SET {a}c v")
         scenario.pass(300)
         let node = scenario.node(0).core.node
-        #expect(node.acknowledgements.count(.applied, upTo: node.backlog.end) == 1)
+        #expect(node.cluster.acknowledgements.count(.applied, upTo: node.backlog.end) == 1)
         scenario.join(0, 2)
         scenario.pass(500)
-        #expect(node.acknowledgements.count(.applied, upTo: node.backlog.end) == 2)
+        #expect(node.cluster.acknowledgements.count(.applied, upTo: node.backlog.end) == 2)
         scenario.pass(4000)
         #expect(scenario.report(0).digestRounds > 1)
         #expect(scenario.sum(\.divergedKeys) == 0)

@@ -43,7 +43,7 @@ final class SimulatedLoop {
     }
 
     func subscribe(_ channel: String) {
-        act { core.node.channels.count(Topic(.channel, Array(channel.utf8)), 1, onLoop: 0) }
+        act { core.node.listeners.channels.count(Topic(.channel, Array(channel.utf8)), 1, onLoop: 0) }
     }
 
     func tick(_ key: String) { act { _ = core.executor.maintain(Slots.partition(key), bucketsMax: 1) } }

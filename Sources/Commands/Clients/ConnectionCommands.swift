@@ -66,7 +66,7 @@ private func quit(_ call: inout Invocation) throws(CommandError) {
 private func select(_ call: inout Invocation) throws(CommandError) {
     let database = try call.arguments.integer(1)
     guard Int64(Int32.min)...Int64(Int32.max) ~= database else { throw .outOfInt32 }
-    guard 0..<Int64(call.node.selectableCount) ~= database else { throw .databaseOutOfRange }
+    guard 0..<Int64(call.node.configuration.selectableCount) ~= database else { throw .databaseOutOfRange }
     call.session.database = Int(database)
     call.reply.ok()
 }
@@ -170,7 +170,7 @@ private func reset(_ call: inout Invocation) throws(CommandError) {
     call.sessionPointer.pointee.begin(on: call.node)
     call.reply.protocolVersion = 2
     call.effect = call.session.isMonitor || call.session.isSubscribed ? .host(.stopListening) : .unwatch
-    call.node.tracking.set(nil, of: call.sessionPointer)
+    call.node.listeners.tracking.set(nil, of: call.sessionPointer)
     call.session.refreshNeedsSlowPath()
     call.reply.simple("RESET")
 }

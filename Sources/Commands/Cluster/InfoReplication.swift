@@ -106,7 +106,7 @@ extension InfoReport {
                 "a2_peer\(number)",
                 "id=\(peer.replica.node),name=\(word(peer.name)),region=\(word(peer.region)),state=\(state),"
                     + "lag_ms=\(peer.lagMilliseconds ?? -1),rtt_ms=\(peer.roundTripMilliseconds ?? -1),"
-                    + "pending_frames=\(peer.pendingFrames),pending_bytes=\(node.pendingBytes(of: peer)),"
+                    + "pending_frames=\(peer.pendingFrames),pending_bytes=\(node.cluster.pendingBytes(of: peer, backlogEnd: node.backlog.end)),"
                     + "health=\(word(peer.health)),membership=\(word(peer.membership)),counted=\(isCounted ? 1 : 0)"
             )
         }
@@ -116,7 +116,7 @@ extension InfoReport {
     /// does.
     private var silentLines: Fields {
         let silent = presentPeers.filter(\.isSilent)
-        let bytes = silent.map { node.pendingBytes(of: $0) }
+        let bytes = silent.map { node.cluster.pendingBytes(of: $0, backlogEnd: node.backlog.end) }
         let total: Fields = [
             ("a2_silent_peers", "\(silent.count)"), ("a2_silent_pending_bytes", "\(bytes.max() ?? 0)"),
         ]

@@ -89,16 +89,9 @@ private func peers(_ call: inout Invocation) throws(CommandError) {
     let report = call.node.cluster.withLock { $0 }
     call.reply.array(report.peers.count)
     for peer in report.peers {
-        call.reply.peer(peer, pendingBytes: call.node.pendingBytes(of: peer), isEncrypted: call.session.isEncrypted)
-    }
-}
-
-extension Node {
-    /// What a peer has not acknowledged of the backlog, also while there is no link to ask it over.
-    func pendingBytes(of peer: ClusterReport.Peer) -> UInt64 {
-        if peer.outgoing == "up" || !peer.isPresent { return peer.pendingBytes }
-        let end = backlog.end
-        return end - min(acknowledgements.position(.applied, node: peer.replica.node) ?? 0, end)
+        call.reply.peer(
+            peer, pendingBytes: call.node.cluster.pendingBytes(of: peer, backlogEnd: call.node.backlog.end),
+            isEncrypted: call.session.isEncrypted)
     }
 }
 

@@ -57,7 +57,8 @@ extension Invocation {
     func turns(of key: KeyHandle, group: ByteView = .empty) -> Turns? {
         let waited = WaitedKey(database: key.database, name: key.name.array)
         let queue = Topic(.queue, [UInt8(key.database)] + waited.name + [0] + group.raw)
-        node.listeners[key.partition.pointee.index].noteUse(of: queue, waited, nowMilliseconds, node.interest)
-        return key.partition.pointee.isStandalone ? nil : node.interest.turns(of: queue, own: node.replica.node)
+        node.listeners[key.partition.pointee.index].noteUse(of: queue, waited, nowMilliseconds, node.listeners.interest)
+        return key.partition.pointee.isStandalone
+            ? nil : node.listeners.interest.turns(of: queue, own: node.replica.node)
     }
 }

@@ -165,7 +165,7 @@ extension Invocation {
         guard let narrow = Int32(exactly: number) else {
             throw .fixed("ERR value is out of range, value must between -2147483648 and 2147483647")
         }
-        guard narrow >= 0, narrow < node.selectableCount else { throw .databaseOutOfRange }
+        guard narrow >= 0, narrow < node.configuration.selectableCount else { throw .databaseOutOfRange }
         return Int(narrow)
     }
 }
@@ -277,7 +277,7 @@ private func objectReferenceCount(_ call: inout Invocation) throws(CommandError)
     let number = call.key(2).encodedInteger(isRaw: description.isRaw)
     // Access words belong to an object, so Redis does not share where an eviction policy reads them.
     let sharesIntegers =
-        call.node.memoryLimitBytes.load(ordering: .relaxed) == 0 || !call.node.evictionPolicy.readsAccess
+        call.node.memory.limitBytes == 0 || !call.node.memory.evictionPolicy.readsAccess
     let isShared = number.map { sharedIntegers.contains($0) } ?? false
     call.reply.integer(isShared && sharesIntegers ? Int64(Int32.max) : 1)
 }

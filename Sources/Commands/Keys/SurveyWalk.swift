@@ -64,7 +64,7 @@ final class SurveyWalk: Walk {
 
     override func visit(_ visit: inout PartitionVisit) {
         survey.add(visit.partition.pointee)
-        node.report(visit.partition)
+        node.memory.report(visit.partition)
         advance()
     }
 

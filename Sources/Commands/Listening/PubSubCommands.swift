@@ -50,7 +50,7 @@ let pubSubCommands: [Command] = [
                 name: "NUMPAT", arity: 2, flags: always,
                 summary: "Reports how many different patterns this node's clients subscribe to.",
                 since: "2.8.0", group: "pubsub", complexity: "O(N) for N patterns."
-            ) { call in call.reply.integer(call.node.channels.topics(.pattern).count) },
+            ) { call in call.reply.integer(call.node.listeners.channels.topics(.pattern).count) },
             counting("NUMSUB", .channel, "Reports how many of this node's clients subscribe to each named channel."),
             listing("SHARDCHANNELS", .shardChannel, "Works like CHANNELS for the subscriptions of SSUBSCRIBE."),
             counting("SHARDNUMSUB", .shardChannel, "Works like NUMSUB for the subscriptions of SSUBSCRIBE."),
@@ -97,7 +97,9 @@ private func publishing(
             "delivered to all regions at most once, after this node's earlier writes; each peer counts as one receiver"
     ) { call in
         let channel = Topic(kind, call.arguments[1].array)
-        let count = call.node.channels.receiverCount(of: channel) + call.node.interest.peerCount(listeningTo: channel)
+        let count =
+            call.node.listeners.channels.receiverCount(of: channel)
+            + call.node.listeners.interest.peerCount(listeningTo: channel)
         call.reply.integer(count)
         guard count > 0 || call.isInTransaction else { return }
         call.context.pointee.announcements.append(
@@ -113,7 +115,8 @@ private func listing(_ name: StaticString, _ kind: Topic.Kind, _ summary: Static
     ) { (call) throws(CommandError) in
         guard call.arguments.count <= 3 else { throw .badSubcommand(call) }
         let pattern = GlobPattern(call.arguments.count == 3 ? try call.arguments.pattern(2) : ByteView("*"))
-        let found = call.node.channels.topics(kind).filter { $0.name.withView { pattern.matchesName($0) } }.sorted()
+        let found = call.node.listeners.channels.topics(kind).filter { $0.name.withView { pattern.matchesName($0) } }
+            .sorted()
         call.reply.array(found.count)
         for channel in found { call.reply.bulk(bytes: channel.name) }
     }
@@ -128,7 +131,7 @@ private func counting(_ name: StaticString, _ kind: Topic.Kind, _ summary: Stati
         call.reply.array(2 * (call.arguments.count - 2))
         for name in call.arguments.dropFirst(2).words {
             call.reply.bulk(bytes: name)
-            call.reply.integer(call.node.channels.subscriberCount(of: Topic(kind, name)))
+            call.reply.integer(call.node.listeners.channels.subscriberCount(of: Topic(kind, name)))
         }
     }
 }

@@ -7,7 +7,7 @@ import RESP
 func clientTracking(_ call: inout Invocation) throws(CommandError) {
     var (wanted, modes) = try readOptions(call)
     if call.arguments.isWord(2, "off") {
-        call.node.tracking.set(nil, of: call.sessionPointer)
+        call.node.listeners.tracking.set(nil, of: call.sessionPointer)
         return call.reply.ok()
     }
     guard call.arguments.isWord(2, "on") else { throw .syntax }
@@ -32,7 +32,7 @@ func clientTracking(_ call: inout Invocation) throws(CommandError) {
     try checkOverlap(wanted.prefixes, present?.prefixes ?? [])
     if broadcasts, wanted.prefixes.isEmpty { wanted.prefixes = [[]] }
     wanted.prefixes = Set(wanted.prefixes + (present?.prefixes ?? [])).sorted { $0.lexicographicallyPrecedes($1) }
-    call.node.tracking.set(wanted, of: call.sessionPointer)
+    call.node.listeners.tracking.set(wanted, of: call.sessionPointer)
     call.reply.ok()
 }
 
@@ -44,7 +44,7 @@ private func readOptions(_ call: borrowing Invocation) throws(CommandError) -> (
         case "redirect" where index < call.arguments.count:
             if wanted.redirect != nil { throw .fixed("ERR A client can only redirect to a single other client") }
             let client = UInt64(clamping: try call.arguments.integer(index))
-            guard call.node.tracking.addresses.withLock({ $0[client] != nil }) else {
+            guard call.node.listeners.tracking.addresses.withLock({ $0[client] != nil }) else {
                 throw .fixed("ERR The client ID you want redirect to does not exist")
             }
             wanted.redirect = client

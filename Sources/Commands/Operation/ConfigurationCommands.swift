@@ -81,7 +81,7 @@ private func configSet(_ call: inout Invocation) throws(CommandError) {
         throw .built(error.reply)
     }
     // Other loops follow with their next tick.
-    call.node.refresh(&call.context.pointee.access)
+    call.node.memory.refresh(&call.context.pointee.access)
     call.reply.ok()
 }
 
@@ -92,7 +92,8 @@ private func configRewrite(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func configResetStatistics(_ call: inout Invocation) throws(CommandError) {
-    call.node.resetStatistics()
+    call.node.statistics.reset(to: call.node.process.readings())
+    call.node.users.log.withLock { $0.counts = [:] }
     call.reply.ok()
 }
 
@@ -109,14 +110,4 @@ private func configHelp(_ call: inout Invocation) throws(CommandError) {
         "    Changes settings of this node only. If one value is invalid, none is applied.",
         "    Without REWRITE, the changes last until the node restarts.",
     ])
-}
-
-extension Node {
-    func resetStatistics() {
-        for loop in statistics { loop.reset() }
-        rates.reset()
-        users.log.withLock { $0.counts = [:] }
-        let readings = process.readings()
-        baseline.withLock { $0 = readings }
-    }
 }

@@ -23,7 +23,7 @@ private func debug(_ call: inout Invocation) throws(CommandError) {
     } else if call.arguments.isWord(1, "sleep"), count == 3 {
         try debugSleep(&call)
     } else if call.arguments.isWord(1, "set-active-expire"), count == 3 {
-        call.node.sweepsExpired.store((call.arguments[2].canonicalInteger ?? 0) != 0, ordering: .relaxed)
+        call.node.memory.sweepsExpired.store((call.arguments[2].canonicalInteger ?? 0) != 0, ordering: .relaxed)
         call.reply.ok()
     } else if call.arguments.isWord(1, "object"), count == 3 {
         call.effect = .walk(

@@ -93,7 +93,7 @@ private func slowLogGet(_ call: inout Invocation) throws(CommandError) {
         }
         count = asked == -1 ? Int.max : Int(asked)
     }
-    let entries = call.node.slowLog.latest(count)
+    let entries = call.node.statistics.slowLog.latest(count)
     call.reply.array(entries.count)
     for entry in entries {
         call.reply.array(6)
@@ -109,12 +109,12 @@ private func slowLogGet(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func slowLogLength(_ call: inout Invocation) throws(CommandError) {
-    call.reply.integer(call.node.slowLog.count)
+    call.reply.integer(call.node.statistics.slowLog.count)
 }
 
 @Sendable
 private func slowLogReset(_ call: inout Invocation) throws(CommandError) {
-    call.node.slowLog.removeAll()
+    call.node.statistics.slowLog.removeAll()
     call.reply.ok()
 }
 
@@ -144,7 +144,7 @@ private func latencyLatest(_ call: inout Invocation) throws(CommandError) {
     let reply = call.reply.beginDeferredArray()
     var count = 0
     for event in LatencyMonitor.Event.allCases {
-        let series = call.node.latency[event]
+        let series = call.node.statistics.latency[event]
         guard let last = series.samples.last else { continue }
         call.reply.array(4)
         call.reply.bulk(event.name)
@@ -158,7 +158,7 @@ private func latencyLatest(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func latencyHistory(_ call: inout Invocation) throws(CommandError) {
-    let samples = event(call.arguments[2]).map { call.node.latency[$0].samples } ?? []
+    let samples = event(call.arguments[2]).map { call.node.statistics.latency[$0].samples } ?? []
     call.reply.array(samples.count)
     for sample in samples {
         call.reply.array(2)
@@ -171,10 +171,10 @@ private func latencyHistory(_ call: inout Invocation) throws(CommandError) {
 private func latencyReset(_ call: inout Invocation) throws(CommandError) {
     var count = 0
     if call.arguments.count == 2 {
-        for event in LatencyMonitor.Event.allCases where call.node.latency.reset(event) { count += 1 }
+        for event in LatencyMonitor.Event.allCases where call.node.statistics.latency.reset(event) { count += 1 }
     } else {
         for index in 2..<call.arguments.count {
-            if let event = event(call.arguments[index]), call.node.latency.reset(event) { count += 1 }
+            if let event = event(call.arguments[index]), call.node.statistics.latency.reset(event) { count += 1 }
         }
     }
     call.reply.integer(count)
@@ -183,10 +183,10 @@ private func latencyReset(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func latencyGraph(_ call: inout Invocation) throws(CommandError) {
     let name = call.arguments[2]
-    guard let event = event(name), let last = call.node.latency[event].samples.last else {
+    guard let event = event(name), let last = call.node.statistics.latency[event].samples.last else {
         throw .quoting("ERR No samples available for event '", name)
     }
-    let series = call.node.latency[event]
+    let series = call.node.statistics.latency[event]
     let lowest = series.samples.map(\.milliseconds).min() ?? 0
     var text =
         "\(event.name) - high \(series.millisecondsMax) ms, low \(lowest) ms (all time high"
@@ -213,7 +213,7 @@ private func latencyDoctor(_ call: inout Invocation) throws(CommandError) {
             "This node records no latency spikes, because latency-monitor-threshold is 0. To record events of 100 ms or more, run CONFIG SET latency-monitor-threshold 100.\n"
     } else {
         for event in LatencyMonitor.Event.allCases {
-            let series = call.node.latency[event]
+            let series = call.node.statistics.latency[event]
             guard let first = series.samples.first, let last = series.samples.last else { continue }
             let sum = series.samples.reduce(0) { $0 + $1.milliseconds }
             let count = Int64(series.samples.count)
@@ -238,7 +238,7 @@ private func latencyHistogram(_ call: inout Invocation) throws(CommandError) {
     let reply = call.reply.beginDeferred(.map)
     var count = 0
     func add(_ row: CommandSpec) {
-        let sum = call.node.statistics(of: row)
+        let sum = call.node.statistics.sum(of: row)
         if sum.calls == 0 { return }
         count += 1
         call.reply.bulk(row.fullName)
@@ -246,7 +246,7 @@ private func latencyHistogram(_ call: inout Invocation) throws(CommandError) {
         call.reply.bulk("calls")
         call.reply.integer(Int64(sum.calls))
         call.reply.bulk("histogram_usec")
-        let buckets = call.node.microsecondBuckets(sum)
+        let buckets = call.node.statistics.microsecondBuckets(sum)
         call.reply.map(buckets.count)
         for bucket in buckets {
             call.reply.integer(bucket.upTo)
@@ -263,39 +263,6 @@ private func latencyHistogram(_ call: inout Invocation) throws(CommandError) {
         }
     }
     call.reply.endDeferred(reply, count: count)
-}
-
-extension Node {
-    /// The histogram of a row in buckets of powers of two of microseconds, cumulated; empty ones left out.
-    func microsecondBuckets(_ sum: LoopStatistics.Row) -> [(upTo: Int64, cumulated: UInt64)] {
-        var buckets: [(upTo: Int64, cumulated: UInt64)] = []
-        var cumulated: UInt64 = 0
-        for (index, count) in sum.histogram.enumerated() where count > 0 {
-            cumulated += count
-            let limit = Double(UInt64(1) << UInt64(index)) * process.nanosecondsPerTick / 1000
-            var upTo: Int64 = 1
-            while Double(upTo) < limit { upTo <<= 1 }
-            if let last = buckets.last, last.upTo == upTo {
-                buckets[buckets.count - 1].cumulated = cumulated
-            } else {
-                buckets.append((upTo, cumulated))
-            }
-        }
-        return buckets
-    }
-
-    /// Microseconds that `percent` of the calls did not exceed, to the nearest bucket.
-    func percentile(_ percent: Double, _ sum: LoopStatistics.Row) -> Double {
-        let wanted = percent / 100 * Double(sum.calls)
-        var cumulated = 0.0
-        for (index, count) in sum.histogram.enumerated() where count > 0 {
-            cumulated += Double(count)
-            // The bucket's upper bound, as a histogram reports its own.
-            let limit = Double(UInt64(1) << UInt64(index)) * process.nanosecondsPerTick / 1000
-            if cumulated >= wanted { return limit }
-        }
-        return 0
-    }
 }
 
 @Sendable

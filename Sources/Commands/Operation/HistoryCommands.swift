@@ -51,7 +51,7 @@ private func events(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func history(_ call: inout Invocation) throws(CommandError) {
     let since = try call.onlyNumber(default: 0)
-    let samples = call.node.history.samples.filter { $0.unixMilliseconds >= since }
+    let samples = call.node.statistics.history.samples.filter { $0.unixMilliseconds >= since }
     call.reply.array(samples.count)
     for sample in samples {
         call.reply.map(7)
@@ -73,7 +73,7 @@ private func history(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func hot(_ call: inout Invocation) throws(CommandError) {
     let count = try call.onlyNumber(default: 16)
-    let found = call.node.hotKeys.hottest(nowMilliseconds: call.nowMilliseconds)
+    let found = call.node.statistics.hotKeys.hottest(nowMilliseconds: call.nowMilliseconds)
     let keys = found.keys.prefix(Int(count))
     call.reply.map(3)
     call.reply.field("length-ms", found.milliseconds)

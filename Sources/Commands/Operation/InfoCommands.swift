@@ -82,10 +82,8 @@ struct InfoReport {
         cluster = call.node.cluster.withLock { $0 }
         settings = call.node.settings
         readings = call.node.process.readings()
-        baseline = call.node.baseline.withLock { $0 }
-        var counts = LoopCounts.Values()
-        for loop in call.node.statistics { counts = counts + loop.counts }
-        self.counts = counts
+        baseline = call.node.statistics.baseline.withLock { $0 }
+        counts = call.node.statistics.counts
         nowMilliseconds = call.nowMilliseconds
         nowMicroseconds = call.nowMicroseconds
     }
@@ -144,20 +142,21 @@ struct InfoReport {
             ("maxclients", "\(settings.integer(.maxclients))"),
             ("client_recent_max_input_buffer", "\(readings.inputBufferBytesMax)"),
             ("client_recent_max_output_buffer", "\(readings.outputBufferBytesMax)"),
-            ("blocked_clients", "\(readings.blockedClients)"), ("tracking_clients", "\(node.tracking.clientCount)"),
+            ("blocked_clients", "\(readings.blockedClients)"),
+            ("tracking_clients", "\(node.listeners.tracking.clientCount)"),
             ("clients_in_timeout_table", "0"),
         ]
     }
 
     private var memory: Fields {
-        let (used, peak) = node.memoryNow()
+        let (used, peak) = node.memory.usedAndPeakBytes()
         let limit = settings.integer(.maxmemory)
         let resident = readings.residentBytes
         let backlogBytes = node.backlog.capacity + node.backlog.largeFrameBytes
         let overhead = backlogBytes + readings.clientBytes
         let ratio = used == 0 ? 0 : Double(resident) / Double(used)
         let share = peak == 0 ? 0 : Double(used) * 100 / Double(peak)
-        let data = node.usedBytes()
+        let data = node.memory.dataBytes
         let (lua, evaluated) = (node.scripts.memoryBytes.load(ordering: .relaxed), node.scripts.evaluated)
         let code = node.scripts.libraries.census
         let dataShare = used == 0 ? 0 : Double(data) * 100 / Double(used)
@@ -197,9 +196,8 @@ struct InfoReport {
     }
 
     private var statistics: Fields {
-        var calls: UInt64 = 0
-        for loop in node.statistics { calls &+= loop.commandCount }
-        let rates = node.rates.current
+        let calls = node.statistics.commandCount
+        let rates = node.statistics.rates.current
         let errors = errorCounts.reduce(0) { $0 + $1.count }
         func since(_ field: KeyPath<ProcessReadings, UInt64>) -> String {
             "\(readings[keyPath: field] &- min(baseline[keyPath: field], readings[keyPath: field]))"
@@ -219,17 +217,17 @@ struct InfoReport {
             ("evicted_keys", "\(counts.evictedKeys)"), ("evicted_clients", "0"),
             ("total_eviction_exceeded_time", "0"), ("current_eviction_exceeded_time", "0"),
             ("keyspace_hits", "\(counts.keyspaceHits)"), ("keyspace_misses", "\(counts.keyspaceMisses)"),
-            ("pubsub_channels", "\(node.channels.topics(.channel).count)"),
-            ("pubsub_patterns", "\(node.channels.topics(.pattern).count)"),
-            ("pubsubshard_channels", "\(node.channels.topics(.shardChannel).count)"),
-            ("a2_publish_dropped", "\(node.interest.dropped.load(ordering: .relaxed))"),
+            ("pubsub_channels", "\(node.listeners.channels.topics(.channel).count)"),
+            ("pubsub_patterns", "\(node.listeners.channels.topics(.pattern).count)"),
+            ("pubsubshard_channels", "\(node.listeners.channels.topics(.shardChannel).count)"),
+            ("a2_publish_dropped", "\(node.listeners.interest.dropped.load(ordering: .relaxed))"),
             ("latest_fork_usec", "0"), ("total_forks", "0"), ("migrate_cached_sockets", "0"),
             ("slave_expires_tracked_keys", "0"), ("active_defrag_hits", "0"), ("active_defrag_misses", "0"),
             ("active_defrag_key_hits", "0"), ("active_defrag_key_misses", "0"), ("total_active_defrag_time", "0"),
             ("current_active_defrag_time", "0"),
-            ("tracking_total_keys", "\(node.tracking.keyCount.load(ordering: .relaxed))"),
-            ("tracking_total_items", "\(node.tracking.itemCount.load(ordering: .relaxed))"),
-            ("tracking_total_prefixes", "\(node.tracking.prefixCount)"), ("unexpected_error_replies", "0"),
+            ("tracking_total_keys", "\(node.listeners.tracking.keyCount.load(ordering: .relaxed))"),
+            ("tracking_total_items", "\(node.listeners.tracking.itemCount.load(ordering: .relaxed))"),
+            ("tracking_total_prefixes", "\(node.listeners.tracking.prefixCount)"), ("unexpected_error_replies", "0"),
             ("total_error_replies", "\(errors)"), ("dump_payload_sanitizations", "0"),
             ("total_reads_processed", since(\.reads)), ("total_writes_processed", since(\.writes)),
             ("io_threaded_reads_processed", "0"), ("io_threaded_writes_processed", "0"),
@@ -265,9 +263,9 @@ struct InfoReport {
 
     private var commandStatistics: Fields {
         allRows.compactMap { row in
-            let sum = node.statistics(of: row)
+            let sum = node.statistics.sum(of: row)
             if sum.calls == 0, sum.rejected == 0, sum.failed == 0 { return nil }
-            let microseconds = node.microseconds(sum.ticks)
+            let microseconds = node.statistics.tickRate.microseconds(sum.ticks)
             let mean = sum.calls == 0 ? 0 : Double(microseconds) / Double(sum.calls)
             return (
                 "cmdstat_\(row.fullName)",
@@ -280,7 +278,7 @@ struct InfoReport {
     /// By code, over all loops.
     private var errorCounts: [(code: String, count: UInt64)] {
         var sums: [(code: String, count: UInt64)] = []
-        for loop in node.statistics {
+        for loop in node.statistics.loops {
             for (code, count) in loop.errorCounts {
                 let code = String(decoding: code, as: UTF8.self)
                 if let index = sums.firstIndex(where: { $0.code == code }) {
@@ -301,10 +299,10 @@ struct InfoReport {
         guard settings.flag(.latencyTracking) else { return [] }
         let names = settings.list(.latencyPercentiles)
         return allRows.compactMap { row in
-            let sum = node.statistics(of: row)
+            let sum = node.statistics.sum(of: row)
             if sum.calls == 0 { return nil }
             let values = names.compactMap { name in
-                Double(name).map { "p\(name)=" + String(fixed: node.percentile($0, sum), decimals: 3) }
+                Double(name).map { "p\(name)=" + String(fixed: node.statistics.percentile($0, sum), decimals: 3) }
             }
             return ("latency_percentiles_usec_\(row.fullName)", values.joined(separator: ","))
         }

@@ -71,8 +71,8 @@ private func memoryStatistics(_ call: inout Invocation) throws(CommandError) {
 
 private func replyMemoryStatistics(_ call: inout Invocation, _ survey: KeyspaceSurvey) {
     let readings = call.node.process.readings()
-    let memory = call.node.memoryNow()
-    let data = call.node.usedBytes()
+    let memory = call.node.memory.usedAndPeakBytes()
+    let data = call.node.memory.dataBytes
     let keys = survey.keyCount
     let numbers: [(StaticString, Int)] = [
         ("peak.allocated", memory.peak), ("total.allocated", memory.used),
@@ -100,8 +100,8 @@ private func replyMemoryStatistics(_ call: inout Invocation, _ survey: KeyspaceS
 @Sendable
 private func memoryDoctor(_ call: inout Invocation) throws(CommandError) {
     let readings = call.node.process.readings()
-    let memory = call.node.memoryNow()
-    let limit = call.node.memoryLimitBytes.load(ordering: .relaxed)
+    let memory = call.node.memory.usedAndPeakBytes()
+    let limit = call.node.memory.limitBytes
     var text = ""
     if memory.used < 5 << 20 {
         text =
@@ -131,7 +131,7 @@ private func memoryDoctor(_ call: inout Invocation) throws(CommandError) {
 private func memoryAllocator(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(
         SurveyWalk(call.node) { call, survey in
-            let used = call.node.usedBytes()
+            let used = call.node.memory.dataBytes
             "spans:\(survey.spanBytes) used:\(used) backlog:\(call.node.backlog.capacity)\n".withBytes {
                 call.reply.verbatim("txt", $0)
             }

@@ -102,13 +102,13 @@ private struct Metrics {
 
     private mutating func addCommands(_ node: Node) {
         let used = CommandTable.shared.allRows.compactMap { row in
-            let sum = node.statistics(of: row.pointee)
+            let sum = node.statistics.sum(of: row.pointee)
             return sum.calls + sum.rejected == 0 ? nil : (Self.labels([("cmd", row.pointee.fullName)]), sum)
         }
         add("redis_commands_total", "Calls.", each: used.map { ($0, $1.calls) })
         add(
             "redis_commands_duration_seconds_total", "Total execution time of calls.",
-            each: used.map { ($0, Double(node.microseconds($1.ticks)) / 1e6) })
+            each: used.map { ($0, Double(node.statistics.tickRate.microseconds($1.ticks)) / 1e6) })
         add(
             "redis_commands_rejected_calls_total", "Calls rejected before execution.",
             each: used.map { ($0, $1.rejected) })
@@ -153,7 +153,7 @@ private struct Metrics {
 
     private mutating func addTroubles(_ report: InfoReport) {
         let (node, denials) = (report.node, report.node.users.log.withLock { $0.counts })
-        let refused = [(Self.labels([("reason", "memory")]), node.writesRefused.load(ordering: .relaxed))]
+        let refused = [(Self.labels([("reason", "memory")]), node.memory.writesRefused.load(ordering: .relaxed))]
         add("a2_writes_refused_total", "Rejected client writes.", each: refused)
         add(
             "a2_takes_writes", "0 while the node rejects all writes.",

@@ -143,7 +143,7 @@ extension Invocation {
         _ kind: PeerAcknowledgements.Kind, peers: Int64, _ timeoutMilliseconds: Int64, waitsForDisk: Bool = false
     ) {
         let end = node.backlog.end
-        let count = node.acknowledgements.count(kind, upTo: end)
+        let count = node.cluster.acknowledgements.count(kind, upTo: end)
         let isOnDisk = node.isOnDisk(end)
         if count >= peers && (isOnDisk || !waitsForDisk) || isInTransaction {
             return reply.acknowledged(kind, peers: count, isOnDisk: isOnDisk)

@@ -103,7 +103,7 @@ private func load(_ call: inout Invocation) throws(CommandError) {
     let text = call.arguments[2]
     let script = try Script(text, ScriptHash(of: text))
     _ = try call.lua.compile(script, generation: 0)
-    if call.node.shutGate != nil || call.node.isOverMemoryLimit {
+    if call.node.shutGate != nil || call.node.memory.isOverLimit {
         // A node that takes no writes still runs scripts that read.
         call.node.scripts.remember(script)
     } else if call.loadedScript(script.hash) == nil {

@@ -69,7 +69,7 @@ private func describe(_ call: inout Invocation) throws(CommandError) {
     let wanted = count == 6 ? try call.arguments.integer(5) : 10
     let limit = wanted < 0 ? 10 : wanted == 0 ? Int.max : Int(wanted)
     let (ledger, first, groups) = (stream.ledger, stream.entries(limit: 1).first, stream.groups)
-    let size = call.node.streamNodeEntries.load(ordering: .relaxed)
+    let size = call.node.configuration.streams.nodeEntriesMax
     let nodes = (stream.length + size - 1) / size
     call.reply.map(count == 3 ? 10 : 9)
     call.reply.field("length", stream.length)

@@ -146,8 +146,8 @@ private func read(_ call: inout Invocation) throws(CommandError) {
         guard let from = after.next else { continue }
         var entries = stream.entries(from...StreamID.max, limit: request.limit)
         // `+` asks for the newest entry that is here.
-        if !entries.isEmpty, request.isOrdered || !wantsLast && call.node.streamReading.isOrdered(stream) {
-            let count = call.node.streamReading.orderedCount(of: entries, in: stream, call.node)
+        if !entries.isEmpty, request.isOrdered || !wantsLast && call.node.configuration.streams.isOrdered(stream) {
+            let count = call.node.configuration.streams.orderedCount(of: entries, in: stream, call.node.cluster)
             if count < entries.count { call.lookAgain(at: stream.cells.key) }
             entries.removeLast(entries.count - count)
         }

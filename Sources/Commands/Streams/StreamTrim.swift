@@ -122,7 +122,7 @@ struct StreamTrim {
 
     /// `~` removes `stream-node-max-entries` at a time, as Redis does, and in one frame.
     private func wholeNodes(_ excess: Int, of stream: StreamHandle, _ node: Node) -> Int {
-        let size = node.streamNodeEntries.load(ordering: .relaxed)
+        let size = node.configuration.streams.nodeEntriesMax
         let most = limit == 0 ? excess : min(excess, limit ?? 100 * size)
         guard most < stream.length, let first = stream.entries(limit: 1).first else { return most }
         let head = size - Int((first.number &- 1) % UInt64(size))

@@ -47,7 +47,7 @@ public struct LoopConditions {
     public var refusal: CommandError?
     /// Partitions that another thread holds for long; nil if no thread has a reservation.
     public var reserved: PartitionSet?
-    /// See `Node.copiedKeys`.
+    /// See `ScriptStore.copiedKeys`.
     public var copiedKeys: Set<[UInt8]> = []
     /// A script has run for longer than `busy-reply-threshold`.
     public var isScriptOverdue = false
@@ -125,7 +125,7 @@ struct Admission {
         guard hasValidArity else { throw .wrongArity(command.pointee.fullName) }
         guard session.pointee.isAuthenticated || flags.contains(.noAuth) else { throw .authenticationRequired }
         try checkPermission(in: session.pointee.transaction == nil ? .topLevel : .queue)
-        if flags.contains(.protected), !node.allowsDebugging(session.pointee) { throw .debuggingRefused }
+        if flags.contains(.protected), !node.configuration.allowsDebugging(session.pointee) { throw .debuggingRefused }
         // In RESP2 a subscriber could not distinguish the reply of any other command from a message.
         if session.pointee.isSubscribed, protocolVersion == 2, flags.isDisjoint(with: [.subscribes, .allowSubscriber]) {
             throw .notForSubscriber(command.pointee.fullName)
@@ -143,7 +143,7 @@ struct Admission {
         }
         // Any command takes memory while it is queued.
         if combined.contains(.denyOutOfMemory) || isQueued, isOutOfMemory() {
-            node.countRefusedWrite()
+            node.memory.countRefusedWrite()
             throw .outOfMemory
         }
     }

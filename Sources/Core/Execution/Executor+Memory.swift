@@ -11,8 +11,8 @@ import Synchronization
 extension Executor {
     /// Frees memory until under the limit, or says that there is none to free.
     mutating func isOutOfMemory() -> Bool {
-        guard node.isOverMemoryLimit else { return false }
-        let policy = node.evictionPolicy
+        guard node.memory.isOverLimit else { return false }
+        let policy = node.memory.evictionPolicy
         // An eviction is no client's own write.
         let client = writer.take()
         defer { writer = client }
@@ -20,18 +20,18 @@ extension Executor {
         guard policy != .noEviction else { return true }
         let start = locking.ticks()
         defer {
-            node.noteEvent(
+            node.statistics.noteEvent(
                 .evictionCycle, ticks: locking.ticks() &- start, nowMilliseconds: context.pointee.nowMilliseconds)
         }
         // Bounded: a write waits for a few evictions at most, and the next one goes on.
         var delayed = 0
         for _ in 0..<128 {
-            guard node.evictableBytes > 0, let freedBytes = evictOne(policy) else { return true }
-            if !node.isOverMemoryLimit { return false }
+            guard node.memory.evictableBytes > 0, let freedBytes = evictOne(policy) else { return true }
+            if !node.memory.isOverLimit { return false }
             // A peer's counter is freed with that peer's next heartbeat. Evicting until then would empty the cache.
             if freedBytes <= 0 { delayed += 1 }
-            let limit = node.memoryLimitBytes.load(ordering: .relaxed)
-            if delayed >= 2, node.usedBytes() - limit < limit / 32 { return false }
+            let limit = node.memory.limitBytes
+            if delayed >= 2, node.memory.dataBytes - limit < limit / 32 { return false }
         }
         return false
     }
@@ -43,7 +43,7 @@ extension Executor {
             var search = expiredSearches[index]
             defer { expiredSearches[index] = search }
             if run(&search) { return true }
-            let hasRoom = !node.isOverMemoryLimit
+            let hasRoom = !node.memory.isOverLimit
             // Without eviction a pause means refused writes, so a search that has made room is worth its cost.
             if canEvict || !hasRoom { search.pause(at: now) }
             if hasRoom { return true }
@@ -54,7 +54,7 @@ extension Executor {
     /// Removes expired keys until there is room. Returns whether the search was worth its cost.
     private mutating func run(_ search: inout ExpiredSearch) -> Bool {
         var (partitionsSeen, buckets, removed) = (0, 0, 0)
-        while node.isOverMemoryLimit, partitionsSeen < Slots.partitionCount, buckets < ExpiredSearch.bucketsMax {
+        while node.memory.isOverLimit, partitionsSeen < Slots.partitionCount, buckets < ExpiredSearch.bucketsMax {
             partitionsSeen += 1
             let index = search.nextPartition()
             if reserved.contains(index) { continue }
@@ -76,9 +76,9 @@ extension Executor {
             let index = (start + step * 97) & (Slots.partitionCount - 1)
             if reserved.contains(index) { continue }
             locking.acquire(index)
-            sampler.sample(&partitions[index].pointee, keysMax: node.evictionSamples, &context.pointee)
+            sampler.sample(&partitions[index].pointee, keysMax: node.memory.evictionSamples, &context.pointee)
             locking.release(index)
-            if sampler.sampledCount >= node.evictionSamples { break }
+            if sampler.sampledCount >= node.memory.evictionSamples { break }
         }
         guard let best = sampler.best else { return nil }
         locking.acquire(best.partition)

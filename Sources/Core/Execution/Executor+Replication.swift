@@ -55,7 +55,7 @@ extension Executor {
         partitions[partition].pointee.discardAll(&context.pointee)
         enterWhole(partition)
         if partition == StoredCode.partition { rereadSystemDatabases() }
-        node.report(partitions[partition])
+        node.memory.report(partitions[partition])
         tellListeners()
     }
 
@@ -158,7 +158,7 @@ extension Executor {
             enterState(partition, adoptsOwnPast ? .adoptsOwnPast : [], state, spare: spare)
         }
         writeAmendments(partition)
-        node.report(partitions[partition])
+        node.memory.report(partitions[partition])
         return outcome
     }
 }

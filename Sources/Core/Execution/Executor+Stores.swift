@@ -10,7 +10,7 @@ import Engine
 import NodeState
 
 extension Executor {
-    /// `announce` is called when `Node.copiedKeys` names the sources. `run` dispatches the command.
+    /// `announce` is called when `ScriptStore.copiedKeys` names the sources. `run` dispatches the command.
     public mutating func runInParts(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
         announce: () -> Void, run: (inout Self) -> Void
@@ -22,7 +22,7 @@ extension Executor {
         guard let destination = plan.destination else { return run(&self) }
         var names: Set<[UInt8]> = []
         let sources = plan.sources.filter { names.insert(arguments[$0].array).inserted }.map { call.key($0) }
-        node.copiedKeys.withLock { $0 = names }
+        node.scripts.copiedKeys.withLock { $0 = names }
         announce()
         for key in sources {
             lend(key) {
@@ -38,7 +38,7 @@ extension Executor {
         context.pointee.preparedStore = nil
         lend(destination) { prepared?.discard() }
         for key in sources { lend(key) { key.partition.pointee.unwatch(client: PreparedStore.watcher) } }
-        node.copiedKeys.withLock { $0 = [] }
+        node.scripts.copiedKeys.withLock { $0 = [] }
     }
 
     /// A key of the private partition needs no lock.

@@ -15,8 +15,8 @@ extension Executor {
         counts.frames = context.pointee.framesWritten
         counts.frameBytes = context.pointee.frameBytes
         statistics.publish(counts)
-        node.refresh(&context.pointee.access)
+        node.memory.refresh(&context.pointee.access)
         // One loop measures for all.
-        if statistics === node.statistics.first { node.sample(nowMilliseconds: context.pointee.nowMilliseconds) }
+        if statistics === node.statistics.loops.first { node.sample(nowMilliseconds: context.pointee.nowMilliseconds) }
     }
 }

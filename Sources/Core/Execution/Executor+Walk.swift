@@ -43,14 +43,14 @@ extension Executor {
         let mayWrite = !partitions[index].pointee.isStandalone && takesWrites
         // DEBUG SET-ACTIVE-EXPIRE 0 leaves expired keys where they are; no reader sees them either way.
         let sweeps =
-            node.sweepsExpired.load(ordering: .relaxed)
+            node.memory.sweepsExpired.load(ordering: .relaxed)
             && partitions[index].pointee.sweepExpired(bucketsMax: bucketsMax, mayWrite: mayWrite, &context.pointee)
         removeSelected(index)
         partitions[index].pointee.settleWhatIsStable(&context.pointee)
         let drops = partitions[index].pointee.dropSpentResets(hasOwnPast: mayWrite, &context.pointee)
         let moves = partitions[index].pointee.moveTables(bucketsMax: bucketsMax)
         let frees = partitions[index].pointee.freeAbandoned(bucketsMax: bucketsMax)
-        node.report(partitions[index])
+        node.memory.report(partitions[index])
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
         tellListeners()
         node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)

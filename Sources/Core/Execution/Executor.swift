@@ -56,7 +56,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         partitions = node.partitions
         scratch = StandIn(limitedBy: node)
         context = .allocate(capacity: 1)
-        context.initialize(to: ExecutionContext(random: random, audience: node.audience))
+        context.initialize(to: ExecutionContext(random: random, audience: node.listeners.audience))
         context.pointee.keepsLargeRecords = node.backlog.log != nil
         frames = FrameWriter(backlog: node.backlog)
     }
@@ -139,7 +139,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         var count = 0
         written.forEach { if !partitions[$0].pointee.draftStamp.isZero { count += 1 } }
         if count > 0 {
-            let isLimited = node.memoryLimitBytes.load(ordering: .relaxed) > 0
+            let isLimited = node.memory.limitBytes > 0
             // A peer applies the frames one by one, and the destination of a RENAME has to come before its source.
             var (mixed, removing) = (PartitionSet(), PartitionSet())
             written.forEach {
@@ -166,14 +166,14 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     @inline(__always)
     private mutating func commit(_ index: Int, isGrouped: Bool, isLimited: Bool) {
         frames.commit(partitions[index], context, isGrouped: isGrouped)
-        if isLimited { node.report(partitions[index]) }
+        if isLimited { node.memory.report(partitions[index]) }
     }
 
     @inline(__always)
     mutating func commitOne(_ index: Int) {
         frames.commit(partitions[index], context, isGrouped: false)
         if context.pointee.drafts { context.pointee.endDraft() }
-        if node.memoryLimitBytes.load(ordering: .relaxed) > 0 { node.report(partitions[index]) }
+        if node.memory.limitBytes > 0 { node.memory.report(partitions[index]) }
         tellListeners()
     }
 
@@ -199,7 +199,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         let elapsed = now &- ticksAtStart
         ticksAtStart = now
         statistics.count(call.command.pointee.index, ticks: elapsed)
-        if elapsed > node.slowTicks.load(ordering: .relaxed) { noteSlow(&call, elapsed) }
+        if elapsed > node.statistics.slowTicks.load(ordering: .relaxed) { noteSlow(&call, elapsed) }
         if samplePace.isDue() { sampleKey(of: call) }
     }
 
@@ -225,11 +225,13 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
 
     @inline(never)
     private func noteSlow(_ call: inout Invocation, _ ticks: UInt64) {
-        node.noteSlow(call.command, call.arguments, call.session, ticks: ticks, nowMilliseconds: call.nowMilliseconds)
+        node.statistics.noteSlow(
+            call.command, call.arguments, call.session, ticks: ticks, nowMilliseconds: call.nowMilliseconds)
     }
 
     @inline(never)
     private mutating func sampleKey(of call: borrowing Invocation) {
-        node.hotKeys.sample(call.command, call.arguments, database: call.session.database, node.partitions, &samplePace)
+        node.statistics.hotKeys.sample(
+            call.command, call.arguments, database: call.session.database, node.partitions, &samplePace)
     }
 }

@@ -41,8 +41,8 @@ extension Executor {
             case .message(let channel, let payload, let isSharded):
                 let publication = Publication(
                     Topic(isSharded ? .shardChannel : .channel, channel), payload, position: node.backlog.end)
-                node.channels.deliver(publication)
-                node.interest.send(publication)
+                node.listeners.channels.deliver(publication)
+                node.listeners.interest.send(publication)
             case .written, .flushed: break
             }
         }
@@ -57,14 +57,14 @@ extension Executor {
         if partitions[partition].pointee.hasWaiters, !hasServed {
             node.listeners[partition].askToLook(at: key, node.clientEvents)
         }
-        if node.audience.hearsAllWrites.load(ordering: .relaxed) {
-            node.tracking.broadcast(key.name, writtenBy: writer, node.clientEvents)
+        if node.listeners.audience.hearsAllWrites.load(ordering: .relaxed) {
+            node.listeners.tracking.broadcast(key.name, writtenBy: writer, node.clientEvents)
         }
     }
 
     /// Behind the last partition of a flush, and at each tick for one that takes long or has lost its client.
     public mutating func tellOfFlush() {
-        guard exchange(&hasFlushed, with: false), node.tracking.clientCount > 0 else { return }
+        guard exchange(&hasFlushed, with: false), node.listeners.tracking.clientCount > 0 else { return }
         for loop in node.clientEvents.loops { node.clientEvents.post(.invalidateAll, to: loop) }
     }
 
@@ -74,10 +74,10 @@ extension Executor {
         let event = ByteView(name).raw.map(asciiLowercased)
         func publish(_ space: String, _ subject: [UInt8], _ payload: [UInt8]) {
             let channel = Topic(.channel, Array("__\(space)@\(database)__:".utf8) + subject)
-            node.channels.deliver(Publication(channel, payload, position: node.backlog.end))
+            node.listeners.channels.deliver(Publication(channel, payload, position: node.backlog.end))
         }
-        if node.audience.events.contains(.onKeyChannel) { publish("keyspace", key, event) }
-        if node.audience.events.contains(.onEventChannel) { publish("keyevent", event, key) }
+        if node.listeners.audience.events.contains(.onKeyChannel) { publish("keyspace", key, event) }
+        if node.listeners.audience.events.contains(.onEventChannel) { publish("keyevent", event, key) }
     }
 
     // MARK: what listeners want to know of any command

@@ -47,10 +47,10 @@ final class PubSubRelay: PeerProtocol {
         guard !link.isUpstream, let peer = link.peer else { return network.reject(message, link) }
         switch message {
         case .interest(let changes):
-            node.interest.hear(changes, of: peer.replica.node, nowMilliseconds: now.unixMilliseconds)
+            node.listeners.interest.hear(changes, of: peer.replica.node, nowMilliseconds: now.unixMilliseconds)
         case .publish(let channel, let payload):
             if !enqueue(Publication(channel, payload.array, position: 0), link) {
-                node.interest.dropped.add(1, ordering: .relaxed)
+                node.listeners.interest.dropped.add(1, ordering: .relaxed)
             }
             if !hasHoles(link) || faults.contains(.messagesPassFrames) { deliverMessages(link) }
         default: network.reject(message, link)
@@ -61,9 +61,10 @@ final class PubSubRelay: PeerProtocol {
         switch event {
         case .linkEstablished(let link, _): forgetInterest(link)
         case .linkClosed(let link, let wasCurrent):
-            node.interest.dropped.add(queues.removeValue(forKey: link.number)?.messages.count ?? 0, ordering: .relaxed)
+            node.listeners.interest.dropped.add(
+                queues.removeValue(forKey: link.number)?.messages.count ?? 0, ordering: .relaxed)
             if wasCurrent { forgetInterest(link) }
-        case .streamStarted(let link): tell(node.interest.everything(), link)
+        case .streamStarted(let link): tell(node.listeners.interest.everything(), link)
         case .framesDue: passOnNews()
         case .streamApplied(let link): deliverMessages(link)
         case .heartbeatReceived(let heartbeat, let link):
@@ -88,8 +89,8 @@ final class PubSubRelay: PeerProtocol {
 
     /// To be called between reading where the backlog ends and sending the frames up to there.
     private func passOnNews() {
-        guard node.interest.hasNews else { return }
-        let news = node.interest.takeNews()
+        guard node.listeners.interest.hasNews else { return }
+        let news = node.listeners.interest.takeNews()
         var undelivered = news.messages.reduce(0) { $0 + $1.nodes.count }
         for link in network.upstreams {
             tell(news.changes, link)
@@ -97,7 +98,7 @@ final class PubSubRelay: PeerProtocol {
                 if enqueue(message, link) { undelivered -= 1 }
             }
         }
-        if undelivered > 0 { node.interest.dropped.add(undelivered, ordering: .relaxed) }
+        if undelivered > 0 { node.listeners.interest.dropped.add(undelivered, ordering: .relaxed) }
     }
 
     private func tell(_ changes: [InterestChange], _ link: PeerLink) {
@@ -121,19 +122,19 @@ final class PubSubRelay: PeerProtocol {
     }
 
     private func forgetInterest(_ link: PeerLink) {
-        if !link.isUpstream, let peer = link.peer { node.interest.forget(peer.replica.node) }
+        if !link.isUpstream, let peer = link.peer { node.listeners.interest.forget(peer.replica.node) }
     }
 
     /// Everything that the link has brought is applied.
     private func deliverMessages(_ link: PeerLink) {
-        while let message = queues[link.number]?.popFirst(upTo: .max) { node.channels.deliver(message) }
+        while let message = queues[link.number]?.popFirst(upTo: .max) { node.listeners.channels.deliver(message) }
     }
 
     /// For turns: a heartbeat's age has the way and the clocks' difference in it. The round trip is for a peer that has yet to
     /// hear that this node takes turns too.
     private func noteDelay(_ heartbeat: Heartbeat, of replica: Replica, _ now: Moment) {
         let age = now.unixMilliseconds - min(max(heartbeat.unixMilliseconds, 0), now.unixMilliseconds)
-        node.interest.note(
+        node.listeners.interest.note(
             delayMilliseconds: age + (network.peer(replica)?.roundTripMilliseconds ?? 0), of: replica.node)
     }
 }

@@ -44,7 +44,7 @@ extension PeerNetwork {
         for link in links { close(link) }
         let known = members.present.filter { $0.replica.node != replica.node }.map(\.address)
         formation.wait(ticket: random.next(), peers: known)
-        for peer in peers { node.acknowledgements.forget(node: peer.identity.replica.node) }
+        for peer in peers { node.cluster.acknowledgements.forget(node: peer.identity.replica.node) }
         (peers, members, nodeIDs, incarnation) = ([], MemberTable(), NodeIDAssignment(), newNonce())
         (storedMembersVersion, storedResumePoints, nextResumePointsMilliseconds) = (0, [], 0)
         resetMembership()

@@ -111,7 +111,7 @@ public final class PeerNetwork {
         heartbeat.isShutOut = !membership.removalNotices.isEmpty
         heartbeat.detectorIncarnation = detector.incarnation
         heartbeat.reports = detector.reports(now)
-        heartbeat.memoryLimitBytes = UInt64(node.memoryLimitBytes.load(ordering: .relaxed))
+        heartbeat.memoryLimitBytes = UInt64(node.memory.limitBytes)
         for handler in protocols { handler.annotate(&heartbeat, now) }
     }
 

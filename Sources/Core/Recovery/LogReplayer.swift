@@ -175,7 +175,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         let sinceEpoch = UInt64(max(leaseMilliseconds - Stamp.epochMilliseconds, 0))
         forEachOwn {
             partitions[$0].pointee.finishReplay(tick: sinceEpoch << Stamp.counterBits, &context.pointee)
-            node.report(partitions[$0])
+            node.memory.report(partitions[$0])
         }
     }
 

@@ -27,7 +27,7 @@ extension Replicator {
     private func goOn(_ link: PeerLink, from position: UInt64, _ now: Moment) -> Bool {
         let choice = CatchUp.choose(
             position: position, windowRange: node.backlog.readableRange, places: node.backlog.log?.placesNow,
-            dataBytes: UInt64(max(node.usedBytes(), 0)))
+            dataBytes: UInt64(max(node.memory.dataBytes, 0)))
         switch choice {
         case .backlog:
             link.sending.cursor = position
@@ -253,8 +253,8 @@ extension Replicator {
         }
         link.sending.acknowledged = max(link.sending.acknowledged, acknowledgement.appliedPosition)
         link.sending.framesAcknowledged = acknowledgement.frameCount
-        node.acknowledgements.note(.applied, node: peer.replica.node, upTo: link.sending.acknowledged)
-        node.acknowledgements.note(
+        node.cluster.acknowledgements.note(.applied, node: peer.replica.node, upTo: link.sending.acknowledged)
+        node.cluster.acknowledgements.note(
             .durable, node: peer.replica.node,
             upTo: min(acknowledgement.durablePosition, link.sending.acknowledged))
         if let place = link.sending.unechoed.firstIndex(where: {

@@ -149,7 +149,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
             // What the former lost will not come, and what is held behind it must not be applied by chance: the new one
             // is asked what it knows of its past.
             held.removeAll(origin: peer)
-            node.acknowledgements.forget(node: peer.node)
+            node.cluster.acknowledgements.forget(node: peer.node)
         case .peerDied:
             // The dead peer sends no more: other peers may have more of its writes.
             for link in network.downstreams { link.send(.versionsRequest) }

@@ -17,7 +17,7 @@ extension Executor {
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
         // Inside a script nothing is evicted: room is made before it begins.
-        if command.pointee.flags.mayWrite, node.isOverMemoryLimit, node.shutGate == nil { _ = isOutOfMemory() }
+        if command.pointee.flags.mayWrite, node.memory.isOverLimit, node.shutGate == nil { _ = isOutOfMemory() }
         let needed = runHolding(partitions(of: command, arguments), reply, session) {
             $0.growth = DraftGrowth(requestBytes: arguments.totalBytes)
             _ = $0.call(command, arguments, reply: reply, session: session)
@@ -55,7 +55,7 @@ extension Executor {
 
     /// Nil if scripts are turned off.
     private mutating func openLua() -> (host: ScriptRun, lua: ScriptState)? {
-        guard let memoryBytesMax = node.scriptMemoryBytesMax else { return nil }
+        guard let memoryBytesMax = node.scripts.memoryBytesMax else { return nil }
         if scripts == nil {
             let host = ScriptRun(node, locking)
             scripts = ScriptState(host, node, memoryBytesMax: memoryBytesMax).map { (host, $0) }
@@ -131,7 +131,7 @@ extension Executor {
         _ code: CompiledCode, _ script: ScriptCall, _ call: borrowing Invocation, _ host: ScriptRun,
         _ lua: ScriptState
     ) throws(CommandError) {
-        let isShort = node.isOverMemoryLimit && !code.rules.contains(.allowOutOfMemory)
+        let isShort = node.memory.isOverLimit && !code.rules.contains(.allowOutOfMemory)
         if code.rules.contains(.isDeclared), !code.rules.contains(.noWrites) {
             if !node.admitsPlainly(.write), let gate = node.shutGate { throw .built(gate.text) }
             if script.isReadOnly { throw .fixed("ERR Can not execute a script with write flag using *_ro command.") }
@@ -191,7 +191,7 @@ extension Executor {
             withStoredCode { $0.readLibraries() }
             locking.release(StoredCode.partition)
         }
-        guard let memoryBytesMax = node.scriptMemoryBytesMax else { return false }
+        guard let memoryBytesMax = node.scripts.memoryBytesMax else { return false }
         node.scripts.libraries.scheduleRetries(nowMilliseconds: steadyMilliseconds, memoryBytesMax: memoryBytesMax)
         return node.scripts.libraries.hasDue
     }

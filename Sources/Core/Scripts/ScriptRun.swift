@@ -17,10 +17,10 @@ public enum LongScriptPolicy {
     /// Nil while a script that has run for so long may go on.
     @inline(__always)
     func interruption(afterTicks ticks: UInt64, on node: Node) -> Interruption? {
-        if ticks > node.scriptTicksMax.load(ordering: .relaxed) {
+        if ticks > node.scripts.ticksMax.load(ordering: .relaxed) {
             return .failed(.fixed("ERR The script took longer than script-time-limit allows, and was taken back"))
         }
-        if self == .handOver { return ticks > node.loopScriptTicksMax.load(ordering: .relaxed) ? .takesLong : nil }
+        if self == .handOver { return ticks > node.scripts.loopTicksMax.load(ordering: .relaxed) ? .takesLong : nil }
         let isKilled = node.scripts.isKilled.load(ordering: .relaxed) || node.scripts.isClosed.load(ordering: .relaxed)
         return isKilled ? .failed(.fixed("ERR Script killed by user with SCRIPT KILL...")) : nil
     }
@@ -69,7 +69,7 @@ final class ScriptRun: ScriptHost {
         reply.initialize(to: ReplyWriter())
         // Lua gets a copy of the whole reply, shared values included.
         reply.pointee.admits = {
-            $0.outputBytes <= min(RequestMemory(node).temporaryBytesMax, node.scriptMemoryBytesMax ?? 0)
+            $0.outputBytes <= min(RequestMemory(node).temporaryBytesMax, node.scripts.memoryBytesMax ?? 0)
         }
     }
 
@@ -137,7 +137,7 @@ final class ScriptRun: ScriptHost {
             interruption = command.policy.interruption(afterTicks: now &- command.ticksAtStart, on: node)
         }
         guard let ticksAtLoad, !isInterrupted else { return !isInterrupted }
-        return now &- ticksAtLoad < node.ticks(microseconds: Self.loadMicrosecondsMax)
+        return now &- ticksAtLoad < node.statistics.tickRate.ticks(microseconds: Self.loadMicrosecondsMax)
     }
 
     override func clockSeconds() -> Double { Double(ticks()) * node.process.nanosecondsPerTick / 1e9 }

@@ -18,7 +18,7 @@ struct EvictionWatch {
 
     /// What clients and the log are to be told of this node's evictions; empty where there is nothing to tell.
     mutating func update(_ network: PeerNetwork, _ now: Moment) -> String {
-        let evicted = network.node.statistics.reduce(0) { $0 &+ $1.counts.evictedKeys }
+        let evicted = network.node.statistics.counts.evictedKeys
         if evicted > evictedKeys { latestMilliseconds = now.monotonicMilliseconds }
         evictedKeys = evicted
         let isRecent =
@@ -32,7 +32,7 @@ struct EvictionWatch {
     }
 
     private static func warning(_ network: PeerNetwork) -> String {
-        let limit = network.node.memoryLimitBytes.load(ordering: .relaxed)
+        let limit = network.node.memory.limitBytes
         guard limit > 0 else { return "" }
         let roomier = network.members.present.filter { entry in
             guard entry.replica != network.replica, let other = network.peer(entry.replica)?.memoryLimitBytes else {

@@ -97,7 +97,7 @@ public final class PartitionListeners: @unchecked Sendable {
         }
         for queue in idle.keys.sorted() {
             handedOut[queue] = nil
-            node.interest.end(queue)
+            node.listeners.interest.end(queue)
         }
     }
 }

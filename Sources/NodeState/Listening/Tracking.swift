@@ -100,13 +100,13 @@ extension PartitionListeners {
         let before = readers.count
         // A key that is never written would keep every client that has ever read it.
         if before >= 64, before == readers.capacity, !readers.contains(tracker) {
-            readers = node.tracking.stillTracking(readers)
+            readers = node.listeners.tracking.stillTracking(readers)
         }
         readers.insert(tracker)
         trackers[name] = readers
         partition.pointee.hasTrackers = true
-        node.tracking.itemCount.add(readers.count - before, ordering: .relaxed)
-        if before == 0 { node.tracking.keyCount.add(1, ordering: .relaxed) }
+        node.listeners.tracking.itemCount.add(readers.count - before, ordering: .relaxed)
+        if before == 0 { node.listeners.tracking.keyCount.add(1, ordering: .relaxed) }
         trimTrackers(node, sparing: name)
     }
 
@@ -119,24 +119,26 @@ extension PartitionListeners {
                 continue
             }
             node.clientEvents.post(.invalidate(reader.address, key: key, prefix: nil), to: reader.address.loop)
-            node.tracking.itemCount.subtract(1, ordering: .relaxed)
+            node.listeners.tracking.itemCount.subtract(1, ordering: .relaxed)
         }
-        if trackers[key] == nil { node.tracking.keyCount.subtract(1, ordering: .relaxed) }
+        if trackers[key] == nil { node.listeners.tracking.keyCount.subtract(1, ordering: .relaxed) }
         partition.pointee.hasTrackers = !trackers.isEmpty
     }
 
     /// Beyond `tracking-table-max-keys`.
     public func trimTrackers(_ node: Node, sparing spared: [UInt8]? = nil) {
         for _ in 0..<64 {
-            guard node.tracking.isOverLimit, let key = trackers.keys.first(where: { $0 != spared }) else { return }
+            guard node.listeners.tracking.isOverLimit, let key = trackers.keys.first(where: { $0 != spared }) else {
+                return
+            }
             invalidate(key, writtenBy: nil, node)
         }
     }
 
     /// The caller tells all tracking clients, where there are any.
     public func forgetTrackers(_ node: Node) {
-        node.tracking.keyCount.subtract(trackers.count, ordering: .relaxed)
-        node.tracking.itemCount.subtract(trackers.values.reduce(0) { $0 + $1.count }, ordering: .relaxed)
+        node.listeners.tracking.keyCount.subtract(trackers.count, ordering: .relaxed)
+        node.listeners.tracking.itemCount.subtract(trackers.values.reduce(0) { $0 + $1.count }, ordering: .relaxed)
         trackers = [:]
         partition.pointee.hasTrackers = false
     }

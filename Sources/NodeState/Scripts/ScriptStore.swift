@@ -1,6 +1,7 @@
 /// What all threads of a node share of scripts: the texts that EVAL has brought, and the script that runs for long.
 import Base
 import Engine
+import Options
 import Synchronization
 
 /// Where SCRIPT LOAD and FUNCTION LOAD keep their texts: two hashes in a system database, in one partition. So log,
@@ -60,11 +61,28 @@ public final class ScriptStore: Sendable {
     public let isKilled = Atomic<Bool>(false)
     /// The process ends, and no script is to hold it up.
     public let isClosed = Atomic<Bool>(false)
+    /// The keys that the script thread copies in parts. A loop reads them when that thread reserves partitions.
+    public let copiedKeys = Guarded<Set<[UInt8]>>([])
+    /// How long a script may run on a loop, and how long in total.
+    public let loopTicksMax = Atomic<UInt64>(.max)
+    public let ticksMax = Atomic<UInt64>(.max)
+    private let luaBytesMax = Atomic<Int>(0)
 
     private static let bytesMax = 16 << 20
     private static let bytesPerScript = 200
 
-    public init() {}
+    func adopt(_ settings: Settings, _ rate: TickRate) {
+        let (onLoop, inTotal) = (settings.integer(.busyReplyThreshold), settings.integer(.scriptTimeLimit))
+        loopTicksMax.store(rate.ticks(microseconds: min(max(onLoop, 1), 50) * 1000), ordering: .relaxed)
+        ticksMax.store(inTotal == 0 ? .max : rate.ticks(microseconds: inTotal * 1000), ordering: .relaxed)
+        luaBytesMax.store(settings.flag(.scripts) ? settings.integer(.scriptMemoryMax) : 0, ordering: .relaxed)
+    }
+
+    /// The memory limit for the Lua state of one thread; nil where scripts are turned off.
+    public var memoryBytesMax: Int? {
+        let bytes = luaBytesMax.load(ordering: .relaxed)
+        return bytes > 0 ? bytes : nil
+    }
 
     /// While it stays the same, a thread may run what it has compiled without a look at the stored texts.
     public var generation: UInt64 { changes.load(ordering: .relaxed) }

@@ -29,8 +29,11 @@ public final class FigureHistory: Sendable {
     private let state = Guarded(State())
 
     /// Ten times a second. `commands` counts from the start of the node.
-    func tick(_ node: Node, commands: UInt64, nowMilliseconds now: Int64) {
-        let (peers, frames) = node.cluster.withLock { ($0.peers, $0.framesApplied) }
+    func tick(
+        _ cluster: borrowing ClusterStatus, _ process: ProcessInterface, commands: UInt64, usedBytes: Int,
+        nowMilliseconds now: Int64
+    ) {
+        let (peers, frames) = cluster.withLock { ($0.peers, $0.framesApplied) }
         let ended = state.withLock { state -> Sample? in
             for peer in peers where peer.isPresent { state.open.note(peer) }
             let start = state.start
@@ -46,7 +49,7 @@ public final class FigureHistory: Sendable {
             return sample
         }
         guard var sample = ended else { return }
-        (sample.usedBytes, sample.clients) = (node.memoryNow().used, node.process.readings().connectedClients)
+        (sample.usedBytes, sample.clients) = (usedBytes, process.readings().connectedClients)
         state.withLock { state in
             if state.samples.count == Self.samplesMax { state.samples.removeFirst() }
             state.samples.append(sample)

@@ -114,7 +114,7 @@ public final class LoopCounts: Sendable {
 
         public init() {}
 
-        public static func + (left: Values, right: Values) -> Values { left.combined(right) { $0 &+ $1 } }
+        static func + (left: Values, right: Values) -> Values { left.combined(right) { $0 &+ $1 } }
         static func - (left: Values, right: Values) -> Values { left.combined(right) { $0 &- $1 } }
 
         private func combined(_ other: Values, _ operation: (UInt64, UInt64) -> UInt64) -> Values {

@@ -43,7 +43,7 @@ public final class RateMeter: Sendable {
         }
     }
 
-    public func reset() { readings.withLock { $0.removeAll() } }
+    func reset() { readings.withLock { $0.removeAll() } }
 
     /// Counters fall when CONFIG RESETSTAT sets them to zero.
     private static func difference(_ first: UInt64, _ last: UInt64) -> Double {

@@ -52,15 +52,15 @@ struct ClientWarnings {
     }
 
     mutating func checkMemory(of node: Node) {
-        let refused = node.writesRefused.load(ordering: .relaxed)
+        let refused = node.memory.writesRefused.load(ordering: .relaxed)
         guard refused != writesRefused, fullMemory.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil
         else { return }
         logger.warning(
             "memory is full, writes are refused: raise maxmemory, choose a maxmemory-policy, or delete keys",
             [
-                "data": .number(node.usedBytes()),
-                "clients": .number(node.clientBytes.load(ordering: .relaxed)),
-                "maxmemory": .number(node.memoryLimitBytes.load(ordering: .relaxed)),
+                "data": .number(node.memory.dataBytes),
+                "clients": .number(node.memory.clientBytes.load(ordering: .relaxed)),
+                "maxmemory": .number(node.memory.limitBytes),
                 "policy": .text(node.settings.text(.maxmemoryPolicy)),
                 "refused": .number(Int(refused &- writesRefused)),
             ])

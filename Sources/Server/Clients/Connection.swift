@@ -249,7 +249,7 @@ struct Connection: ~Copyable {
         let bytes = memoryBytes
         let counted = bytes > Self.uncountedBytes ? bytes : 0
         if counted == countedBytes { return }
-        node.clientBytes.add(counted - countedBytes, ordering: .relaxed)
+        node.memory.clientBytes.add(counted - countedBytes, ordering: .relaxed)
         countedBytes = counted
     }
 }

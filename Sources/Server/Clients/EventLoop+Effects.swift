@@ -79,7 +79,7 @@ extension EventLoop {
             loop.isScriptOverdue = false
         } else {
             loop.refusal = connection.pointee.refusal.take()
-            if loop.refusal != nil { node.countRefusedWrite() }
+            if loop.refusal != nil { node.memory.countRefusedWrite() }
             if let forwarder { loop.forwarded = forwarder.partitions }
             loop.hasPendingReplies = !connection.pointee.pendingReplies.isEmpty
         }

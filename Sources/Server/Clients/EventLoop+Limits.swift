@@ -52,8 +52,8 @@ extension EventLoop {
         let count = connection.pointee.query.count
         if count > limits.queryBufferBytesMax {
             warnings.noteClosed(connection, "its request is too large", bytes: count, limit: .clientQueryBufferLimit)
-        } else if !node.hasRoomForArguments {
-            node.countRefusedWrite()
+        } else if !node.memory.hasRoomForArguments {
+            node.memory.countRefusedWrite()
             CommandError.outOfMemory.text.withView { connection.reply.pointee.error($0) }
         } else {
             return

@@ -90,7 +90,7 @@ final class EventLoop {
         self.forwarder = forwarder
         acceptor = Acceptor(shared, loopIndex: index, listeners: listeners)
         monitors = MonitorFeed(shared)
-        subscribers = Subscribers(shared.node.channels, loopIndex: index)
+        subscribers = Subscribers(shared.node.listeners.channels, loopIndex: index)
         upkeep = Upkeep(loopIndex: index, loopCount: shared.mailboxes.count)
         warnings = ClientWarnings(shared.logger)
         node = shared.node
@@ -99,7 +99,7 @@ final class EventLoop {
         parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
         poller = try Poller(capacity: 512)
         executor = Executor(
-            node: node, locking: shared.locks, statistics: node.statistics[index],
+            node: node, locking: shared.locks, statistics: node.statistics.loops[index],
             random: SeededRandom(seed: Entropy.seed))
         executor.longScripts = .handOver
         executor.context.pointee.quotas.attempt = .first
@@ -150,7 +150,7 @@ final class EventLoop {
     @inline(__always)
     private func ringForListeners() {
         shared.wakeForClientEvents(except: index)
-        if node.interest.hasNews || node.quotas.hasCalls { shared.peers.wakeUp.signal() }
+        if node.listeners.interest.hasNews || node.quotas.hasCalls { shared.peers.wakeUp.signal() }
     }
 
     /// While replies wait for the disk, nothing that arrives can be answered before those are. What the sockets get until
@@ -290,7 +290,7 @@ final class EventLoop {
             connections[slot]?.pointee.handshake = .awaitsFirstBytes
             handshakes.begun.append(place)
         }
-        node.tracking.addresses.withLock { $0[client] = place }
+        node.listeners.tracking.addresses.withLock { $0[client] = place }
         counters.clients.store(connections.count, ordering: .relaxed)
         do {
             try poller.add(descriptor, token: ConnectionTable.token(slot: slot, client: client))
@@ -305,8 +305,8 @@ final class EventLoop {
         stopListening(slot, connection)
         if case .blocked(let waiter) = connection.pointee.hold { withdraw(waiter) }
         let client = connection.session.pointee.id
-        node.tracking.addresses.withLock { $0[client] = nil }
-        node.clientBytes.subtract(connection.pointee.countedBytes, ordering: .relaxed)
+        node.listeners.tracking.addresses.withLock { $0[client] = nil }
+        node.memory.clientBytes.subtract(connection.pointee.countedBytes, ordering: .relaxed)
         if connection.pointee.isHeld {
             forgetWaiting(connection)
             walking.removeAll { $0 == slot }

@@ -33,7 +33,7 @@ extension Connection {
     /// Reads on in the last block, or past it where the command is refused.
     mutating func receiveArgument(on node: Node) -> (got: Int, wanted: Int) {
         if refusal == nil {
-            if !node.hasRoomForArguments {
+            if !node.memory.hasRoomForArguments {
                 refuseArguments(.outOfMemory, node)
             } else if !blocks.growLast(by: blockBytesMissing) {
                 refuseArguments(.noMemoryForArgument, node)

@@ -32,7 +32,7 @@ struct Reservations {
 
     /// Nil when the holder is done.
     mutating func note(_ partitions: PartitionSet?, by holder: Holder, on node: Node, nowMilliseconds: Int64) {
-        copiedKeys = node.copiedKeys.withLock { $0 }
+        copiedKeys = node.scripts.copiedKeys.withLock { $0 }
         guard holder == .scriptThread else { return ofPeers = partitions }
         ofScripts = partitions
         scriptSinceMilliseconds = partitions == nil ? nil : scriptSinceMilliseconds ?? nowMilliseconds

@@ -38,7 +38,7 @@ struct Upkeep {
         spentMicroseconds += elapsed
         isBehind = nextPartition < Slots.partitionCount && spentMicroseconds < Self.tickBudgetMicroseconds
         // LATENCY's expire-cycle: how long this slice kept clients waiting.
-        executor.node.noteEvent(
+        executor.node.statistics.noteEvent(
             .expireCycle, ticks: SystemClock.ticks &- startTicks,
             nowMilliseconds: executor.context.pointee.nowMilliseconds)
     }

@@ -58,7 +58,7 @@ extension EventLoop {
     private func invalidate(_ keys: [[UInt8]]?, for client: ClientAddress) {
         guard let connection = connections[client], let tracking = connection.session.pointee.tracking else { return }
         guard let redirect = tracking.redirect else { return sendInvalidation(keys, to: client, isRedirected: false) }
-        if let target = node.tracking.addresses.withLock({ $0[redirect] }) {
+        if let target = node.listeners.tracking.addresses.withLock({ $0[redirect] }) {
             if target.loop == index { return sendInvalidation(keys, to: target, isRedirected: true) }
             return node.clientEvents.post(.redirected(target, keys: keys), to: target.loop)
         }

@@ -98,7 +98,7 @@ extension EventLoop {
         let session = connection.session
         executor.unwatch(session)
         subscribers.removeAll(of: slot, connection)
-        if session.pointee.tracking != nil { node.tracking.set(nil, of: session) }
+        if session.pointee.tracking != nil { node.listeners.tracking.set(nil, of: session) }
         monitors.remove(slot, session)
     }
 

@@ -94,7 +94,7 @@ final class SnapshotThread {
         let milliseconds = SystemClock.monotonicMilliseconds - steadyStart
         dropOldest()
         store.reportKept(to: shared.node)
-        let frames = shared.node.statistics.reduce(UInt64(0)) { $0 &+ $1.counts.frames }
+        let frames = shared.node.statistics.counts.frames
         shared.node.persistence.withLock {
             $0.isSaving = false
             $0.lastSaveSeconds = milliseconds / 1000

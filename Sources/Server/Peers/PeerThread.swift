@@ -241,7 +241,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     /// Tells the loops in which clients wait that peers have acknowledged something.
     private func wakeThoseWhoWait() {
         let count =
-            shared.node.acknowledgements.noteCount
+            shared.node.cluster.acknowledgements.noteCount
             &+ shared.node.quotas.changeCount.load(ordering: .sequentiallyConsistent)
         guard count != noteCountSeen else { return }
         noteCountSeen = count

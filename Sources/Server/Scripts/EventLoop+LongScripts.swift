@@ -32,7 +32,7 @@ extension EventLoop {
     func conclude(_ job: ScriptJob) {
         guard let connection = connections[job.client] else {
             executor.unwatch(job.standIn.session)
-            return node.tracking.set(nil, of: job.standIn.session)
+            return node.listeners.tracking.set(nil, of: job.standIn.session)
         }
         let (session, reply) = (connection.session, connection.reply)
         job.standIn.session.pointee.replyMode = session.pointee.replyMode

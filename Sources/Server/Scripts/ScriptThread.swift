@@ -77,7 +77,7 @@ final class ScriptThread {
 
     func run() {
         var executor = Executor(
-            node: shared.node, locking: shared.locks, statistics: shared.node.statistics[shared.mailboxes.count],
+            node: shared.node, locking: shared.locks, statistics: shared.node.statistics.loops[shared.mailboxes.count],
             random: SeededRandom(seed: Entropy.seed))
         while true {
             let hasExamined = executor.examineLibrary()
@@ -118,7 +118,7 @@ final class ScriptThread {
     private func setClock(_ context: UnsafeMutablePointer<ExecutionContext>, _ unixMilliseconds: Int64) {
         context.pointee.nowMilliseconds = unixMilliseconds
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: unixMilliseconds / 1000)
-        shared.node.refresh(&context.pointee.access)
+        shared.node.memory.refresh(&context.pointee.access)
     }
 
     private func run(_ job: ScriptJob, in partitions: PartitionSet, _ executor: inout Executor<PartitionLocks>) {

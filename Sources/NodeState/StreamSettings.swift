@@ -1,19 +1,24 @@
-/// The options `stream-read` and `stream-ordered-wait`: which entries XREAD holds back. `Engine/Streams/StreamOrder` has the rule.
+/// The options for streams, above all which entries XREAD holds back. `Engine/Streams/StreamOrder` has the rule.
 import Base
 import CRDT
 import Engine
 import Options
 import Synchronization
 
-public final class StreamReading: Sendable {
+public final class StreamSettings: Sendable {
     private enum Mode: UInt8, AtomicRepresentable {
         case auto, eager, ordered
     }
 
     private let mode = Atomic(Mode.auto)
     private let patienceMilliseconds = Atomic<Int64>(0)
+    private let nodeEntries = Atomic<Int>(1)
+
+    /// `stream-node-max-entries`: the granularity of approximate trimming.
+    public var nodeEntriesMax: Int { nodeEntries.load(ordering: .relaxed) }
 
     func adopt(_ settings: Settings) {
+        nodeEntries.store(max(settings.integer(.streamNodeMaxEntries), 1), ordering: .relaxed)
         let text = settings.text(.streamRead)
         mode.store(text == "eager" ? .eager : text == "ordered" ? .ordered : .auto, ordering: .relaxed)
         patienceMilliseconds.store(Int64(settings.integer(.streamOrderedWait)), ordering: .relaxed)
@@ -27,14 +32,11 @@ public final class StreamReading: Sendable {
         }
     }
 
-    public func orderedCount(of entries: [StreamEntry], in stream: StreamHandle, _ node: Node) -> Int {
+    public func orderedCount(of entries: [StreamEntry], in stream: StreamHandle, _ cluster: borrowing ClusterStatus)
+        -> Int
+    {
         stream.orderedCount(of: entries, patienceMilliseconds: patienceMilliseconds.load(ordering: .relaxed)) {
-            number in
-            node.cluster.withLock { report in
-                // The report may be older than a member.
-                let replicas = report.peers.lazy.filter { $0.replica.node == number }
-                return replicas.isEmpty || replicas.contains(where: \.isPresent)
-            }
+            cluster.mayStillWrite(node: $0)
         }
     }
 }

@@ -1,0 +1,31 @@
+/// The tables of clients that subscribe, track keys or block, on this node and on its peers.
+import Base
+import Engine
+import Options
+import Synchronization
+
+public struct Listeners: ~Copyable, Sendable {
+    public let audience = Audience()
+    public let interest = PeerInterest()
+    public let channels: ChannelTable
+    public let tracking: TrackingTable
+    @usableFromInline let byPartition: [PartitionListeners]
+
+    init(_ partitions: PartitionArray, _ clientEvents: ClientEvents) {
+        channels = ChannelTable(clientEvents, interest)
+        tracking = TrackingTable(audience)
+        byPartition = (0..<Slots.partitionCount).map { PartitionListeners(partitions[$0]) }
+    }
+
+    @inlinable @inline(__always)
+    public subscript(partition: Int) -> PartitionListeners { byPartition[partition] }
+
+    func adopt(_ settings: Settings) {
+        let events = KeyEvents(letters: settings.text(.notifyKeyspaceEvents)) ?? []
+        audience.events =
+            events.isDisjoint(with: [.onKeyChannel, .onEventChannel])
+            ? [] : events.union(settings.flag(.notifyFromPeers) ? .fromPeers : [])
+        interest.turnMilliseconds.store(Int64(settings.integer(.popTurnMilliseconds)), ordering: .relaxed)
+        tracking.keysMax.store(settings.integer(.trackingTableMaxKeys), ordering: .relaxed)
+    }
+}

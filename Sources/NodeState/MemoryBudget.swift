@@ -1,0 +1,98 @@
+/// The memory that data and clients use, `maxmemory`, and the settings that decide how memory is reclaimed.
+import Engine
+import Options
+import Synchronization
+
+public struct MemoryBudget: ~Copyable, Sendable {
+    @usableFromInline let limit = Atomic<Int>(0)
+    private let data = Atomic<Int>(0)
+    private let peak = Atomic<Int>(0)
+    /// Memory of clients: incomplete requests, queued commands and replies.
+    public let clientBytes = Atomic<Int>(0)
+    /// Writes of clients that were refused because memory is full.
+    public let writesRefused = Atomic<UInt64>(0)
+    /// DEBUG SET-ACTIVE-EXPIRE 0 stops the sweep; reads still hide expired keys.
+    public let sweepsExpired = Atomic<Bool>(true)
+    private let policy = Atomic<Int>(0)
+    private let samples = Atomic<Int>(5)
+    private let frequencyLogFactor = Atomic<Int>(10)
+    private let frequencyDecayMinutes = Atomic<Int>(1)
+
+    /// 0 means no limit. Every write reads it.
+    @inlinable @inline(__always)
+    public var limitBytes: Int { limit.load(ordering: .relaxed) }
+
+    /// Memory of keys, values and tables in all partitions: exact under a limit, otherwise as of the last upkeep.
+    public var dataBytes: Int { data.load(ordering: .relaxed) }
+
+    public var evictionPolicy: EvictionPolicy {
+        EvictionPolicy(rawValue: policy.load(ordering: .relaxed)) ?? .noEviction
+    }
+
+    public var evictionSamples: Int { samples.load(ordering: .relaxed) }
+
+    /// Memory of data and clients, and its maximum over all calls.
+    public func usedAndPeakBytes() -> (used: Int, peak: Int) {
+        let used = dataBytes + clientBytes.load(ordering: .relaxed)
+        return (used, max(peak.max(used, ordering: .relaxed).newValue, used))
+    }
+
+    /// The caller holds the partition.
+    public func report(_ partition: UnsafeMutablePointer<Partition>) {
+        let change = partition.pointee.takeUnreportedBytes()
+        if change != 0 { data.add(change, ordering: .relaxed) }
+    }
+
+    /// No node is so empty that it takes less.
+    private static let ownBytes = 1024
+
+    /// Whether data and clients together take more than maxmemory.
+    public var isOverLimit: Bool {
+        let limit = limitBytes
+        return limit > 0 && dataBytes + clientBytes.load(ordering: .relaxed) + Self.ownBytes > limit
+    }
+
+    /// Clients can have at most this much of the data evicted: what one of them queues or leaves unread goes by itself,
+    /// and an evicted key is gone on every node.
+    public var evictableBytes: Int { dataBytes - limitBytes / 2 }
+
+    /// Whether a client may send a larger argument. Where keys are evicted, the command makes room for itself.
+    public var hasRoomForArguments: Bool {
+        if evictionPolicy == .noEviction { return !isOverLimit }
+        let limit = limitBytes
+        return limit == 0 || clientBytes.load(ordering: .relaxed) <= limit / 2
+    }
+
+    /// A write was refused because memory is full.
+    public func countRefusedWrite() { writesRefused.add(1, ordering: .relaxed) }
+
+    // MARK: Settings
+
+    func adopt(_ settings: Settings) {
+        limit.store(settings.integer(.maxmemory), ordering: .relaxed)
+        samples.store(settings.integer(.maxmemorySamples), ordering: .relaxed)
+        policy.store(Self.policy(named: settings.text(.maxmemoryPolicy)).rawValue, ordering: .relaxed)
+        frequencyLogFactor.store(settings.integer(.lfuLogFactor), ordering: .relaxed)
+        frequencyDecayMinutes.store(settings.integer(.lfuDecayTime), ordering: .relaxed)
+    }
+
+    private static func policy(named name: String) -> EvictionPolicy {
+        switch name {
+        case "allkeys-lru": .allKeysLRU
+        case "allkeys-lfu": .allKeysLFU
+        case "allkeys-random": .allKeysRandom
+        case "volatile-lru": .volatileLRU
+        case "volatile-lfu": .volatileLFU
+        case "volatile-random": .volatileRandom
+        case "volatile-ttl": .volatileTTL
+        default: .noEviction
+        }
+    }
+
+    /// What a loop must know of the settings, brought up to date: called once a tick.
+    public func refresh(_ access: inout AccessClock) {
+        access.countsFrequency = evictionPolicy.countsFrequency
+        access.logFactor = frequencyLogFactor.load(ordering: .relaxed)
+        access.decayMinutes = frequencyDecayMinutes.load(ordering: .relaxed)
+    }
+}

@@ -1,0 +1,25 @@
+/// The state of replication as the peer thread publishes it for the loops.
+import Base
+
+public struct ClusterStatus: ~Copyable, Sendable {
+    private let report = Guarded(ClusterReport())
+    public let acknowledgements = PeerAcknowledgements()
+
+    public func withLock<Result: Sendable>(_ body: (inout ClusterReport) -> Result) -> Result {
+        report.withLock { body(&$0) }
+    }
+
+    /// The part of the backlog that a peer has not acknowledged, also while there is no link to it.
+    public func pendingBytes(of peer: ClusterReport.Peer, backlogEnd end: UInt64) -> UInt64 {
+        if peer.outgoing == "up" || !peer.isPresent { return peer.pendingBytes }
+        return end - min(acknowledgements.position(.applied, node: peer.replica.node) ?? 0, end)
+    }
+
+    /// False once every replica of the node has left or was expelled. An unknown node may be newer than the report.
+    func mayStillWrite(node: UInt8) -> Bool {
+        report.withLock { report in
+            let replicas = report.peers.lazy.filter { $0.replica.node == node }
+            return replicas.isEmpty || replicas.contains(where: \.isPresent)
+        }
+    }
+}

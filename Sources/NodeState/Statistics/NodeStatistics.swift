@@ -1,0 +1,138 @@
+/// The statistics of a node: the counters of its loops, and what is sampled or derived from them.
+import Base
+import Options
+import Synchronization
+
+/// Converts between the ticks of the executor's counter and time.
+public struct TickRate: Sendable {
+    let nanosecondsPerTick: Double
+
+    public func microseconds(_ ticks: UInt64) -> UInt64 { UInt64(Double(ticks) * nanosecondsPerTick / 1000) }
+
+    /// For thresholds, which are compared with `>`: one tick less, so that reaching the threshold counts.
+    public func ticks(microseconds: Int) -> UInt64 {
+        let ticks = Double(microseconds) * 1000 / nanosecondsPerTick
+        return ticks < 1 ? 0 : UInt64(min(ticks, 0x1p62)) - 1
+    }
+}
+
+public struct NodeStatistics: ~Copyable, Sendable {
+    /// The lower of the two thresholds below. Every command is compared with it.
+    public let slowTicks = Atomic<UInt64>(.max)
+    private let slowLogTicks = Atomic<UInt64>(.max)
+    private let latencyTicks = Atomic<UInt64>(.max)
+    public let loops: [LoopStatistics]
+    public let tickRate: TickRate
+    public let slowLog = SlowLog()
+    public let latency = LatencyMonitor()
+    public let rates = RateMeter()
+    public let hotKeys = HotKeys()
+    public let history = FigureHistory()
+    /// The counters of the process at the last CONFIG RESETSTAT.
+    public let baseline = Guarded(ProcessReadings())
+
+    init(_ loops: [LoopStatistics], _ tickRate: TickRate) {
+        self.loops = loops
+        self.tickRate = tickRate
+    }
+
+    func adopt(_ settings: Settings) {
+        let (slower, lengthMax) = (settings.integer(.slowlogLogSlowerThan), settings.integer(.slowlogMaxLen))
+        let logged = slower < 0 || lengthMax == 0 ? UInt64.max : tickRate.ticks(microseconds: slower)
+        let threshold = settings.integer(.latencyMonitorThreshold)
+        let monitored = threshold == 0 ? UInt64.max : tickRate.ticks(microseconds: min(threshold, 1 << 40) * 1000)
+        slowLogTicks.store(logged, ordering: .relaxed)
+        latencyTicks.store(monitored, ordering: .relaxed)
+        slowTicks.store(min(logged, monitored), ordering: .relaxed)
+        slowLog.trim(to: lengthMax)
+    }
+
+    /// CONFIG RESETSTAT.
+    public func reset(to readings: ProcessReadings) {
+        for loop in loops { loop.reset() }
+        rates.reset()
+        baseline.withLock { $0 = readings }
+    }
+
+    // MARK: Recording
+
+    func sample(
+        usedBytes: Int, _ cluster: borrowing ClusterStatus, _ process: ProcessInterface, nowMilliseconds now: Int64
+    ) {
+        let (traffic, commands) = (process.traffic(), commandCount)
+        rates.sample(
+            nowMilliseconds: now, commands: commands, inputBytes: traffic.inputBytes, outputBytes: traffic.outputBytes)
+        hotKeys.tick(nowMilliseconds: now)
+        history.tick(cluster, process, commands: commands, usedBytes: usedBytes, nowMilliseconds: now)
+    }
+
+    /// A command that took at least `slowTicks`.
+    public func noteSlow(
+        _ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session, ticks: UInt64,
+        nowMilliseconds: Int64
+    ) {
+        let flags = command.pointee.flags
+        if ticks > slowLogTicks.load(ordering: .relaxed), !flags.contains(.skipSlowLog) {
+            slowLog.add(
+                command, arguments, session, microseconds: tickRate.microseconds(ticks),
+                nowSeconds: nowMilliseconds / 1000)
+        }
+        if ticks > latencyTicks.load(ordering: .relaxed) {
+            latency.add(
+                flags.contains(.fast) ? .fastCommand : .command,
+                milliseconds: Int64(tickRate.microseconds(ticks) / 1000),
+                nowSeconds: nowMilliseconds / 1000)
+        }
+    }
+
+    /// Something of the server's own that kept clients waiting.
+    public func noteEvent(_ event: LatencyMonitor.Event, ticks: UInt64, nowMilliseconds: Int64) {
+        if ticks > latencyTicks.load(ordering: .relaxed) {
+            latency.add(
+                event, milliseconds: Int64(tickRate.microseconds(ticks) / 1000), nowSeconds: nowMilliseconds / 1000)
+        }
+    }
+
+    // MARK: Sums over all loops
+
+    public var commandCount: UInt64 { loops.reduce(0) { $0 &+ $1.commandCount } }
+
+    public var counts: LoopCounts.Values { loops.reduce(LoopCounts.Values()) { $0 + $1.counts } }
+
+    public func sum(of row: CommandSpec) -> LoopStatistics.Row {
+        var sum = LoopStatistics.Row()
+        for loop in loops { loop.add(row.index, to: &sum) }
+        return sum
+    }
+
+    /// The histogram of a row in buckets of powers of two of microseconds, cumulated; empty ones left out.
+    public func microsecondBuckets(_ sum: LoopStatistics.Row) -> [(upTo: Int64, cumulated: UInt64)] {
+        var buckets: [(upTo: Int64, cumulated: UInt64)] = []
+        var cumulated: UInt64 = 0
+        for (index, count) in sum.histogram.enumerated() where count > 0 {
+            cumulated += count
+            let limit = Double(UInt64(1) << UInt64(index)) * tickRate.nanosecondsPerTick / 1000
+            var upTo: Int64 = 1
+            while Double(upTo) < limit { upTo <<= 1 }
+            if let last = buckets.last, last.upTo == upTo {
+                buckets[buckets.count - 1].cumulated = cumulated
+            } else {
+                buckets.append((upTo, cumulated))
+            }
+        }
+        return buckets
+    }
+
+    /// Microseconds that `percent` of the calls did not exceed, to the nearest bucket.
+    public func percentile(_ percent: Double, _ sum: LoopStatistics.Row) -> Double {
+        let wanted = percent / 100 * Double(sum.calls)
+        var cumulated = 0.0
+        for (index, count) in sum.histogram.enumerated() where count > 0 {
+            cumulated += Double(count)
+            // The bucket's upper bound, as a histogram reports its own.
+            let limit = Double(UInt64(1) << UInt64(index)) * tickRate.nanosecondsPerTick / 1000
+            if cumulated >= wanted { return limit }
+        }
+        return 0
+    }
+}
