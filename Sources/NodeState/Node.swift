@@ -130,6 +130,19 @@ public final class Node: Sendable {
         statistics.sample(usedBytes: memory.usedAndPeakBytes().used, cluster, process, nowMilliseconds: nowMilliseconds)
     }
 
+    /// The address that clients are given for this node. `host` is used where no option names one.
+    public func entrance(at host: String) -> Entrance {
+        let settings = settings
+        let (first, tls) = (process.readings().port, settings.integer(.tlsPort))
+        func announced(_ option: Option, or port: Int) -> UInt16 {
+            UInt16(settings.integer(option) == 0 ? port : settings.integer(option))
+        }
+        return Entrance(
+            host: [.clusterAnnounceHostname, .clusterAnnounceIP].map(settings.text).first { !$0.isEmpty } ?? host,
+            port: announced(.clusterAnnouncePort, or: first == tls ? 0 : first),
+            tlsPort: announced(.clusterAnnounceTLSPort, or: tls))
+    }
+
     // MARK: Settings
 
     public var settings: Settings { configuration.settings }

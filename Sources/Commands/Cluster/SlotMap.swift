@@ -49,18 +49,3 @@ struct SlotMap {
         String("\(settings.text(.cluster))/\(number)".withBytes(SHA256.digest).hexadecimal.prefix(40))
     }
 }
-
-extension Node {
-    /// `host` counts where no option names one.
-    public func entrance(at host: String) -> Entrance {
-        let settings = settings
-        let (first, tls) = (process.readings().port, settings.integer(.tlsPort))
-        func announced(_ option: Option, or port: Int) -> UInt16 {
-            UInt16(settings.integer(option) == 0 ? port : settings.integer(option))
-        }
-        return Entrance(
-            host: [.clusterAnnounceHostname, .clusterAnnounceIP].map(settings.text).first { !$0.isEmpty } ?? host,
-            port: announced(.clusterAnnouncePort, or: first == tls ? 0 : first),
-            tlsPort: announced(.clusterAnnounceTLSPort, or: tls))
-    }
-}

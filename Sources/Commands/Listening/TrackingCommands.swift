@@ -96,11 +96,6 @@ func clientCaching(_ call: inout Invocation) throws(CommandError) {
     call.reply.ok()
 }
 
-extension Session {
-    /// As CLIENT GETREDIR tells it.
-    public var redirection: Int64 { tracking.map { Int64($0.redirect ?? 0) } ?? -1 }
-}
-
 @Sendable
 func clientGetRedir(_ call: inout Invocation) throws(CommandError) { call.reply.integer(call.session.redirection) }
 

@@ -32,6 +32,9 @@ public struct Tracker: Hashable, Sendable {
 }
 
 extension Session {
+    /// As CLIENT GETREDIR tells it.
+    public var redirection: Int64 { tracking.map { Int64($0.redirect ?? 0) } ?? -1 }
+
     public var tracker: Tracker { Tracker(address: place, skipsOwnWrites: tracking?.skipsOwnWrites ?? false) }
 }
 
