@@ -53,7 +53,6 @@ public struct ProcessReadings: Sendable {
     public var inputBufferBytesMax = 0
     public var outputBufferBytesMax = 0
     public var clientBytes = 0
-    public var pendingFrameBytes = 0
 
     public init() {}
 }

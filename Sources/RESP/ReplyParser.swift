@@ -34,9 +34,6 @@ public struct ReplyParser {
 
     public init(bulkBytesMax: Int = Limits.bulkBytesMax) { self.bulkBytesMax = bulkBytesMax }
 
-    /// Whether a reply has begun but not ended.
-    public var isInsideReply: Bool { !open.isEmpty }
-
     public mutating func next(_ buffer: inout ByteBuffer) -> Outcome {
         while true {
             if let failure { return .failure(failure) }

@@ -97,12 +97,6 @@ extension Cell {
         return index == winner || standsAlone && index == nil
     }
 
-    var incrementSum: Amount {
-        var total = settledSum ?? .zero
-        for run in runs { total += remainder(of: run) }
-        return total
-    }
-
     /// What resets leave of a live run.
     func remainder(of run: Run) -> Amount {
         guard let reset = reset(of: run.last.replica), reset.dot >= run.start else { return run.sum }

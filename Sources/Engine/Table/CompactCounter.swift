@@ -166,18 +166,6 @@ struct CompactCounter {
         return append(Part(start: start, last: last, sum: sum))
     }
 
-    /// Everything live becomes resets, as a SET or DEL by a node that has seen all of it leaves them: of each replica
-    /// its latest run.
-    mutating func resetAll() -> Bool {
-        let old = self
-        clear { _ in true }
-        for index in 0..<old.count where !old[index].isReset {
-            guard old.lastRun(of: old[index].last.replica)?.last == old[index].last else { continue }
-            guard raise(old[index].last, sum: old[index].sum) else { return false }
-        }
-        return true
-    }
-
     var hasResets: Bool {
         for index in 0..<count where parts[index].isReset { return true }
         return false

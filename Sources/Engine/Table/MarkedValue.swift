@@ -153,8 +153,4 @@ extension Entry {
     /// Only of kind `.marked`.
     @inline(__always)
     var markedText: ByteView { inlineBytes.dropFirst(Int(valueAddress.load(fromByteOffset: 1, as: UInt8.self))) }
-
-    /// Only of kind `.marked`: whether it is a string, and not only marks.
-    @inline(__always)
-    var isMarkedString: Bool { valueAddress.load(as: UInt8.self) & 1 != 0 }
 }

@@ -14,9 +14,7 @@ public struct PersistenceReport: Sendable {
     public var lastSyncMicroseconds: Int64 = 0
     public var slowestSyncMicroseconds: Int64 = 0
     public var syncDurations = DurationHistogram()
-    /// Written since the last sync, and how old the oldest of it is.
     public var diskIsFull = false
-    public var fullReason = ""
 
     public var isSaving = false
     public var saveStartMilliseconds: Int64 = 0

@@ -16,7 +16,6 @@ public enum CommandError: Error {
     public static let noSuchKey = CommandError.fixed("ERR no such key")
     public static let overflow = CommandError.fixed("ERR increment or decrement would overflow")
     public static let stringTooLong = CommandError.fixed("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
-    public static let invalidDatabase = CommandError.fixed("ERR invalid DB index")
     public static let databaseOutOfRange = CommandError.fixed("ERR DB index is out of range")
 
     public static let outOfInt32 = CommandError.fixed(

@@ -36,8 +36,6 @@ public final class Backlog: @unchecked Sendable {
         case groupEnds = 8
 
         public var isOwn: Bool { self == .own || self == .ownLarge }
-        /// Nothing of it goes into the log.
-        public var isMark: Bool { self == .groupBegins || self == .groupEnds }
     }
 
     private let memory: UnsafeMutableRawPointer
