@@ -51,7 +51,7 @@ enum CodeRules {
     }
 
     /// The index of the brace that opens the body; nil for a requirement or a stored property.
-    private static func bodyStart(after start: Int, in tokens: [Token], isProperty: Bool) -> Int? {
+    static func bodyStart(after start: Int, in tokens: [Token], isProperty: Bool) -> Int? {
         var depth = 0
         for index in tokens.indices[(start + 1)...] {
             let token = tokens[index]
@@ -69,7 +69,7 @@ enum CodeRules {
         return nil
     }
 
-    private static func closingBrace(of start: Int, in tokens: [Token]) -> Int? {
+    static func closingBrace(of start: Int, in tokens: [Token]) -> Int? {
         var depth = 0
         for index in tokens.indices[start...] {
             if tokens[index].isSign("{") { depth += 1 }

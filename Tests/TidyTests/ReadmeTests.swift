@@ -45,25 +45,6 @@ import Testing
         #expect(architecture.text.contains(layers.joined(separator: "\n") + "\n"))
     }
 
-    /// `Engine/Table/Entry` in Architecture.md: a file, a group of files or a folder below Sources.
-    @Test("Every path that Architecture.md names is there")
-    func paths() throws {
-        let architecture = try #require(SourceTree.all.first { $0.path == "Sources/Architecture.md" })
-        let modules = SourceTree.all.filter { $0.path.hasPrefix("Sources/") }.map { $0.path.dropFirst(8) }
-        var count = 0
-        for (index, line) in architecture.lines.enumerated() {
-            for path in line.split(separator: "`", omittingEmptySubsequences: false).enumerated()
-            where path.offset % 2 == 1 && path.element.contains("/") {
-                let name = path.element.split(separator: "<")[0]
-                guard let first = name.first, first.isUppercase, !name.hasPrefix("Tests/") else { continue }
-                count += 1
-                let isThere = modules.contains { $0.hasPrefix(name) }
-                #expect(isThere, "Sources/Architecture.md:\(index + 1): there is no \(name)")
-            }
-        }
-        #expect(count > 40)
-    }
-
     @Test("A link is found wherever it stands")
     func planted() {
         #expect(Self.links(in: "[a](b/c.swift) and [d](e#f), [g](https://h), [i](#j)") == ["b/c.swift", "e"])

@@ -1,4 +1,4 @@
-/// MULTI, EXEC, DISCARD, WATCH, UNWATCH. What EXEC does stands in `Core/Executor+Transaction`.
+/// MULTI, EXEC, DISCARD, WATCH, UNWATCH. `Core/Execution/Executor+Transaction` runs the queue.
 
 import NodeState
 import RESP

@@ -1,6 +1,6 @@
 /// A command's grip on one key, or on one element of a collection: partition, table, hash and name, worked out once.
 ///
-/// Valid while the partition is lent, that is until the command returns. Reading is in `KeyHandle+Read`,
+/// Valid while the partition is lent, that is until the command returns. Reading is in this file,
 /// writing in `KeyHandle+Write`; both end in the partition's own methods.
 import Base
 import CRDT

@@ -1,0 +1,151 @@
+/// Rules that look at several files at once: the size of a type, its stored properties, and names in comments.
+
+/// A type or an extension at the top level of a file. Nested types count for the type that contains them.
+struct Declaration {
+    let file: SourceFile
+    /// For an extension of a pointer that is constrained to a type, that type.
+    let type: String
+    let isExtension: Bool
+    /// From the keyword to the closing brace.
+    let range: ClosedRange<Int>
+
+    var line: Int { file.tokens[range.lowerBound].line }
+    var lineCount: Int { file.tokens[range.upperBound].line - line + 1 }
+
+    static func all(in file: SourceFile) -> [Declaration] {
+        let keywords: Set = ["struct", "class", "enum", "actor", "protocol", "extension"]
+        let tokens = file.tokens
+        var found: [Declaration] = []
+        var start = 0
+        while let open = tokens[start...].firstIndex(where: { $0.isSign("{") }),
+            let close = CodeRules.closingBrace(of: open, in: tokens)
+        {
+            defer { start = close + 1 }
+            guard
+                let keyword = (start..<open).last(where: {
+                    tokens[$0].kind == .word && keywords.contains(tokens[$0].text)
+                })
+            else { continue }
+            let names = tokens[keyword + 1..<open].filter { $0.kind == .word }.map(\.text)
+            guard let first = names.first else { continue }
+            let isPointer = first.hasPrefix("Unsafe") && first.hasSuffix("Pointer")
+            let pointee = isPointer ? names.dropFirst().first { $0 != "where" && $0 != "Pointee" } : nil
+            found.append(
+                Declaration(
+                    file: file, type: pointee ?? first, isExtension: tokens[keyword].text == "extension",
+                    range: keyword...close))
+        }
+        return found
+    }
+
+    /// The names of the stored instance properties.
+    var storedProperties: [String] {
+        let tokens = file.tokens
+        var names: [String] = []
+        var depth = 0
+        var isStatic = false
+        for index in range {
+            let token = tokens[index]
+            if token.startsLine { isStatic = false }
+            if token.isWord("static") { isStatic = true }
+            if token.isSign("{") { depth += 1 }
+            if token.isSign("}") { depth -= 1 }
+            guard depth == 1, !isStatic, token.isWord("let") || token.isWord("var") else { continue }
+            let body = token.text == "var" ? CodeRules.bodyStart(after: index, in: tokens, isProperty: true) : nil
+            // A brace on a later line belongs to the next declaration.
+            let isComputed = body.map { tokens[$0].line == token.line && !tokens[$0 + 1].text.hasSuffix("Set") }
+            if isComputed != true { names.append(tokens[index + 1].text) }
+        }
+        return names
+    }
+}
+
+enum StructureRules {
+    static let typeLinesMax = 1800
+    /// How far a listed type may shrink before its number has to follow.
+    private static let slackLines = 100
+
+    /// Measures each type over all its extensions within a module. `exceptions` has higher limits by "Module.Type".
+    static func typeSizes(_ files: [SourceFile], exceptions: [String: Int]) -> [String] {
+        var sizes = exceptions.mapValues { _ in 0 }
+        for declaration in files.flatMap(Declaration.all) {
+            sizes["\(declaration.file.target ?? "").\(declaration.type)", default: 0] += declaration.lineCount
+        }
+        return sizes.sorted { $0.key < $1.key }.compactMap { name, lines in
+            let limit = exceptions[name] ?? typeLinesMax
+            if lines > limit {
+                return "\(name) has \(lines) lines; at most \(limit): give some of its state to a new type"
+            }
+            guard exceptions[name] != nil else { return nil }
+            if lines <= typeLinesMax { return "\(name) has \(lines) lines: remove its exception" }
+            return lines < limit - slackLines ? "\(name) has \(lines) lines: lower its exception" : nil
+        }
+    }
+
+    static func storedProperties(of type: String, atMost limit: Int, in file: SourceFile) -> [Violation] {
+        guard let declaration = Declaration.all(in: file).first(where: { $0.type == type && !$0.isExtension }) else {
+            return [Violation(file, 1, "\(type) is not declared here")]
+        }
+        let count = declaration.storedProperties.count
+        return count > limit
+            ? [Violation(file, declaration.line, "\(type) has \(count) stored properties; at most \(limit)")] : []
+    }
+
+    /// Outside Dispatch, a file of Commands has rows or exports nothing, so that only handlers can use it.
+    static func exportsWithoutRows(_ file: SourceFile) -> [Violation] {
+        guard file.target == "Commands", !file.path.contains("/Dispatch/"), !file.text.contains(": [Command] =") else {
+            return []
+        }
+        return zip(file.tokens, file.tokens.dropFirst())
+            .filter { ($0.isWord("public") || $0.isWord("open") && $0.startsLine) && $1.kind == .word }
+            .map { token, _ in
+                Violation(file, token.line, "public in a file without rows: move it to Dispatch or to a lower module")
+            }
+    }
+}
+
+/// The files, folders, types and members that comments may name in backticks.
+struct KnownNames {
+    /// Every path and folder with any number of leading folders left out; files with and without their extension.
+    private var paths: Set<String> = []
+    private var words: Set<String> = []
+    /// By type, the words of its declaration and its extensions.
+    private var members: [String: Set<String>] = [:]
+
+    init(_ files: [SourceFile]) {
+        for file in files {
+            var parts = file.path.split(separator: "/")
+            for start in parts.indices { paths.insert(parts[start...].joined(separator: "/")) }
+            parts[parts.count - 1] = parts[parts.count - 1].prefix { $0 != "." }
+            for end in parts.indices {
+                for start in 0...end { paths.insert(parts[start...end].joined(separator: "/")) }
+            }
+            words.formUnion(file.tokens.lazy.filter { $0.kind == .word }.map(\.text))
+            for declaration in file.isSwift ? Declaration.all(in: file) : [] {
+                members[declaration.type, default: []].formUnion(file.tokens[declaration.range].lazy.map(\.text))
+            }
+        }
+    }
+
+    /// Checks the names that begin with a capital and are not all capitals, in comment lines or in all lines of a page.
+    func unresolved(in file: SourceFile) -> [Violation] {
+        var found: [Violation] = []
+        for (index, line) in file.lines.enumerated() where line.utf8.contains(UInt8(ascii: "`")) {
+            guard !file.isSwift || line.drop(while: \.isWhitespace).hasPrefix("//") else { continue }
+            for (place, name) in line.split(separator: "`", omittingEmptySubsequences: false).enumerated()
+            where place % 2 == 1 {
+                guard name.first?.isUppercase == true, name.contains(where: \.isLowercase),
+                    name.allSatisfy({ $0.isLetter || $0.isNumber || "_+/.".contains($0) }), !resolves(name)
+                else { continue }
+                found.append(Violation(file, index + 1, "\(name) names no file, folder, type or member"))
+            }
+        }
+        return found
+    }
+
+    private func resolves(_ name: Substring) -> Bool {
+        if paths.contains(String(name.hasSuffix("/") ? name.dropLast() : name)) { return true }
+        let parts = name.split(separator: ".").map(String.init)
+        return words.contains(parts[0]) && parts.dropFirst().allSatisfy((members[parts[0]] ?? words).contains)
+    }
+}
