@@ -289,19 +289,4 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
             ofJoiner: replica(4), own: replica(1), announced: [says(2, 4), says(3, 4)])
         #expect(seen.isEmpty)
     }
-
-    @Test("Settled is who is counted by all")
-    func settled() throws {
-        let table = try table(1...3, members: [1, 2])
-        let counted = table.counted(own: replica(1))
-        func settled(_ announced: [CountAnnouncement]) -> [Replica] {
-            table.settled(own: replica(1), counted: counted, announced: announced)
-        }
-        #expect(settled([]) == [])
-        #expect(settled([says(2, 1, 2), says(3, 1, 2, 3)]) == [1, 2].map { replica($0) })
-        #expect(settled([says(2, 1, 2, 3), says(3, 1, 2, 3)]) == [1, 2, 3].map { replica($0) })
-        // Somebody nobody here knows, but a counted one counts, has to say so as well.
-        #expect(settled([says(2, 1, 2, 3, 9), says(3, 1, 2, 3)]) == [])
-        #expect(settled([says(2, 1, 2, 3, 9), says(3, 1, 2, 3), says(9, 1, 2)]) == [1, 2].map { replica($0) })
-    }
 }

@@ -51,17 +51,6 @@ extension MemberTable {
         return found.sorted()
     }
 
-    /// The replicas that every counted member is known to count: a subset of `counted`, ascending.
-    public func settled(own: Replica, counted: [Replica], announced: [CountAnnouncement]) -> [Replica] {
-        let all = countedByAny(own: own, counted: counted, announced: announced)
-        return counted.filter { replica in
-            all.allSatisfy { author in
-                author == own || author == replica || hasSay(author) == false
-                    || announced.contains { $0.author == author && $0.counted.contains(replica) }
-            }
-        }.sorted()
-    }
-
     /// Whose word is still missing before `joiner` becomes a member: only when all others count it does no member drop
     /// anything that it will need, and its base may be cut. Others who are joining are asked too: of two that become
     /// members at the same time, neither may have missed the other.

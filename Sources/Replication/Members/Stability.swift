@@ -74,12 +74,6 @@ public struct Stability: Sendable {
         }
     }
 
-    /// A node that counted only itself until now meets others: no peer ever relied on its cut.
-    public mutating func startOver() {
-        cut = .zero
-        settleCut = .zero
-    }
-
     /// The members whose silence holds the cut back, and where each stands.
     public var slowest: [(replica: Replica, applied: Stamp)] {
         members.map { member in (member.replica, lowest(of: member)) }.sorted { $0.applied < $1.applied }
