@@ -65,7 +65,7 @@ private final class ScriptedCluster {
     func stop(server index: Int) { script.stopped.withLock { _ = $0.insert(index) } }
 
     func console(_ arguments: [String]) throws -> (exit: ChildProcess.Exit, output: String) {
-        try ChildProcess.run(try TestEnvironment.a2Binary(), ["console", "--node", first.address] + arguments)
+        try ChildProcess.run(try TestEnvironment.a2Binary(), ["console", "--node", first.description] + arguments)
     }
 }
 
