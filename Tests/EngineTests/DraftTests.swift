@@ -78,12 +78,12 @@
                 }
                 let write = Write(random: SeededRandom(seed: random.next()), time: now)
                 let bench = benches[0]
-                let before = bench.partition.pointee.witness(&bench.context.pointee)
+                let before = DraftWitness(of: &bench.partition.pointee, &bench.context.pointee)
                 write.run(bench)
                 bench.partition.pointee.undoDraft(&bench.context.pointee)
                 bench.context.pointee.endDraft()
                 if !bench.context.pointee.records.isEmpty { return "step \(step): records before the end" }
-                let after = bench.partition.pointee.witness(&bench.context.pointee)
+                let after = DraftWitness(of: &bench.partition.pointee, &bench.context.pointee)
                 if before != after {
                     return "step \(step): \(before.difference(from: after)) became \(after.difference(from: before))"
                 }

@@ -21,7 +21,7 @@ extension UnsafeMutablePointer<Partition> {
                     let timed = pointee.tables[database].find(hash) { $0.hasDeadline && $0.matches(entry.key) }
                     if timed != nil { return }
                     // Readers see one of several values under a name.
-                    let shown = pointee.winner(database, entry.key, hash, at: nowMilliseconds)
+                    let shown = pointee.values(database, entry.key, hash).winner(at: nowMilliseconds)
                     let isHidden = shown.map { $0.address != entry.address } ?? false
                     if entry.isGone != (isHidden || entry.isExpired(at: nowMilliseconds)) { wrong += 1 }
                 }

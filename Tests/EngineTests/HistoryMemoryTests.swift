@@ -21,8 +21,8 @@ extension UnsafeMutablePointer<Partition> {
                 position = pointee.tables[database].visit(at) { slot in
                     let entry = slot.entry
                     if entry.kind == .collection {
-                        owned += Collection.bytes + entry.collection.pointee.table.bucketBytes
-                        pointee.visitCells(of: entry.collection) { count($1.entry) }
+                        owned += Collection.bytes + entry.collection.pointee.storage.bucketBytes
+                        entry.collection.forEachCell { count($1.entry) }
                     } else {
                         count(entry)
                     }

@@ -3,9 +3,7 @@ import Testing
 
 @Suite struct StructureTests {
     /// Types above `StructureRules.typeLinesMax`. These numbers may only fall, and no entry may be added.
-    private static let largeTypes: [String: Int] = [
-        "Engine.KeyHandle": 2032, "Engine.Partition": 2414,
-    ]
+    private static let largeTypes: [String: Int] = [:]
 
     private func source(_ text: String, path: String = "Sources/Base/Planted.swift") -> SourceFile {
         SourceFile(path: path, text: text)

@@ -120,7 +120,7 @@ private final class VersionsWalk: Walk {
 
     override func visit(_ visit: inout PartitionVisit) {
         guard let partition else { return }
-        versions.append((partition, visit.partition.pointee.versions.stamps))
+        versions.append((partition, visit.versions.stamps))
         if single == nil { advance() } else { self.partition = nil }
     }
 
@@ -178,7 +178,7 @@ private func meta(_ call: inout Invocation) throws(CommandError) {
     call.reply.bulk("partition")
     call.reply.integer(slot / Slots.perPartition)
     call.reply.bulk("settled")
-    call.reply.boolean(description.stamp <= key.partition.pointee.settleCut || key.partition.pointee.isStandalone)
+    call.reply.boolean(key.isSettled(description.stamp))
     call.reply.bulk("bases")
     call.reply.array(state.cell.bases.count)
     for base in state.cell.bases {

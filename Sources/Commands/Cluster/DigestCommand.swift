@@ -140,7 +140,7 @@ private final class DigestWalk: Walk {
                 if next == nil { database += 1 }
                 continue
             }
-            let stamps = visit.partition.pointee.versions.stamps
+            let stamps = visit.versions.stamps
             if tellsVersions, !stamps.isEmpty, let partition { versions.append((partition, stamps)) }
             database = 0
             if scope.partition == nil { advance() } else { partition = nil }
@@ -148,17 +148,11 @@ private final class DigestWalk: Walk {
         }
     }
 
-    private func handle(_ database: Int, _ name: ByteView, _ visit: PartitionVisit) -> KeyHandle {
-        KeyHandle(
-            partition: visit.partition, context: visit.context, database: database,
-            hash: visit.partition.pointee.hash(of: name), name: name)
-    }
-
     private func addBucketOfLarge(_ visit: PartitionVisit) {
         var (line, part, position) = large.removeLast()
         let (database, name) = (line.database, line.key)
         let next = name.withView {
-            handle(database, $0, visit).peekCollection()?.addFingerprints(
+            visit.key($0, database: database).peekCollection()?.addFingerprints(
                 from: position, key: clusterKey, to: &line.fingerprint)
         }
         if let next { return large.append((line, part, next)) }
@@ -168,7 +162,7 @@ private final class DigestWalk: Walk {
 
     private func add(_ name: ByteView, _ visit: PartitionVisit) {
         guard let part = scope.part(of: name) else { return }
-        let handle = handle(database, name, visit)
+        let handle = visit.key(name, database: database)
         if handle.peekCollection()?.count ?? 0 > 16 {
             return large.append((KeyLine(database: database, key: name.array, fingerprint: 0), part, 0))
         }

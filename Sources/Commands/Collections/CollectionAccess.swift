@@ -10,17 +10,6 @@ let storeConflict: StaticString =
     "the result is computed from this node's data and stored as a new write; the elements of concurrent results merge"
 
 extension Invocation {
-    /// The keyspace notification of the key at an argument index.
-    @inline(__always)
-    func notify(_ kind: KeyEvents, _ event: StaticString, at index: Int = 1) {
-        if !context.pointee.audience.events.isEmpty { notifyNow(kind, event, index) }
-    }
-
-    @inline(never)
-    private func notifyNow(_ kind: KeyEvents, _ event: StaticString, _ index: Int) {
-        context.pointee.notify(kind, event, session.database, arguments[index])
-    }
-
     /// The collection that a reading command names, counted as a hit or a miss; nil where there is none.
     func collection(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         try collection(of: key(index), type)
@@ -34,10 +23,8 @@ extension Invocation {
         }
     }
 
-    /// The collection that a command takes elements from; nil where there is none.
-    func collectionToTakeFrom(_ index: Int, _ type: ValueType, elements: Int) throws(CommandError) -> CollectionHandle?
-    {
-        if elements > 1 { context.pointee.drafts = true }
+    /// The collection that a command changes; nil where there is none.
+    func collectionToChange(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         switch key(index).changeCollection(type) {
         case .missing: return nil
         case .wrongType: throw .wrongType
@@ -46,20 +33,16 @@ extension Invocation {
     }
 
     /// The collection that a command puts elements into. One that is not there yet becomes visible with its first element.
-    func collectionToFill(_ index: Int, _ type: ValueType, elements: Int) throws(CommandError) -> CollectionHandle {
-        // Two writes of one element in a frame are one record: the draft sees to that.
-        if elements > 1 {
-            try requireShortName(at: index, elements: elements)
-            context.pointee.drafts = true
-        }
-        return try collectionToFill(of: key(index), type)
+    func collectionToFill(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle {
+        try collectionToFill(of: key(index), type)
     }
 
     /// Peers, snapshots and digests hash the key's name once for each element. This bounds the time that one small request
     /// can cost them.
-    func requireShortName(at index: Int, elements: @autoclosure () -> Int) throws(CommandError) {
+    @inline(__always)
+    func requireShortName(at index: Int, writes: @autoclosure () -> Int) throws(CommandError) {
         let nameBytes = arguments[index].count
-        if nameBytes > 1024, elements() > max((1 << 30) / nameBytes, 1) {
+        if nameBytes > 1024, writes() > max((1 << 30) / nameBytes, 1) {
             throw .fixed("ERR the key name is too long for so many elements in one command")
         }
     }
@@ -103,7 +86,7 @@ extension CollectionHandle {
         if wanted * 3 > count {
             var (left, needed) = (count, wanted)
             forEach { element in
-                if key.context.pointee.random.below(max(left, 1)) < needed {
+                if randomNumber(below: max(left, 1)) < needed {
                     needed -= 1
                     body(element)
                 }

@@ -48,7 +48,7 @@ extension CollectionHandle {
 
     /// Of a field whose deadline has passed nothing comes in.
     private func setField(_ name: ByteView, _ value: ByteView, deadline: Int64) {
-        if deadline > 0, deadline <= key.context.pointee.nowMilliseconds { return }
+        if deadline > 0, deadline <= key.nowMilliseconds { return }
         elementToChange(name).set(.bytes(value), deadline: deadline > 0 ? .at(milliseconds: deadline) : .none)
     }
 }

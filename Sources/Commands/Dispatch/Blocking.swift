@@ -49,7 +49,7 @@ extension Invocation {
 
     /// The key holds something that time alone will free for a blocked client.
     func lookAgain(at key: KeyHandle) {
-        node.listeners[key.partition.pointee.index].stalled.insert(
+        node.listeners[key.partitionIndex].stalled.insert(
             WaitedKey(database: key.database, name: key.name.array))
     }
 
@@ -57,8 +57,7 @@ extension Invocation {
     func turns(of key: KeyHandle, group: ByteView = .empty) -> Turns? {
         let waited = WaitedKey(database: key.database, name: key.name.array)
         let queue = Topic(.queue, [UInt8(key.database)] + waited.name + [0] + group.raw)
-        node.listeners[key.partition.pointee.index].noteUse(of: queue, waited, nowMilliseconds, node.listeners.interest)
-        return key.partition.pointee.isStandalone
-            ? nil : node.listeners.interest.turns(of: queue, own: node.replica.node)
+        node.listeners[key.partitionIndex].noteUse(of: queue, waited, nowMilliseconds, node.listeners.interest)
+        return key.isStandalone ? nil : node.listeners.interest.turns(of: queue, own: node.replica.node)
     }
 }

@@ -67,6 +67,46 @@ public struct Invocation: ~Copyable {
     @inline(__always)
     public var nowMilliseconds: Int64 { context.pointee.nowMilliseconds }
 
+    var hasPreparedStore: Bool { context.pointee.preparedStore != nil }
+
+    var accessClock: AccessClock {
+        get { context.pointee.access }
+        nonmutating set { context.pointee.access = newValue }
+    }
+
+    @inline(__always)
+    var quotaContext: QuotaContext {
+        _read { yield context.pointee.quotas }
+        nonmutating _modify {
+            let place = context
+            yield &place.pointee.quotas
+        }
+    }
+
+    func randomWord() -> UInt64 { context.pointee.random.next() }
+
+    /// Listeners get it after the commit.
+    func announce(_ announcement: Announcement) { context.pointee.announcements.append(announcement) }
+
+    /// The keyspace notification of the key at an argument index.
+    @inline(__always)
+    func notify(_ kind: KeyEvents, _ event: StaticString, at index: Int = 1) {
+        if !context.pointee.audience.events.isEmpty { notifyNow(kind, event, index) }
+    }
+
+    @inline(never)
+    private func notifyNow(_ kind: KeyEvents, _ event: StaticString, _ index: Int) {
+        context.pointee.notify(kind, event, session.database, arguments[index])
+    }
+
+    /// Whether the key exists, counted as a hit or a miss but not as a use of the key.
+    func looksUp(_ key: KeyHandle) -> Bool {
+        let before = context.pointee.leavesAccessAlone
+        context.pointee.leavesAccessAlone = true
+        defer { context.pointee.leavesAccessAlone = before }
+        return key.touch()
+    }
+
     /// The grip on the key at an argument index, in the session's database.
     @inline(__always)
     public func key(_ index: Int) -> KeyHandle {

@@ -1,10 +1,11 @@
-/// A partition lent to a walk for one slice.
+/// A partition that a walk has locked for one slice, and the operations that walks use.
 import Base
+import CRDT
 import Engine
 
 public struct PartitionVisit {
     public let partition: UnsafeMutablePointer<Partition>
-    public let context: UnsafeMutablePointer<ExecutionContext>
+    private let context: UnsafeMutablePointer<ExecutionContext>
     public let bucketsMax: Int
 
     public init(
@@ -13,5 +14,37 @@ public struct PartitionVisit {
         self.partition = partition
         self.context = context
         self.bucketsMax = bucketsMax
+    }
+
+    var versions: VersionVector { partition.pointee.versions }
+    var accessClock: AccessClock { context.pointee.access }
+
+    func randomNumber(below bound: Int) -> Int { context.pointee.random.below(bound) }
+    func keyCount(database: Int) -> Int { partition.pointee.count(database: database) }
+    func add(to survey: inout KeyspaceSurvey) { survey.add(partition.pointee) }
+
+    func key(_ name: ByteView, database: Int) -> KeyHandle {
+        KeyHandle(
+            partition: partition, context: context, database: database, hash: partition.pointee.hash(of: name),
+            name: name)
+    }
+
+    /// Visits the keys of a random bucket.
+    func sampleKeys(_ database: Int, _ body: (WalkedKey) -> Void) {
+        let place = context.pointee.random.next()
+        partition.pointee.sampleKeys(
+            database: database, at: place, nowMilliseconds: context.pointee.nowMilliseconds, body)
+    }
+
+    func flush(_ databases: Range<Int>) {
+        for database in databases { partition.pointee.flush(database: database, &context.pointee) }
+        context.pointee.announcements.append(.flushed(partition: partition.pointee.index))
+    }
+
+    /// The keys from a position to the end of its bucket that are there now, and where the next begins.
+    @inline(__always)
+    func visitKeys(_ database: Int, from position: UInt64, _ body: (WalkedKey) -> Void) -> UInt64? {
+        partition.pointee.visitKeys(
+            database: database, from: position, nowMilliseconds: context.pointee.nowMilliseconds, body)
     }
 }

@@ -45,7 +45,7 @@ public struct StorePlan {
         call.command.pointee.forEachKey(call.arguments) { index, spec in
             if !spec.readsValue { destination = index }
         }
-        try call.requireShortName(at: destination, elements: elements(of: call))
+        try call.requireShortName(at: destination, writes: elements(of: call))
     }
 
     /// About how many elements the command looks at. Its partitions are lent.
@@ -66,7 +66,7 @@ public struct StorePlan {
 extension Invocation {
     /// The whole of a STORE command whose result has been prepared. Returns whether there was one.
     func storesPrepared(in index: Int, event: StaticString? = nil) -> Bool {
-        guard context.pointee.preparedStore != nil else { return false }
+        guard hasPreparedStore else { return false }
         let destination = key(index)
         let existed = destination.exists
         guard let count = destination.takePrepared() else { return false }

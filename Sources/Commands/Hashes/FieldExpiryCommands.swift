@@ -130,7 +130,7 @@ extension Invocation {
 }
 
 private func expire(_ call: inout Invocation, _ time: FieldTime) throws(CommandError) {
-    let hash = try call.collectionToTakeFrom(1, .hash, elements: 2)
+    let hash = try call.collectionToChange(1, .hash)
     var event: StaticString?
     defer { if let event { hash?.notify(event) } }
     let deadline = try time.deadline(call, at: 2)
@@ -157,7 +157,7 @@ private func expire(_ call: inout Invocation, _ time: FieldTime) throws(CommandE
 extension CollectionHandle {
     /// Nil where there is none.
     fileprivate func fieldToChange(_ name: ByteView) -> KeyHandle? {
-        let field = elementToChange(name)
+        let field = expiringField(name)
         return field.exists ? field : nil
     }
 
@@ -190,7 +190,7 @@ private func replyDeadlines(_ call: inout Invocation, _ time: FieldTime) throws(
 
 @Sendable
 private func persist(_ call: inout Invocation) throws(CommandError) {
-    let hash = try call.collectionToTakeFrom(1, .hash, elements: 2)
+    let hash = try call.collectionToChange(1, .hash)
     var event: StaticString?
     defer { if let event { hash?.notify(event) } }
     let fields = try call.fields(from: 2)
@@ -205,7 +205,7 @@ private func persist(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func take(_ call: inout Invocation) throws(CommandError) {
-    let hash = try call.collectionToTakeFrom(1, .hash, elements: 2)
+    let hash = try call.collectionToChange(1, .hash)
     var event: StaticString?
     defer { if let event { hash?.notify(event) } }
     let fields = try call.fields(from: 2)
@@ -247,7 +247,7 @@ private enum FieldExpiry {
 
 @Sendable
 private func getAndExpire(_ call: inout Invocation) throws(CommandError) {
-    let hash = try call.collectionToTakeFrom(1, .hash, elements: 2)
+    let hash = try call.collectionToChange(1, .hash)
     var event: StaticString?
     defer { if let event { hash?.notify(event) } }
     var expiry = FieldExpiry.none
@@ -326,7 +326,7 @@ private struct FieldSetting {
 @Sendable
 private func setAndExpire(_ call: inout Invocation) throws(CommandError) {
     let setting = try FieldSetting(call)
-    let hash = try call.collectionToFill(1, .hash, elements: 2)
+    let hash = try call.collectionToFill(1, .hash)
     for index in setting.pairs where index.isMultiple(of: 2) == setting.pairs.lowerBound.isMultiple(of: 2) {
         let isThere = hash.element(call.arguments[index]).exists
         if setting.condition == .allNew && isThere || setting.condition == .allThere && !isThere {
@@ -334,7 +334,7 @@ private func setAndExpire(_ call: inout Invocation) throws(CommandError) {
         }
     }
     for index in stride(from: setting.pairs.lowerBound, to: setting.pairs.upperBound, by: 2) {
-        let field = hash.elementToChange(call.arguments[index])
+        let field = hash.expiringField(call.arguments[index])
         switch setting.expiry {
         case .none, .persist: field.set(call.arguments.value(index + 1))
         case .keep: field.set(call.arguments.value(index + 1), deadline: .keep)

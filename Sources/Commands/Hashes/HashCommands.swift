@@ -82,12 +82,14 @@ let hashCommands: [Command] = [
 /// Returns how many of the fields were not there.
 private func set(_ call: inout Invocation) throws(CommandError) -> Int {
     guard call.arguments.count % 2 == 0 else { throw .wrongArity(call.commandName) }
-    let hash = try call.collectionToFill(1, .hash, elements: call.arguments.count / 2 - 1)
+    let pairs = 1..<call.arguments.count / 2
+    try call.requireShortName(at: 1, writes: pairs.count)
+    let hash = try call.collectionToFill(1, .hash)
     var created = 0
-    for index in stride(from: 2, to: call.arguments.count, by: 2) {
-        let field = hash.elementToChange(call.arguments[index])
+    for pair in hash.batch(pairs) {
+        let field = hash.elementToChange(call.arguments[2 * pair])
         if !field.exists { created += 1 }
-        field.set(call.arguments.value(index + 1))
+        field.set(call.arguments.value(2 * pair + 1))
     }
     hash.notify("hset")
     return created
@@ -95,7 +97,7 @@ private func set(_ call: inout Invocation) throws(CommandError) -> Int {
 
 @Sendable
 private func setIfAbsent(_ call: inout Invocation) throws(CommandError) {
-    let field = try call.collectionToFill(1, .hash, elements: 1).elementToChange(call.arguments[2])
+    let field = try call.collectionToFill(1, .hash).elementToChange(call.arguments[2])
     if field.exists { return call.reply.integer(0) }
     field.set(call.arguments.value(3))
     call.notify(.hash, "hset")
@@ -123,10 +125,9 @@ private func getSeveral(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func delete(_ call: inout Invocation) throws(CommandError) {
-    let fields = call.arguments.count - 2
-    guard let hash = try call.collectionToTakeFrom(1, .hash, elements: fields) else { return call.reply.integer(0) }
+    guard let hash = try call.collectionToChange(1, .hash) else { return call.reply.integer(0) }
     var deleted = 0
-    for index in 2..<call.arguments.count where hash.remove(call.arguments[index]) { deleted += 1 }
+    for index in hash.batch(2..<call.arguments.count) where hash.remove(call.arguments[index]) { deleted += 1 }
     if deleted > 0 { hash.notify("hdel") }
     call.reply.integer(deleted)
 }
@@ -145,7 +146,7 @@ private func length(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func increment(_ call: inout Invocation) throws(CommandError) {
     let amount = try call.arguments.integer(3)
-    let field = try call.collectionToFill(1, .hash, elements: 1).elementToChange(call.arguments[2])
+    let field = try call.collectionToFill(1, .hash).elementToChange(call.arguments[2])
     do {
         call.reply.integer(try field.increment(by: amount))
         call.notify(.hash, "hincrby")
@@ -161,7 +162,7 @@ private func increment(_ call: inout Invocation) throws(CommandError) {
 private func incrementFloat(_ call: inout Invocation) throws(CommandError) {
     guard let amount = LongDouble(text: call.arguments[3]) else { throw .notFloat }
     guard amount.isFinite else { throw .fixed("ERR value is NaN or Infinity") }
-    let field = try call.collectionToFill(1, .hash, elements: 1).elementToChange(call.arguments[2])
+    let field = try call.collectionToFill(1, .hash).elementToChange(call.arguments[2])
     do {
         call.reply.bulk(try field.incrementFloat(by: amount))
         call.notify(.hash, "hincrbyfloat")

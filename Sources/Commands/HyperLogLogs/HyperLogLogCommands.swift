@@ -187,7 +187,7 @@ private func debug(_ call: inout Invocation) throws(CommandError) {
 /// Adds a million elements, and looks at the estimate on the way.
 @Sendable
 private func test(_ call: inout Invocation) throws(CommandError) {
-    let seed = call.context.pointee.random.next()
+    let seed = call.randomWord()
     var registers = Registers()
     var checkpoint = 1
     var value: [UInt8] = []

@@ -56,13 +56,6 @@ extension PartitionVisit {
     {
         visitKeys(database, from: position) { if listable?.contains($0.name) != false { body($0) } }
     }
-
-    /// The keys from a position to the end of its bucket that are there now, and where the next begins.
-    @inline(__always)
-    func visitKeys(_ database: Int, from position: UInt64, _ body: (WalkedKey) -> Void) -> UInt64? {
-        partition.pointee.visitKeys(
-            database: database, from: position, nowMilliseconds: context.pointee.nowMilliseconds, body)
-    }
 }
 
 extension Invocation {

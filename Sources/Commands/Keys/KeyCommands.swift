@@ -151,14 +151,6 @@ private func type(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Whether the key exists, counted as a hit or a miss but not as a use of the key.
-    func looksUp(_ key: KeyHandle) -> Bool {
-        let before = context.pointee.leavesAccessAlone
-        context.pointee.leavesAccessAlone = true
-        defer { context.pointee.leavesAccessAlone = before }
-        return key.touch()
-    }
-
     /// The database an argument names: a 32-bit integer first, as Redis reads it, then one that exists.
     func database(at index: Int) throws(CommandError) -> Int {
         let number = try arguments.integer(index)
@@ -294,23 +286,23 @@ extension EvictionPolicy {
 @Sendable
 private func objectIdleTime(_ call: inout Invocation) throws(CommandError) {
     guard let description = call.describedKey() else { return }
-    guard !call.context.pointee.access.countsFrequency else {
+    guard !call.accessClock.countsFrequency else {
         throw .fixed(
             "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust."
         )
     }
-    call.reply.integer(call.context.pointee.access.idleSeconds(description.accessWord))
+    call.reply.integer(call.accessClock.idleSeconds(description.accessWord))
 }
 
 @Sendable
 private func objectFrequency(_ call: inout Invocation) throws(CommandError) {
     guard let description = call.describedKey() else { return }
-    guard call.context.pointee.access.countsFrequency else {
+    guard call.accessClock.countsFrequency else {
         throw .fixed(
             "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust."
         )
     }
-    call.reply.integer(Int64(call.context.pointee.access.decayedFrequency(description.accessWord)))
+    call.reply.integer(Int64(call.accessClock.decayedFrequency(description.accessWord)))
 }
 
 @Sendable

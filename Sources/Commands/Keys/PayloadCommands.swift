@@ -70,7 +70,7 @@ extension DumpPayload {
         }
         if parts.hasOverflowed { throw refusal }
         guard isWhole, parts.count > 0 else { throw badFormat }
-        try call.requireShortName(at: 1, elements: parts.count / form.partsPerElement)
+        try call.requireShortName(at: 1, writes: parts.count / form.partsPerElement)
         if type == RDBCollectionForm.quota {
             var words: [[UInt8]] = []
             NameList.forEach(in: parts.view) { words.append($0.array) }
@@ -184,8 +184,7 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
 /// The mark holds for a whole draft, so the command shares none with others: not in MULTI, not in scripts.
 @Sendable
 private func restoreYielding(_ call: inout Invocation) throws(CommandError) {
-    call.context.pointee.drafts = true
-    call.context.pointee.draftYields = !call.key(1).partition.pointee.isStandalone
+    call.key(1).yieldToConcurrentWrites()
     try restore(&call)
 }
 
@@ -200,9 +199,7 @@ extension KeyHandle {
             if let deadline { setDeadline(milliseconds: deadline) } else { _ = persist() }
         case .string(let bytes): set(.bytes(bytes.view), deadline: deadline.map { .at(milliseconds: $0) } ?? .none)
         case .collection(let type, let partsPerElement, let parts):
-            context.pointee.drafts = true
-            delete()
-            guard let collection = makeCollection(type) else { throw .wrongType }
+            guard let collection = replace(withEmpty: type) else { throw .wrongType }
             collection.fill(with: parts.view, partsPerElement: partsPerElement)
             if let deadline { setDeadline(milliseconds: deadline) }
         }

@@ -131,7 +131,7 @@ private final class ScanWalk: Walk {
     override func visit(_ visit: inout PartitionVisit) {
         guard let partition else { return }
         // An empty partition costs nothing of what the caller asked for.
-        if visit.partition.pointee.count(database: database) == 0 { return leave(partition) }
+        if visit.keyCount(database: database) == 0 { return leave(partition) }
         var bucketsLeft = visit.bucketsMax
         while bucketsLeft > 0 {
             bucketsLeft -= 1

@@ -237,11 +237,10 @@ private func store(
         }
         if values.hasOverflowed { throw RequestMemory(call.node).refusal }
     }
-    try call.requireShortName(at: destination, elements: values.count)
+    try call.requireShortName(at: destination, writes: values.count)
     let key = call.key(destination)
     if key.delete(), values.count == 0 { key.notify(.generic, "del") }
     if values.count > 0 {
-        call.context.pointee.drafts = true
         let list = try call.collectionToFill(of: key, .list)
         values.forEach { list.push(.bytes($0), .right) }
         list.notify("sortstore")

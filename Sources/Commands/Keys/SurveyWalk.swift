@@ -63,7 +63,7 @@ final class SurveyWalk: Walk {
     }
 
     override func visit(_ visit: inout PartitionVisit) {
-        survey.add(visit.partition.pointee)
+        visit.add(to: &survey)
         node.memory.report(visit.partition)
         advance()
     }

@@ -137,9 +137,9 @@ private final class RandomKeyWalk: Walk {
 
     private func count(_ visit: PartitionVisit) {
         guard let at = partition else { return }
-        let here = visit.partition.pointee.count(database: database)
+        let here = visit.keyCount(database: database)
         total += here
-        if here > 0, visit.context.pointee.random.below(total) < here { chosen = at }
+        if here > 0, visit.randomNumber(below: total) < here { chosen = at }
         advance()
         if partition == nil, total > 0 {
             phase = .sampling
@@ -149,14 +149,11 @@ private final class RandomKeyWalk: Walk {
 
     private func sample(_ visit: PartitionVisit) {
         for _ in 0..<Self.placesMax {
-            let place = visit.context.pointee.random.next()
             var seen = 0
-            visit.partition.pointee.sampleKeys(
-                database: database, at: place, nowMilliseconds: visit.context.pointee.nowMilliseconds
-            ) { candidate in
+            visit.sampleKeys(database) { candidate in
                 if listable?.contains(candidate.name) == false { return }
                 seen += 1
-                if visit.context.pointee.random.below(seen) == 0 { key = candidate.name.array }
+                if visit.randomNumber(below: seen) == 0 { key = candidate.name.array }
             }
             if key != nil {
                 partition = nil
@@ -175,7 +172,7 @@ private final class RandomKeyWalk: Walk {
             bucketsLeft -= 1
             let next = visit.listKeys(database, from: position, among: listable) { candidate in
                 total += 1
-                if visit.context.pointee.random.below(total) == 0 { key = candidate.name.array }
+                if visit.randomNumber(below: total) == 0 { key = candidate.name.array }
             }
             // A user with few of the keys gets here at every call, and would always be given the same one.
             if key != nil, listable == nil {
@@ -206,7 +203,7 @@ private final class CountWalk: Walk {
     init(database: Int) { self.database = database }
 
     override func visit(_ visit: inout PartitionVisit) {
-        count += visit.partition.pointee.count(database: database)
+        count += visit.keyCount(database: database)
         advance()
     }
 
@@ -242,10 +239,7 @@ private final class FlushWalk: Walk {
     init(databases: Range<Int>) { self.databases = databases }
 
     override func visit(_ visit: inout PartitionVisit) {
-        for database in databases {
-            visit.partition.pointee.flush(database: database, &visit.context.pointee)
-        }
-        visit.context.pointee.announcements.append(.flushed(partition: visit.partition.pointee.index))
+        visit.flush(databases)
         advance()
     }
 

@@ -102,7 +102,7 @@ private func publishing(
             + call.node.listeners.interest.peerCount(listeningTo: channel)
         call.reply.integer(count)
         guard count > 0 || call.isInTransaction else { return }
-        call.context.pointee.announcements.append(
+        call.announce(
             .message(channel: channel.name, payload: call.arguments[2].array, isSharded: kind == .shardChannel))
     }
 }

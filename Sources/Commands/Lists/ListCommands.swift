@@ -105,10 +105,10 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
 }
 
 private func push(_ call: inout Invocation, _ end: ListEnd, needsList: Bool) throws(CommandError) {
-    let elements = call.arguments.count - 2
-    if needsList, try call.collectionToTakeFrom(1, .list, elements: elements) == nil { return call.reply.integer(0) }
-    let list = try call.collectionToFill(1, .list, elements: elements)
-    for index in 2..<call.arguments.count { list.push(call.arguments.value(index), end) }
+    if needsList, try call.collectionToChange(1, .list) == nil { return call.reply.integer(0) }
+    try call.requireShortName(at: 1, writes: call.arguments.count - 2)
+    let list = try call.collectionToFill(1, .list)
+    for index in list.batch(2..<call.arguments.count) { list.push(call.arguments.value(index), end) }
     list.notifyPush(end)
     call.reply.integer(list.count)
 }
@@ -116,7 +116,7 @@ private func push(_ call: inout Invocation, _ end: ListEnd, needsList: Bool) thr
 private func pop(_ call: inout Invocation, _ end: ListEnd) throws(CommandError) {
     guard call.arguments.count < 4 else { throw .wrongArity(call.commandName) }
     let wanted = call.arguments.count == 3 ? try call.arguments.positiveInteger(2) : nil
-    guard let list = try call.collectionToTakeFrom(1, .list, elements: wanted ?? 1) else {
+    guard let list = try call.collectionToChange(1, .list) else {
         return wanted == nil ? call.reply.null() : call.reply.nullArray()
     }
     if let wanted { return call.pop(min(wanted, list.count), end, from: list) }
@@ -172,7 +172,7 @@ private func range(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func set(_ call: inout Invocation) throws(CommandError) {
-    guard let list = try call.collectionToTakeFrom(1, .list, elements: 1) else { throw .noSuchKey }
+    guard let list = try call.collectionToChange(1, .list) else { throw .noSuchKey }
     guard let place = place(try call.arguments.integer(2), in: list) else { throw .fixed("ERR index out of range") }
     list.replace(at: place, with: call.arguments.value(3))
     list.notify("lset")
@@ -183,7 +183,7 @@ private func set(_ call: inout Invocation) throws(CommandError) {
 private func insert(_ call: inout Invocation) throws(CommandError) {
     let isBefore = call.arguments.isWord(2, "before")
     guard isBefore || call.arguments.isWord(2, "after") else { throw .syntax }
-    guard let list = try call.collectionToTakeFrom(1, .list, elements: 1) else { return call.reply.integer(0) }
+    guard let list = try call.collectionToChange(1, .list) else { return call.reply.integer(0) }
     guard let pivot = list.places(of: call.arguments[3], limit: 1).first else { return call.reply.integer(-1) }
     list.insert(call.arguments.value(4), at: isBefore ? pivot : pivot + 1)
     list.notify("linsert")
@@ -193,11 +193,11 @@ private func insert(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func remove(_ call: inout Invocation) throws(CommandError) {
     let count = try call.arguments.integer(2)
-    guard let list = try call.collectionToTakeFrom(1, .list, elements: 2) else { return call.reply.integer(0) }
+    guard let list = try call.collectionToChange(1, .list) else { return call.reply.integer(0) }
     let limit = count == 0 ? Int.max : Int(clamping: count.magnitude)
-    let places = list.places(of: call.arguments[3], limit: limit, reversed: count < 0)
+    let places = list.places(of: call.arguments[3], limit: limit, reversed: count < 0).sorted(by: >)
     // From the end on, so that the places before stay true.
-    for place in places.sorted(by: >) { list.remove(place..<place + 1) }
+    for index in list.batch(places.indices) { list.remove(places[index]..<places[index] + 1) }
     if !places.isEmpty { list.notify("lrem") }
     call.reply.integer(places.count)
 }
@@ -205,14 +205,8 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func trim(_ call: inout Invocation) throws(CommandError) {
     let (start, stop) = (try call.arguments.integer(2), try call.arguments.integer(3))
-    guard let list = try call.collectionToTakeFrom(1, .list, elements: 2) else { return call.reply.ok() }
-    let kept = Range(from: start, through: stop, of: list.count)
-    if kept.isEmpty {
-        list.remove(0..<list.count)
-    } else {
-        list.remove(kept.upperBound..<list.count)
-        list.remove(0..<kept.lowerBound)
-    }
+    guard let list = try call.collectionToChange(1, .list) else { return call.reply.ok() }
+    list.trim(to: Range(from: start, through: stop, of: list.count))
     list.notify("ltrim")
     call.reply.ok()
 }

@@ -50,7 +50,7 @@ extension ListEnd {
 }
 
 private func move(_ call: inout Invocation, _ from: ListEnd, _ to: ListEnd) throws(CommandError) {
-    guard let source = try call.collectionToTakeFrom(1, .list, elements: 2) else { return call.reply.null() }
+    guard let source = try call.collectionToChange(1, .list) else { return call.reply.null() }
     try call.move(from == .left ? 0 : source.count - 1, of: source, from, to)
 }
 
@@ -64,7 +64,7 @@ extension Invocation {
         var value = ByteBuffer(capacity: 64)
         element.withBytes { value.append($0) }
         // A peer that has applied only half of it shows the element in both lists, not in none.
-        let destination = try collectionToFill(2, .list, elements: 2)
+        let destination = try collectionToFill(2, .list)
         destination.push(.bytes(value.view), to)
         destination.notifyPush(to)
         let place = to == .left && arguments[1] == arguments[2] ? place + 1 : place
@@ -79,7 +79,7 @@ private func popFirst(_ call: inout Invocation) throws(CommandError) {
     guard let end = ListEnd(call.arguments, options.keys.upperBound) else { throw .syntax }
     let wanted = try options.count(call.arguments)
     for index in options.keys {
-        guard let list = try call.collectionToTakeFrom(index, .list, elements: wanted) else { continue }
+        guard let list = try call.collectionToChange(index, .list) else { continue }
         call.reply.array(2)
         call.reply.bulk(call.arguments[index])
         return call.pop(min(wanted, list.count), end, from: list)

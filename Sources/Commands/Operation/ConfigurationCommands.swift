@@ -81,7 +81,7 @@ private func configSet(_ call: inout Invocation) throws(CommandError) {
         throw .built(error.reply)
     }
     // Other loops follow with their next tick.
-    call.node.memory.refresh(&call.context.pointee.access)
+    call.node.memory.refresh(&call.accessClock)
     call.reply.ok()
 }
 

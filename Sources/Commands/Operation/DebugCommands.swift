@@ -65,11 +65,9 @@ private final class ObjectWalk: Walk {
     override func visit(_ visit: inout PartitionVisit) {
         partition = nil
         key.withView { name in
-            let handle = KeyHandle(
-                partition: visit.partition, context: visit.context, database: database,
-                hash: visit.partition.pointee.hash(of: name), name: name)
+            let handle = visit.key(name, database: database)
             guard let description = handle.describe() else { return }
-            let idle = visit.context.pointee.access.idleSeconds(description.accessWord)
+            let idle = visit.accessClock.idleSeconds(description.accessWord)
             let length = handle.bytes(of: handle.peek())?.count ?? description.footprintBytes
             let address = String(UInt(bitPattern: description.entry.address), radix: 16)
             text =

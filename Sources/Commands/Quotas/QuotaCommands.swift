@@ -105,7 +105,7 @@ private func set(_ call: inout Invocation) throws(CommandError) {
     call.quota(key)?.renewBooking()
     key.notify(.generic, "quotaset")
     // After a crash that has lost the rule, INCR would count without a limit.
-    call.context.pointee.quotas.needsDisk = true
+    call.quotaContext.needsDisk = true
     call.reply.ok()
 }
 

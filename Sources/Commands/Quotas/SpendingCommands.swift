@@ -47,12 +47,12 @@ public struct TokenWait: Sendable {
 extension Invocation {
     var quotaChangeCount: UInt64 { node.quotas.changeCount.load(ordering: .sequentiallyConsistent) }
 
-    private var isRepeated: Bool { context.pointee.quotas.isRepeated }
+    private var isRepeated: Bool { quotaContext.isRepeated }
 
     /// Returns whether the client can wait.
     mutating func awaitTokens(since changeCount: UInt64, milliseconds: Int64?) -> Bool {
         let (attempt, time) = (
-            context.pointee.quotas.attempt, milliseconds ?? node.quotas.waitMilliseconds.load(ordering: .relaxed)
+            quotaContext.attempt, milliseconds ?? node.quotas.waitMilliseconds.load(ordering: .relaxed)
         )
         guard attempt == .first || attempt == .again, !isInTransaction, time > 0 else { return false }
         effect = .awaitTokens(TokenWait(changeCount: changeCount, milliseconds: time))
@@ -72,7 +72,7 @@ extension Invocation {
             return refuse(amount, of: CollectionOfOne(quota), waitMilliseconds: nil)
         }
         spend(amount, of: quota)
-        quota.key.partition.pointee.quotas.counts.admitted += 1
+        quota.counts.admitted += 1
         return .admitted
     }
 
@@ -81,7 +81,7 @@ extension Invocation {
     fileprivate mutating func refuse(
         _ amount: Int64, of short: some Swift.Collection<QuotaHandle>, waitMilliseconds: Int64?
     ) -> Verdict {
-        guard let partition = short.first?.key.partition else { return .denied }
+        guard let first = short.first else { return .denied }
         let changeCount = quotaChangeCount
         var mayCome = true
         for quota in short {
@@ -89,11 +89,11 @@ extension Invocation {
             if !isRepeated { quota.noteRequest(amount) }
         }
         if mayCome, awaitTokens(since: changeCount, milliseconds: waitMilliseconds) {
-            if !isRepeated { partition.pointee.quotas.counts.waited += 1 }
+            if !isRepeated { first.counts.waited += 1 }
             return .waits
         }
-        partition.pointee.quotas.counts.denied += 1
-        if mayCome { partition.pointee.quotas.counts.deniedUnsure += 1 }
+        first.counts.denied += 1
+        if mayCome { first.counts.deniedUnsure += 1 }
         return .denied
     }
 
@@ -179,8 +179,7 @@ private func throttle(_ call: inout Invocation) throws(CommandError) {
     // The key goes by itself, as in redis-cell. Its deadline moves in large steps, since each is a write.
     let period = Int64(rule.periodMilliseconds)
     if found == nil || key.deadlineMilliseconds ?? .max < call.nowMilliseconds + period + 10_000 {
-        call.context.pointee.drafts = true
-        key.setDeadline(milliseconds: call.nowMilliseconds + 2 * period + 60_000)
+        quota.setDeadline(milliseconds: call.nowMilliseconds + 2 * period + 60_000)
     }
     let verdict = call.take(amount, of: quota)
     if verdict == .waits { return }
@@ -233,7 +232,7 @@ private func takeAll(_ call: inout Invocation) throws(CommandError) {
     let short = quotas.filter { $0.available < amount }
     if !isDry, short.isEmpty {
         for quota in quotas { call.spend(amount, of: quota) }
-        quotas[0].key.partition.pointee.quotas.counts.admitted += 1
+        quotas[0].counts.admitted += 1
     } else if !isDry, call.refuse(amount, of: short, waitMilliseconds: wait) == .waits {
         return
     }

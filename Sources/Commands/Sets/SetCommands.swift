@@ -52,32 +52,32 @@ let setCommands: [Command] = [
 
 @Sendable
 private func add(_ call: inout Invocation) throws(CommandError) {
-    let set = try call.collectionToFill(1, .set, elements: call.arguments.count - 2)
+    try call.requireShortName(at: 1, writes: call.arguments.count - 2)
+    let set = try call.collectionToFill(1, .set)
     var added = 0
-    for index in 2..<call.arguments.count where set.add(call.arguments[index]) { added += 1 }
+    for index in set.batch(2..<call.arguments.count) where set.add(call.arguments[index]) { added += 1 }
     if added > 0 { set.notify("sadd") }
     call.reply.integer(added)
 }
 
 @Sendable
 private func remove(_ call: inout Invocation) throws(CommandError) {
-    let elements = call.arguments.count - 2
-    guard let set = try call.collectionToTakeFrom(1, .set, elements: elements) else { return call.reply.integer(0) }
+    guard let set = try call.collectionToChange(1, .set) else { return call.reply.integer(0) }
     var removed = 0
-    for index in 2..<call.arguments.count where set.remove(call.arguments[index]) { removed += 1 }
+    for index in set.batch(2..<call.arguments.count) where set.remove(call.arguments[index]) { removed += 1 }
     if removed > 0 { set.notify("srem") }
     call.reply.integer(removed)
 }
 
 @Sendable
 private func move(_ call: inout Invocation) throws(CommandError) {
-    guard let source = try call.collectionToTakeFrom(1, .set, elements: 1) else { return call.reply.integer(0) }
+    guard let source = try call.collectionToChange(1, .set) else { return call.reply.integer(0) }
     if case .wrongType = call.key(2).peekCollection(.set) { throw .wrongType }
     let member = source.element(call.arguments[3])
     if call.arguments[1] == call.arguments[2] { return call.reply.integer(member.exists ? 1 : 0) }
     guard member.exists else { return call.reply.integer(0) }
     // A peer that has applied only half of it shows the member in both sets, not in none.
-    let isNew = try call.collectionToFill(2, .set, elements: 1).add(call.arguments[3])
+    let isNew = try call.collectionToFill(2, .set).add(call.arguments[3])
     _ = source.remove(call.arguments[3])
     source.notify("srem")
     if isNew { call.notify(.set, "sadd", at: 2) }

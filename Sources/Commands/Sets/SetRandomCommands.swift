@@ -28,21 +28,24 @@ private func pop(_ call: inout Invocation) throws(CommandError) {
     guard call.arguments.count > 2 else { return try popOne(&call) }
     guard call.arguments.count == 3 else { throw .syntax }
     let wanted = try call.arguments.positiveInteger(2)
-    guard let set = try call.collectionToTakeFrom(1, .set, elements: wanted), wanted > 0 else {
+    guard let set = try call.collectionToChange(1, .set), wanted > 0 else {
         return call.reply.set(0)
     }
     var popped = NameList()
     set.randomElements(wanted) { popped.append($0.name) }
     call.reply.set(popped.count)
-    popped.forEach { name in
+    var names = ByteReader(popped.view)
+    for _ in set.batch(0..<popped.count) {
+        let name = names.lengthPrefixed()
         call.reply.bulk(name)
         _ = set.remove(name)
     }
+    extendLifetime(popped)
     set.notify("spop")
 }
 
 private func popOne(_ call: inout Invocation) throws(CommandError) {
-    guard let set = try call.collectionToTakeFrom(1, .set, elements: 1), let element = set.randomElement() else {
+    guard let set = try call.collectionToChange(1, .set), let element = set.randomElement() else {
         return call.reply.null()
     }
     call.reply.bulk(element.name)

@@ -144,12 +144,14 @@ extension Invocation {
     func setScores(
         _ pairs: [(score: Double, name: ByteView)], _ options: ScoreOptions
     ) throws(CommandError) -> Int {
-        if options.condition == .isThere, try collectionToTakeFrom(1, .sortedSet, elements: pairs.count) == nil {
+        if options.condition == .isThere, try collectionToChange(1, .sortedSet) == nil {
             return 0
         }
-        let members = try collectionToFill(1, .sortedSet, elements: pairs.count)
+        try requireShortName(at: 1, writes: pairs.count)
+        let members = try collectionToFill(1, .sortedSet)
         var (added, changed) = (0, 0)
-        for (score, name) in pairs {
+        for index in members.batch(pairs.indices) {
+            let (score, name) = pairs[index]
             let present = members.score(of: name)
             guard options.admits(score, over: present) else { continue }
             if present == nil { added += 1 } else if present != score { changed += 1 }
@@ -163,10 +165,10 @@ extension Invocation {
 private func addToScore(
     _ call: inout Invocation, _ amount: Double, of name: ByteView, _ options: ScoreOptions
 ) throws(CommandError) {
-    if options.condition == .isThere, try call.collectionToTakeFrom(1, .sortedSet, elements: 1) == nil {
+    if options.condition == .isThere, try call.collectionToChange(1, .sortedSet) == nil {
         return call.reply.null()
     }
-    let members = try call.collectionToFill(1, .sortedSet, elements: 1)
+    let members = try call.collectionToFill(1, .sortedSet)
     let present = members.score(of: name)
     let sum = (present ?? 0) + amount
     if sum.isNaN, options.condition != .isNew { throw .fixed("ERR resulting score is not a number (NaN)") }
@@ -183,12 +185,11 @@ private func increment(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func remove(_ call: inout Invocation) throws(CommandError) {
-    let elements = call.arguments.count - 2
-    guard let members = try call.collectionToTakeFrom(1, .sortedSet, elements: elements) else {
+    guard let members = try call.collectionToChange(1, .sortedSet) else {
         return call.reply.integer(0)
     }
     var removed = 0
-    for index in 2..<call.arguments.count where members.remove(call.arguments[index]) { removed += 1 }
+    for index in members.batch(2..<call.arguments.count) where members.remove(call.arguments[index]) { removed += 1 }
     if removed > 0 { members.notify("zrem") }
     call.reply.integer(removed)
 }

@@ -44,7 +44,7 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
     ) { (call) throws(CommandError) in
         guard call.arguments.count < 4 else { throw .syntax }
         let wanted = call.arguments.count == 3 ? try call.arguments.positiveInteger(2) : nil
-        guard let members = try call.collectionToTakeFrom(1, .sortedSet, elements: wanted ?? 1), wanted != 0 else {
+        guard let members = try call.collectionToChange(1, .sortedSet), wanted != 0 else {
             return call.reply.array(0)
         }
         let places = members.places(end, wanted ?? 1)
@@ -79,7 +79,7 @@ private func popFirst(_ call: inout Invocation) throws(CommandError) {
     guard isLowest || call.arguments.isWord(options.keys.upperBound, "max") else { throw .syntax }
     let wanted = try options.count(call.arguments)
     for index in options.keys {
-        guard let members = try call.collectionToTakeFrom(index, .sortedSet, elements: wanted) else { continue }
+        guard let members = try call.collectionToChange(index, .sortedSet) else { continue }
         let places = members.places(isLowest ? .left : .right, wanted)
         call.reply.array(2)
         call.reply.bulk(call.arguments[index])

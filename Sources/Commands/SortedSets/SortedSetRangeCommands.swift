@@ -101,7 +101,7 @@ private func removal(
         conflict: "concurrently added members survive"
     ) { (call) throws(CommandError) in
         let range = try MemberRange(kind, call.arguments[2], call.arguments[3])
-        guard let members = try call.collectionToTakeFrom(1, .sortedSet, elements: 2) else {
+        guard let members = try call.collectionToChange(1, .sortedSet) else {
             return call.reply.integer(0)
         }
         let places = members.places(of: range)
@@ -243,11 +243,10 @@ extension Invocation {
     func store(_ members: borrowing ScoredNames, in index: Int, event: StaticString? = nil) throws(CommandError) -> Int
     {
         let count = members.count
-        try requireShortName(at: index, elements: count)
+        try requireShortName(at: index, writes: count)
         let destination = key(index)
         if destination.delete(), members.count == 0 { destination.notify(.generic, "del") }
         guard members.count > 0 else { return 0 }
-        context.pointee.drafts = true
         let stored = try collectionToFill(of: destination, .sortedSet)
         members.forEach { stored.setScore($1, of: $0) }
         stored.notify(event ?? command.pointee.name)

@@ -106,7 +106,7 @@ private func start(_ call: inout Invocation, creates: Bool) throws(CommandError)
         throw .fixed("BUSYGROUP Consumer Group name already exists")
     }
     try call.checkNames(3..<4)
-    let stream = StreamHandle(try call.collectionToFill(2, .stream, elements: 2))
+    let stream = StreamHandle(try call.collectionToFill(2, .stream))
     stream.startGroup(call.arguments[3], at: id, entriesRead: entriesRead)
     stream.cells.notify(creates ? "xgroup-create" : "xgroup-setid")
     call.reply.ok()

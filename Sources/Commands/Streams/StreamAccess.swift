@@ -80,7 +80,7 @@ extension Invocation {
     }
 
     func streamToChange(_ index: Int) throws(CommandError) -> StreamHandle? {
-        try collectionToTakeFrom(index, .stream, elements: 2).map(StreamHandle.init)
+        try collectionToChange(index, .stream).map(StreamHandle.init)
     }
 }
 

@@ -89,23 +89,17 @@ enum WantedID {
         }
     }
 
-    /// A node that is alone makes Redis' ids.
-    fileprivate func id(above top: StreamID, _ key: KeyHandle) throws(CommandError) -> StreamID {
-        func own(_ id: StreamID) -> StreamID? {
-            key.partition.pointee.isStandalone ? id : id.ownFromHere(key.partition.pointee.replica)
-        }
+    fileprivate func id(above top: StreamID, in stream: StreamHandle) throws(CommandError) -> StreamID {
         guard let lowest = top.next else {
             throw .fixed("ERR The stream has exhausted the last possible ID, unable to add more items")
         }
         switch self {
         case .next:
-            // Never behind a fence that this node has promised: ORDERED readers go by those.
-            let promised = key.partition.pointee.isStandalone ? 0 : key.partition.pointee.momentMilliseconds
-            if let id = own(max(lowest, StreamID(UInt64(max(key.context.pointee.nowMilliseconds, promised)), 0))) {
+            if let id = stream.ownID(from: max(lowest, stream.currentID)) { return id }
+        case .inMillisecond(let milliseconds):
+            if let id = stream.ownID(from: max(lowest, StreamID(milliseconds, 0))), id.milliseconds == milliseconds {
                 return id
             }
-        case .inMillisecond(let milliseconds):
-            if let id = own(max(lowest, StreamID(milliseconds, 0))), id.milliseconds == milliseconds { return id }
         case .exactly(let id): if id >= lowest { return id }
         }
         throw .fixed("ERR The ID specified in XADD is equal or smaller than the target stream top item")
@@ -121,16 +115,16 @@ private func add(_ call: inout Invocation) throws(CommandError) {
     let bytes = parts.reduce(16) { $0 + call.arguments[$1].count + 5 }
     guard Limits.admitsValue(bytes: bytes) else { throw .fixed("ERR Elements are too large to be stored") }
     if !options.makesStream, try call.streamToChange(1) == nil { return call.reply.null() }
-    let stream = StreamHandle(try call.collectionToFill(1, .stream, elements: options.bound == nil ? 1 : 2))
+    let stream = StreamHandle(try call.collectionToFill(1, .stream))
     let ledger = stream.ledger
-    let id = try options.wanted.id(above: ledger.top, stream.cells.key)
+    let id = try options.wanted.id(above: ledger.top, in: stream)
     var value = ByteBuffer(capacity: bytes + 16)
     StreamEntry.begin(number: ledger.number(of: stream.ownLane) &+ 1, partCount: parts.count, in: &value)
     for index in parts {
         value.append(varint: call.arguments[index].count)
         value.append(call.arguments[index])
     }
-    stream.add(id, value.view)
+    stream.add(id, value.view, willTrim: options.bound != nil)
     stream.cells.notify("xadd")
     _ = options.apply(to: stream, call.node)
     call.reply.id(id)

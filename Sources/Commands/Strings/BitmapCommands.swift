@@ -196,10 +196,10 @@ private func bitOperation(_ call: inout Invocation) throws(CommandError) {
     var count = 0
     for index in 3..<call.arguments.count {
         let key = call.key(index)
-        count = max(count, try key.length(of: key.read()))
+        count = max(count, try key.read().length())
     }
     let destination = call.key(2)
-    try call.requireMemory(valueBytes: count - ((try? destination.length(of: destination.peek())) ?? 0))
+    try call.requireMemory(valueBytes: count - ((try? destination.peek().length()) ?? 0))
     call.reply.integer(count)
     guard count > 0 else {
         destination.deleteAndNotify()

@@ -40,10 +40,10 @@ let stringRangeCommands: [Command] = [
         handler: setRange),
 ]
 
-extension KeyHandle {
-    /// How long a value is; 0 where there is none.
-    func length(of value: StringValue) throws(CommandError) -> Int {
-        switch value {
+extension StringValue {
+    /// 0 where there is no value.
+    func length() throws(CommandError) -> Int {
+        switch self {
         case .missing: 0
         case .wrongType: throw .wrongType
         case .bytes(let view): view.count
@@ -51,7 +51,9 @@ extension KeyHandle {
         case .shared(let block): block.count
         }
     }
+}
 
+extension KeyHandle {
     /// A value's bytes, none where there is none. Valid until the next such call or write.
     func text(of value: StringValue) throws(CommandError) -> ByteView {
         if case .wrongType = value { throw .wrongType }
@@ -62,14 +64,14 @@ extension KeyHandle {
 @Sendable
 private func length(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
-    call.reply.integer(try key.length(of: key.read()))
+    call.reply.integer(try key.read().length())
 }
 
 @Sendable
 private func append(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     let suffix = call.arguments[2]
-    try requireLength(try key.length(of: key.peek()), plus: suffix.count)
+    try requireLength(try key.peek().length(), plus: suffix.count)
     call.reply.integer(key.append(suffix))
     key.notify(.string, "append")
 }
@@ -93,7 +95,7 @@ private func setRange(_ call: inout Invocation) throws(CommandError) {
     guard offset >= 0 else { throw .fixed("ERR offset is out of range") }
     let key = call.key(1)
     let bytes = call.arguments[3]
-    let present = try key.length(of: key.peek())
+    let present = try key.peek().length()
     if bytes.isEmpty { return call.reply.integer(present) }
     try requireLength(offset, plus: bytes.count)
     try call.requireMemory(valueBytes: offset + bytes.count - present)

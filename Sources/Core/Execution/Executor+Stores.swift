@@ -24,27 +24,22 @@ extension Executor {
         let sources = plan.sources.filter { names.insert(arguments[$0].array).inserted }.map { call.key($0) }
         node.scripts.copiedKeys.withLock { $0 = names }
         announce()
-        for key in sources {
-            lend(key) {
-                key.partition.pointee.watch(
-                    client: PreparedStore.watcher, database: key.database, key: key.name, &context.pointee)
-            }
-        }
+        for key in sources { lend(key) { PreparedStore.watch(key) } }
         let prepared =
             plan.isCopy ? sources.first.flatMap { copy($0, to: destination) } : compute(call, sources, destination)
-        prepared?.watched = sources.map(\.partition)
+        prepared?.sources = sources
         context.pointee.preparedStore = prepared
         run(&self)
         context.pointee.preparedStore = nil
         lend(destination) { prepared?.discard() }
-        for key in sources { lend(key) { key.partition.pointee.unwatch(client: PreparedStore.watcher) } }
+        for key in sources { lend(key) { PreparedStore.unwatch(key) } }
         node.scripts.copiedKeys.withLock { $0 = [] }
     }
 
     /// A key of the private partition needs no lock.
     private func lend<Result>(_ key: KeyHandle, _ body: () -> Result) -> Result {
         let index = Slots.partition(of: key.name)
-        return key.partition == partitions[index] ? slice(of: index, body) : body()
+        return key.isIn(partitions[index]) ? slice(of: index, body) : body()
     }
 
     /// Nil where the source is no collection, or has changed.
@@ -57,7 +52,7 @@ extension Executor {
             let isRead = lend(source) {
                 // A watch does not see one type expire where another stands behind it.
                 guard case .found(let cells) = source.peekCollection(type), !cells.isContested,
-                    !source.partition.pointee.watchFailed(client: PreparedStore.watcher, &source.context.pointee)
+                    !PreparedStore.hasChanged(source)
                 else { return false }
                 position = prepared.read(cells, from: start, cellsMax: Self.sliceCellsMax)
                 return true

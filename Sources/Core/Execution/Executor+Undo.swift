@@ -48,7 +48,7 @@ extension Executor {
 
         private func witnesses(_ named: PartitionSet) -> [DraftWitness] {
             var witnesses: [DraftWitness] = []
-            named.forEach { witnesses.append(partitions[$0].pointee.witness(&context.pointee)) }
+            named.forEach { witnesses.append(DraftWitness(of: &partitions[$0].pointee, &context.pointee)) }
             return witnesses
         }
     #else

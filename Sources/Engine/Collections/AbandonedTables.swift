@@ -1,104 +1,115 @@
-/// Giving back what a collection took.
+/// Frees the memory of deleted collections.
 ///
-/// A large one is unhooked at once, and its entries are freed in slices: no client waits for a million of them.
+/// A large table is detached at once and its entries are freed in slices, so that no client waits for a million of them.
 import Base
 import CRDT
 
-extension Partition {
-    private static let entriesFreedAtOnceMax = 512
+struct AbandonedTables {
+    fileprivate struct Item {
+        let table: UnsafeMutablePointer<Table>
+        /// The entries before this position have been freed.
+        var position: UInt64? = 0
 
-    /// The entry that owned the collection is about to be freed.
-    mutating func release(_ collection: UnsafeMutablePointer<Collection>) {
-        if collection.pointee.isTouched { collections.touched.removeAll { $0 == collection } }
-        collections.count -= 1
-        if collection.pointee.type == .quota { quotas.counts.keys -= 1 }
-        ownedBytes -= Collection.bytes
-        releaseOrder(of: collection)
-        collection.forgetLatestWrites()
-        collection.forgetClearIndex()
-        let table = UnsafeMutablePointer<Table>.allocate(capacity: 1)
-        table.moveInitialize(from: collection.table, count: 1)
-        collection.deallocate()
-        abandon(table)
-    }
-
-    /// Leaves nothing in a collection; what is still remembered of it goes as well.
-    mutating func removeAll(from collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext) {
-        resurrectedKeys.noteVanishing(collection.pointee.latest)
-        let table = UnsafeMutablePointer<Table>.allocate(capacity: 1)
-        table.moveInitialize(from: collection.table, count: 1)
-        collection.table.initialize(to: Table(hashSeed: hashSeed))
-        emptyOrder(of: collection)
-        collection.forgetClearIndex()
-        announceClear(of: collection, &context)
-        abandon(table)
-    }
-
-    /// Frees a table of a collection, with everything in it.
-    mutating func abandon(_ table: UnsafeMutablePointer<Table>) {
-        var abandoned = AbandonedTable(table: table, bytesPerEntry: table.pointee.bytesPerEntry)
-        if table.pointee.count > Self.entriesFreedAtOnceMax || receiver.faults.contains(.takesLargePaths) {
-            collections.abandonedBytes += abandoned.bytesPerEntry * table.pointee.count + table.pointee.bucketBytes
-            collections.abandoned.append(abandoned)
-        } else {
-            _ = free(&abandoned, bucketsMax: .max)
+        /// Returns whether nothing is left.
+        mutating func free(bucketsMax: Int, _ partition: inout Partition) -> Bool {
+            var left = bucketsMax
+            while left > 0, let at = position {
+                left -= 1
+                position = table.pointee.visit(at) { partition.free($0.entry) }
+            }
+            guard position == nil else { return false }
+            partition.ownedBytes -= table.pointee.bucketBytes
+            table.pointee.removeBuckets(&partition.arena, partition.pages)
+            table.deinitialize(count: 1)
+            table.deallocate()
+            return true
         }
+
+        /// When the partition ends: frees everything that is not in its arena.
+        func releaseOwned(_ pages: PageSource) {
+            var position = position
+            while let at = position { position = table.pointee.visit(at) { Partition.releaseOwned($0.entry) } }
+            table.pointee.releaseArrays(pages)
+            table.deinitialize(count: 1)
+            table.deallocate()
+        }
+    }
+
+    fileprivate static let entriesFreedAtOnceMax = 512
+
+    fileprivate var items: [Item] = []
+    /// An estimate. It counts as free already, or eviction would continue until it is.
+    private(set) var bytes = 0
+
+    var isEmpty: Bool { items.isEmpty }
+
+    fileprivate mutating func append(_ item: Item) {
+        bytes += item.table.pointee.bytesPerEntry * item.table.pointee.count + item.table.pointee.bucketBytes
+        items.append(item)
+    }
+
+    fileprivate mutating func noteFreed(bytes freed: Int, unfinished: Item?) {
+        if let unfinished { items.append(unfinished) }
+        bytes = items.isEmpty ? 0 : bytes - min(max(freed, 0), bytes)
+    }
+}
+
+extension Partition {
+    /// Frees a detached table of a collection with all its entries, now or in slices.
+    mutating func abandon(_ table: UnsafeMutablePointer<Table>) {
+        var item = AbandonedTables.Item(table: table)
+        if table.pointee.count > AbandonedTables.entriesFreedAtOnceMax || receiver.faults.contains(.takesLargePaths) {
+            return collections.abandoned.append(item)
+        }
+        _ = item.free(bucketsMax: .max, &self)
     }
 
     /// Frees a slice. Returns whether there is more to free.
     public mutating func freeAbandoned(bucketsMax: Int) -> Bool {
-        guard var abandoned = collections.abandoned.popLast() else { return false }
+        guard var item = collections.abandoned.items.popLast() else { return false }
         let before = footprintBytes
-        let isDone = free(&abandoned, bucketsMax: bucketsMax)
-        collections.abandonedBytes -= min(max(before - footprintBytes, 0), collections.abandonedBytes)
-        if !isDone { collections.abandoned.append(abandoned) }
-        if collections.abandoned.isEmpty { collections.abandonedBytes = 0 }
+        let isDone = item.free(bucketsMax: bucketsMax, &self)
+        let freed = before - footprintBytes
+        collections.abandoned.noteFreed(bytes: freed, unfinished: isDone ? nil : item)
         return !collections.abandoned.isEmpty
     }
+}
 
-    /// Returns whether nothing is left.
-    private mutating func free(_ abandoned: inout AbandonedTable, bucketsMax: Int) -> Bool {
-        let table = abandoned.table
-        var left = bucketsMax
-        while left > 0, let at = abandoned.position {
-            left -= 1
-            abandoned.position = table.pointee.visit(at) { free($0.entry) }
-        }
-        guard abandoned.position == nil else { return false }
-        ownedBytes -= table.pointee.bucketBytes
-        table.pointee.removeBuckets(&arena, pages)
-        table.deinitialize(count: 1)
-        table.deallocate()
-        return true
+extension UnsafeMutablePointer<Collection> {
+    /// The entry that owned the collection is about to be freed.
+    func release(_ partition: inout Partition) {
+        partition.collections.remove(self)
+        if pointee.type == .quota { partition.quotas.counts.keys -= 1 }
+        partition.ownedBytes -= Collection.bytes
+        releaseOrder(&partition)
+        partition.abandon(destroy())
     }
 
-    /// When the partition ends: what its arena cannot take with it.
-    func releaseCollections() {
+    /// Frees the collection and its indexes, and returns its cells.
+    fileprivate func destroy() -> UnsafeMutablePointer<Table> {
+        var uncountedBytes = 0
+        let cells = detachCells(&uncountedBytes)
+        pointee.order?.deinitialize(count: 1)
+        pointee.order?.deallocate()
+        forgetLatestWrites()
+        deinitialize(count: 1)
+        deallocate()
+        return cells
+    }
+}
+
+extension CollectionList {
+    /// When the partition ends: frees everything that is not in its arena.
+    func releaseAll(in tables: UnsafeMutablePointer<Table>, databaseCount: Int, _ pages: PageSource) {
         for database in 0..<databaseCount {
-            var position: UInt64? = collections.isEmpty ? nil : 0
+            var position: UInt64? = isEmpty ? nil : 0
             while let at = position {
                 position = tables[database].visit(at) { slot in
                     guard slot.entry.kind == .collection else { return }
-                    let collection = slot.entry.collection
-                    collection.pointee.order?.deinitialize(count: 1)
-                    collection.pointee.order?.deallocate()
-                    collection.forgetLatestWrites()
-                    releaseOwned(in: collection.table, from: 0)
-                    collection.deinitialize(count: 1)
-                    collection.deallocate()
+                    AbandonedTables.Item(table: slot.entry.collection.destroy()).releaseOwned(pages)
                 }
             }
         }
-        for abandoned in collections.abandoned {
-            releaseOwned(in: abandoned.table, from: abandoned.position)
-            abandoned.table.deinitialize(count: 1)
-            abandoned.table.deallocate()
-        }
-    }
-
-    private func releaseOwned(in table: UnsafeMutablePointer<Table>, from position: UInt64?) {
-        var position = position
-        while let at = position { position = table.pointee.visit(at) { Self.releaseOwned($0.entry) } }
-        table.pointee.releaseArrays(pages)
+        for item in abandoned.items { item.releaseOwned(pages) }
     }
 }

@@ -11,18 +11,10 @@ extension Partition {
     ) -> UInt64? {
         tables[database].visit(position) { slot in
             if slot.entry.kind == .collection {
-                visitCells(of: slot.entry.collection, body)
+                slot.entry.collection.forEachCell(body)
             } else {
                 body(CellPlace(database: database, key: slot.entry.key), slot)
             }
-        }
-    }
-
-    @inline(never)
-    func visitCells(of collection: UnsafeMutablePointer<Collection>, _ body: (CellPlace, SlotPosition) -> Void) {
-        var position: UInt64? = 0
-        while let at = position {
-            position = collection.pointee.table.visit(at) { body(collection.place(of: $0), $0) }
         }
     }
 
@@ -41,7 +33,7 @@ extension Partition {
     func entry(at place: CellPlace) -> Entry? {
         guard place.isInCollection else { return tables[place.database].find(place.key, hash(of: place.key))?.entry }
         guard let collection = findCollection(of: place) else { return nil }
-        return collection.table.pointee.find(place.element, hash(of: place, in: collection))?.entry
+        return collection.pointee.storage.find(place.element, collection.pointee.storage.hash(of: place))?.entry
     }
 
     /// Lends the handle of a cell. A collection that is not there is made; it goes again where nothing comes into it.
@@ -95,10 +87,10 @@ struct CellCursor: Sendable {
                 guard entry.kind == .collection else {
                     return body(CellPlace(database: database, key: entry.key), entry)
                 }
-                if entry.collection.pointee.table.count <= Self.smallCollectionMax,
+                if entry.collection.pointee.storage.count <= Self.smallCollectionMax,
                     !partition.pointee.receiver.faults.contains(.takesLargePaths)
                 {
-                    return partition.pointee.visitCells(of: entry.collection) { body($0, $1.entry) }
+                    return entry.collection.forEachCell { body($0, $1.entry) }
                 }
                 let type = entry.collection.pointee.type
                 large.append(DatabaseKey(CellPlace(database: database, key: entry.key, type: type, part: .whole)))
@@ -113,12 +105,9 @@ struct CellCursor: Sendable {
         in key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>, _ body: (CellPlace, Entry) -> Void
     ) {
         // It may have gone since, or be another.
-        let found = key.key.withView {
-            partition.pointee.findCollection(key.type, key.database, $0, partition.pointee.hash(of: $0))
-        }
-        let next = found.flatMap { owner in
-            let collection = owner.entry.collection
-            return collection.pointee.table.visit(positionInCollection) { body(collection.place(of: $0), $0.entry) }
+        let found = key.withPlace { partition.pointee.findCollection(of: $0) }
+        let next = found.flatMap { collection in
+            collection.pointee.storage.visit(positionInCollection) { body(collection.place(of: $0), $0.entry) }
         }
         positionInCollection = next ?? 0
         if next == nil { collections.removeLast() }

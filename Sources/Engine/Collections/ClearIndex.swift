@@ -20,7 +20,7 @@ extension UnsafeMutablePointer<Collection> {
     func addToClearIndex(_ hash: UInt64) {
         guard let index = pointee.clearIndex else { return }
         // By now these writes have paid for another walk.
-        if index.pointee.unsorted.count + index.pointee.plain.count > 3 * pointee.table.count {
+        if index.pointee.unsorted.count + index.pointee.plain.count > 3 * pointee.storage.count {
             return forgetClearIndex()
         }
         index.pointee.unsorted.append(hash)
@@ -37,49 +37,43 @@ extension UnsafeMutablePointer<Collection> {
         pointee.clearIndex?.deallocate()
         pointee.clearIndex = nil
     }
-}
 
-extension Partition {
     /// The cells that a clear may change, and the earliest stamp of the others. Nil where a walk is needed, or cheaper.
-    func indexedCells(
-        of collection: UnsafeMutablePointer<Collection>, clearedBy frame: FrameContext
-    ) -> (affected: [DatabaseKey], earliestKept: Stamp?)? {
-        guard let index = collection.pointee.clearIndex else { return nil }
+    func indexedCells(clearedBy frame: FrameContext) -> (affected: [DatabaseKey], earliestKept: Stamp?)? {
+        guard let index = pointee.clearIndex else { return nil }
         var affected: [DatabaseKey] = []
         var names = SharedKeyNames()
         var withHistory: [UInt64] = []
         for hash in Set(index.pointee.unsorted).sorted() {
-            forEachElement(of: collection, hash) { slot in
+            forEachElement(hash) { slot in
                 guard slot.entry.isUnsettled else {
                     return index.pointee.plain.insert(hash, awaiting: slot.entry.stamp)
                 }
                 if slot.entry.isRemoveAlone { return }
                 withHistory.append(hash)
-                affected.append(names.key(of: collection.place(of: slot)))
+                affected.append(names.key(of: place(of: slot)))
             }
         }
         index.pointee.unsorted = withHistory
         // Unhooking the whole table is cheaper than removing most of its cells one by one.
-        let affectedMax = affected.count + collection.pointee.table.count / 4 + ClearIndex.cellsMin
+        let affectedMax = affected.count + pointee.storage.count / 4 + ClearIndex.cellsMin
         while let (stamp, hash) = index.pointee.plain.pop(where: { $0 < frame.stamp && frame.covers($0) }) {
-            forEachElement(of: collection, hash) { slot in
-                if slot.entry.stamp == stamp { affected.append(names.key(of: collection.place(of: slot))) }
+            forEachElement(hash) { slot in
+                if slot.entry.stamp == stamp { affected.append(names.key(of: place(of: slot))) }
             }
             guard affected.count <= affectedMax else {
-                collection.forgetClearIndex()
+                forgetClearIndex()
                 return nil
             }
         }
-        if let marks = collection.marksCell { affected.append(DatabaseKey(collection.place(of: marks))) }
+        if let marks = marksCell { affected.append(DatabaseKey(place(of: marks))) }
         return (affected, index.pointee.plain.earliest)
     }
 
-    private func forEachElement(
-        of collection: UnsafeMutablePointer<Collection>, _ hash: UInt64, _ body: (SlotPosition) -> Void
-    ) {
+    private func forEachElement(_ hash: UInt64, _ body: (SlotPosition) -> Void) {
         var seen: [UnsafeMutableRawPointer] = []
-        while let slot = collection.pointee.table.find(
-            hash, where: { self.hash(of: $0.key) == hash && !seen.contains($0.address) })
+        while let slot = pointee.storage.find(
+            hash, where: { pointee.storage.hash(of: $0.key) == hash && !seen.contains($0.address) })
         {
             seen.append(slot.entry.address)
             body(slot)

@@ -10,8 +10,8 @@ import CIntrinsics
 import CRDT
 
 struct Collection: ~Copyable {
-    /// First, so that a pointer to it is a pointer to the collection: see `Partition.collection(of:)`.
-    var table: Table
+    /// Must be the first field: see `Partition.collection(of:)`.
+    var storage: CollectionStorage
     let type: ValueType
     let database: Int
     /// Its name is the key's. Its deadline follows that of the collection when a frame ends.
@@ -68,9 +68,7 @@ extension Entry {
             valueAddress.storeBytes(of: UnsafeMutableRawPointer(newValue), as: UnsafeMutableRawPointer.self)
         }
     }
-}
 
-extension Entry {
     /// Whether a string is there, its deadline and other values of the key left aside.
     var holdsValue: Bool {
         if let state = unsettledState { return state.cell.exists }
@@ -79,14 +77,18 @@ extension Entry {
 }
 
 extension UnsafeMutablePointer<Collection> {
-    @inline(__always)
-    var table: UnsafeMutablePointer<Table> { UnsafeMutableRawPointer(self).assumingMemoryBound(to: Table.self) }
-
     /// Elements that readers see.
     @inline(__always)
     var count: Int {
-        let entries = pointee.table.count - pointee.table.goneCount
+        let entries = pointee.storage.count - pointee.storage.goneCount
         return entries > 0 && marksCell?.entry.isGone == false ? entries - 1 : entries
+    }
+
+    /// Must be called before an element is written, so that the order and the indexes follow.
+    @inline(__always)
+    func willChange(_ name: ByteView, _ hash: UInt64, _ ownedBytes: inout Int) {
+        leaveOrder(name, hash, &ownedBytes)
+        noteWritten(hash)
     }
 
     /// Where a cell of this table stands.
@@ -95,13 +97,12 @@ extension UnsafeMutablePointer<Collection> {
         let entry = slot.entry
         return CellPlace(
             database: pointee.database, key: pointee.owner.key, type: pointee.type,
-            part: pointee.table.isNameless(slot) ? .deadline : .element, element: entry.key)
+            part: pointee.storage.isMarks(slot) ? .deadline : .element, element: entry.key)
     }
 
     /// What it takes in memory, elements included, from what a few of them take.
     var footprintBytes: Int {
-        Collection.bytes + pointee.table.bucketBytes + pointee.table.bytesPerEntry * pointee.table.count
-            + (pointee.order?.pointee.footprintBytes ?? 0)
+        Collection.bytes + pointee.storage.footprintBytes + (pointee.order?.pointee.footprintBytes ?? 0)
     }
 }
 

@@ -12,36 +12,40 @@ extension Partition {
     ) {
         resurrectedKeys.hasRemoval = true
         causal.receiver.rememberUnseen(delta, of: key, in: frame)
-        guard let found = key.key.withView({ findCollection(key.type, key.database, $0, hash(of: $0)) }) else { return }
-        mergeClear(found.entry.collection, frame.knowing(delta.seenAhead), &context)
+        guard let collection = key.withPlace({ findCollection(of: $0) }) else { return }
+        CollectionClear(collection: collection, frame: frame.knowing(delta.seenAhead)).apply(&self, &context)
     }
+}
 
-    mutating func mergeClear(
-        _ collection: UnsafeMutablePointer<Collection>, _ frame: FrameContext, _ context: inout ExecutionContext
-    ) {
-        touch(collection)
+struct CollectionClear {
+    let collection: UnsafeMutablePointer<Collection>
+    let frame: FrameContext
+
+    func apply(_ partition: inout Partition, _ context: inout ExecutionContext) {
+        partition.touch(collection)
         let (affected, earliestKept) =
-            indexedCells(of: collection, clearedBy: frame) ?? replaceTable(of: collection, frame, &context)
-        for cell in affected { mergeClear(cell, frame, &context) }
-        assert(!hasCells(in: collection, clearedBy: frame), "a clear has missed a cell")
+            collection.indexedCells(clearedBy: frame) ?? replaceTable(&partition, &context)
+        for cell in affected { partition.mergeClear(cell, frame, &context) }
+        assert(!hasCoveredCells, "a clear has missed a cell")
         // Plain cells that stay are not rewritten. The clear may still cover concurrent values of them that have not arrived.
         guard let earliestKept else { return }
-        resurrectedKeys.noteRemoval(frame.stamp)
-        resurrectedKeys.noteKept(from: earliestKept)
+        partition.resurrectedKeys.noteRemoval(frame.stamp)
+        partition.resurrectedKeys.noteKept(from: earliestKept)
         // For WATCH a peer's DEL is a write, even where it removes nothing.
-        announce(collection.pointee.database, collection.pointee.owner.key, removing: collection.pointee.type, &context)
+        partition.announce(
+            collection.pointee.database, collection.pointee.owner.key, removing: collection.pointee.type, &context)
     }
 
     /// Walks the collection and drops the plain cells that a clear covers. Returns what `indexedCells` does.
-    private mutating func replaceTable(
-        of collection: UnsafeMutablePointer<Collection>, _ frame: FrameContext, _ context: inout ExecutionContext
+    private func replaceTable(
+        _ partition: inout Partition, _ context: inout ExecutionContext
     ) -> (affected: [DatabaseKey], earliestKept: Stamp?) {
         var kept: [(entry: Entry, hash: UInt64)] = []
         var affected: [DatabaseKey] = []
         var (index, names) = (ClearIndex(), SharedKeyNames())
-        if hasHistories(collection) || !hasSeenAll(of: collection, frame) {
-            visitCells(of: collection) { place, slot in
-                let (entry, hash) = (slot.entry, collection.pointee.table.hash(of: slot))
+        if collection.hasHistories(after: partition.settleCut) || !hasSeenAll(&partition) {
+            collection.forEachCell { place, slot in
+                let (entry, hash) = (slot.entry, collection.pointee.storage.hash(of: slot))
                 if entry.isPlain(coveredBy: frame) { return }
                 kept.append((entry, hash))
                 if !entry.isUnsettled, place.part == .element { return index.plain.insert(hash, awaiting: entry.stamp) }
@@ -50,52 +54,42 @@ extension Partition {
                 index.unsorted.append(hash)
             }
         }
-        if kept.count < collection.pointee.table.count {
-            if collection.pointee.type == .stream, !kept.isEmpty { noteOvertaken(nil, in: collection, by: frame) }
-            for (entry, hash) in kept {
-                guard let slot = collection.table.pointee.find(hash, where: { $0.address == entry.address }) else {
-                    continue
-                }
-                collection.table.pointee.remove(slot, hash, &arena)
+        if kept.count < collection.pointee.storage.count {
+            if collection.pointee.type == .stream, !kept.isEmpty {
+                partition.noteOvertaken(nil, in: collection, by: frame)
             }
-            removeAll(from: collection, &context)
-            for (entry, hash) in kept { keep(entry, hash, in: collection) }
+            for (entry, hash) in kept { collection.pointee.storage.detach(entry, hash, &partition.arena) }
+            partition.resurrectedKeys.noteVanishing(collection.pointee.latest)
+            let cleared = collection.detachCells(&partition.ownedBytes)
+            partition.announceClear(of: collection, &context)
+            partition.abandon(cleared)
+            for (entry, hash) in kept { collection.reinsert(entry, hash, &partition) }
         }
         // A stream is not cleared when it runs empty, and its groups need the step above.
-        let cellsMin = receiver.faults.contains(.takesLargePaths) ? 1 : ClearIndex.cellsMin
+        let cellsMin = partition.receiver.faults.contains(.takesLargePaths) ? 1 : ClearIndex.cellsMin
         if kept.count >= cellsMin, collection.pointee.type != .stream { collection.keepClearIndex(index) }
         return (affected, index.plain.earliest)
     }
 
     /// For assertions. Large collections are not checked, so that a debug build has the complexity of a release build.
-    private func hasCells(in collection: UnsafeMutablePointer<Collection>, clearedBy frame: FrameContext) -> Bool {
-        guard collection.pointee.clearIndex != nil, collection.pointee.table.count <= 2 * ClearIndex.cellsMin else {
+    private var hasCoveredCells: Bool {
+        guard collection.pointee.clearIndex != nil, collection.pointee.storage.count <= 2 * ClearIndex.cellsMin else {
             return false
         }
         var isFound = false
-        visitCells(of: collection) { isFound = isFound || $1.entry.isPlain(coveredBy: frame) }
+        collection.forEachCell { isFound = isFound || $1.entry.isPlain(coveredBy: frame) }
         return isFound
     }
 
-    private func hasSeenAll(of collection: UnsafeMutablePointer<Collection>, _ frame: FrameContext) -> Bool {
-        if collection.pointee.latest >= frame.stamp || holdsAhead && causal.showsMore || !receiver.faults.isEmpty {
+    private func hasSeenAll(_ partition: inout Partition) -> Bool {
+        if collection.pointee.latest >= frame.stamp || partition.holdsAhead && partition.causal.showsMore
+            || !partition.receiver.faults.isEmpty
+        {
             return false
         }
-        return collection.pointee.latest <= frame.cut || versions.stamps.allSatisfy { frame.covers($0) }
+        return collection.pointee.latest <= frame.cut || partition.versions.stamps.allSatisfy { frame.covers($0) }
     }
 
-    /// Whether a frame that is still to come may need the history of a cell.
-    func hasHistories(_ collection: UnsafeMutablePointer<Collection>) -> Bool {
-        collection.pointee.mayHaveHistories && collection.pointee.latest > settleCut
-    }
-
-    /// Hangs an entry of the collection's former table into its new one, unchanged.
-    mutating func keep(_ entry: Entry, _ hash: UInt64, in collection: UnsafeMutablePointer<Collection>) {
-        entry.isOrdered = false
-        hang(entry, collection.table, hash)
-        if entry.isGone { collection.table.pointee.countGone(entry, 1) }
-        leaveOrder(of: collection, entry, hash)
-    }
 }
 
 extension Entry {
@@ -113,16 +107,19 @@ extension Entry {
 }
 
 extension UnsafeMutablePointer<Collection> {
+    /// Whether a frame that is still to come may need the history of a cell.
+    func hasHistories(after settleCut: Stamp) -> Bool { pointee.mayHaveHistories && pointee.latest > settleCut }
+
     /// A remove would find something here, shown or expired, and not only what earlier removes remember.
     var hasAnythingToRemove: Bool {
-        let (count, gone) = (pointee.table.count, pointee.table.goneCount)
-        return count > gone || pointee.table.volatileCount > 0
+        let (count, gone) = (pointee.storage.count, pointee.storage.goneCount)
+        return count > gone || pointee.storage.volatileCount > 0
     }
 
     /// Removed counters wait here to settle, and no deadline hides anything. Then the last element goes, and the first
     /// comes, without a clear of the whole, which would look at all of them.
     var emptiesCellByCell: Bool {
-        pointee.mayHaveHistories && pointee.table.goneCount > 0 && pointee.table.volatileCount == 0
+        pointee.mayHaveHistories && pointee.storage.goneCount > 0 && pointee.storage.volatileCount == 0
             && !pointee.owner.hasDeadline && pointee.draftedDeadline == 0 && !pointee.isContested
             && pointee.isWrittenHere
     }

@@ -1,6 +1,7 @@
 /// A command's grip on a collection. Valid until the command returns.
 ///
-/// Elements are cells with the handles that keys have. Where a command writes several, the frame has to be a draft.
+/// Elements are cells, and have the same handles as keys. A frame has one record per cell, so every operation that may write
+/// several elements opens a draft. A single write goes straight into the frame.
 import Base
 import CRDT
 
@@ -43,12 +44,11 @@ public struct CollectionElement {
     }
 }
 
-extension KeyHandle {
-    /// A cell of one of its collections.
+extension CollectionHandle {
     @inline(__always)
-    func shown(_ cell: SlotPosition) -> CollectionElement {
+    private func shown(_ cell: SlotPosition) -> CollectionElement {
         let entry = cell.entry
-        let now = context.pointee.nowMilliseconds
+        let now = key.nowMilliseconds
         if entry.kind == .counter, entry.hasDeadline, entry.deadlineMilliseconds <= now {
             // Only increments that came after the deadline, from a region that had not heard of it, are left.
             let left = CompactCounter(entry).state.visible(at: now)?.withView { $0.canonicalInteger }
@@ -57,8 +57,8 @@ extension KeyHandle {
                 deadlineMilliseconds: nil)
         }
         return CollectionElement(
-            name: entry.key, value: value(of: entry), id: UInt(bitPattern: entry.address),
-            deadlineMilliseconds: entry.hasDeadline ? deadline(of: cell) : nil)
+            name: entry.key, value: key.value(of: entry), id: UInt(bitPattern: entry.address),
+            deadlineMilliseconds: entry.hasDeadline ? key.deadline(of: cell) : nil)
     }
 }
 
@@ -86,12 +86,36 @@ public struct CollectionHandle {
         return entry.isDrafted ? key.partition.pointee.draftStamp : entry.stamp
     }
 
+    /// Wraps the range of a loop that writes up to one element per step. Two steps may name the same element.
+    @inline(__always)
+    public func batch(_ steps: Range<Int>) -> Range<Int> {
+        if steps.count > 1 { key.openDraft() }
+        return steps
+    }
+
+    /// A field whose value and deadline may both change.
+    public func expiringField(_ name: ByteView) -> KeyHandle {
+        key.openDraft()
+        return elementToChange(name)
+    }
+
+    var visible: VisibleValue {
+        var elements: [(name: [UInt8], value: [UInt8])] = []
+        collection.forEachCell { place, slot in
+            if place.part != .element || slot.entry.isGone { return }
+            elements.append((place.element.array, key.bytes(of: shown(slot).value)?.array ?? []))
+        }
+        return VisibleValue(type, cells: elements)
+    }
+
+    public func randomNumber(below bound: Int) -> Int { key.context.pointee.random.below(bound) }
+
     /// Puts a member into a set. Returns whether it is new.
     public func add(_ name: ByteView) -> Bool {
         let member = element(name)
         let isNew = member.liveEntry() == nil
         // One that is there is written anew where another node may be removing it.
-        if !isNew, key.partition.pointee.isStandalone { return false }
+        if !isNew, key.isStandalone { return false }
         noteWrite(isNews: isNew)
         collection.noteWritten(member.hash)
         member.set(.bytes(.empty))
@@ -108,7 +132,7 @@ public struct CollectionHandle {
         let element = elementToChange(name)
         guard element.exists else { return false }
         if collection.count == 1, !collection.emptiesCellByCell {
-            key.partition.pointee.flush(collection, &key.context.pointee)
+            key.partitionDraft.flush(collection)
         } else {
             element.delete()
         }
@@ -124,11 +148,8 @@ public struct CollectionHandle {
     /// Shows the elements from a position of the hash space to the end of its bucket. Returns where the next begins, nil
     /// behind the last.
     public func visit(from position: UInt64, _ body: (CollectionElement) -> Void) -> UInt64? {
-        let table = collection.table
-        return table.pointee.visit(position) { slot in
-            let entry = slot.entry
-            if entry.isGone || table.pointee.isNameless(slot) { return }
-            body(key.shown(slot))
+        collection.pointee.storage.visit(position) { slot in
+            if !slot.entry.isGone, !collection.pointee.storage.isMarks(slot) { body(shown(slot)) }
         }
     }
 
@@ -141,12 +162,12 @@ public struct CollectionHandle {
         // One bucket has more than another, so it is one of what several have.
         while seen < Self.sampleMin && buckets < Self.sampleBucketsMax || chosen == nil {
             buckets += 1
-            position = collection.pointee.table.visitBucket(with: position ?? 0) { slot in
+            position = collection.pointee.storage.visitBucket(with: position ?? 0) { slot in
                 let entry = slot.entry
-                if entry.isGone || collection.pointee.table.isNameless(slot) { return }
+                if entry.isGone || collection.pointee.storage.isMarks(slot) { return }
                 seen += 1
-                if key.context.pointee.random.below(seen) != 0 { return }
-                chosen = key.shown(slot)
+                if randomNumber(below: seen) != 0 { return }
+                chosen = shown(slot)
             }
         }
         return chosen

@@ -14,7 +14,7 @@ extension UnsafeMutablePointer<Collection> {
     var marksCell: SlotPosition? { pointee.mayHaveMarks ? findMarks() : nil }
 
     @inline(never)
-    private func findMarks() -> SlotPosition? { pointee.table.find(.empty, pointee.table.deadlineHash) }
+    private func findMarks() -> SlotPosition? { pointee.storage.find(.empty, pointee.storage.marksHash) }
 
     /// The first time at which readers no longer see all elements, as the last frame left it.
     var firstEnd: Int64? { marksCell?.entry.firstEndOfMarks }
@@ -53,8 +53,8 @@ extension UnsafeMutablePointer<Collection> {
         var position: UInt64? = 0
         var hasSurvivor = false
         while let at = position, !hasSurvivor {
-            position = pointee.table.visit(at) { slot in
-                if !pointee.table.isNameless(slot), slot.entry.outlives(horizon) { hasSurvivor = true }
+            position = pointee.storage.visit(at) { slot in
+                if !pointee.storage.isMarks(slot), slot.entry.outlives(horizon) { hasSurvivor = true }
             }
         }
         return !hasSurvivor
@@ -63,6 +63,19 @@ extension UnsafeMutablePointer<Collection> {
     /// Whether the flagged horizon hides all of an element.
     @inline(__always)
     func hides(_ entry: Entry) -> Bool { pointee.flaggedHorizon != 0 && !entry.outlives(pointee.flaggedHorizon) }
+
+    /// Flags the elements that a horizon hides, and no others. Zero takes the flags away.
+    func flagElements(before horizon: Int64, _ ownedBytes: inout Int) {
+        pointee.flaggedHorizon = horizon
+        let now = pointee.order?.pointee.hiddenUpToMilliseconds ?? .min
+        forgetOrder(&ownedBytes)
+        var elements: [Entry] = []
+        forEachCell { if $0.part == .element, !$1.entry.isDrafted { elements.append($1.entry) } }
+        for entry in elements {
+            if entry.kind == .general { entry.setHorizon(horizon) }
+            pointee.storage.setGone(entry, entry.isExpired(at: now) || hides(entry))
+        }
+    }
 }
 
 extension Entry {
@@ -103,14 +116,14 @@ struct CollectionLifetime {
         // Then `isExpired` hides the whole collection.
         if horizon > collection.pointee.latest.unixMilliseconds, collection.pointee.draftedCells.isEmpty { horizon = 0 }
         if horizon == collection.pointee.flaggedHorizon || collection.pointee.isFlushed { return }
-        partition.pointee.flagElements(of: collection, before: horizon)
+        collection.flagElements(before: horizon, &partition.pointee.ownedBytes)
         // Only the general form can show a part of a counter.
-        partition.pointee.visitCells(of: collection) { place, slot in
+        collection.forEachCell { place, slot in
             guard slot.entry.kind == .counter, !slot.entry.isGone, slot.entry.hasValue(before: horizon) else { return }
             place.element.array.withView { name in
                 CompactCounter.generalize(slot, cell(name, partition.pointee.hash(of: name)))
             }
-            partition.pointee.setHorizon(horizon, of: slot.entry)
+            slot.entry.setHorizon(horizon)
         }
     }
 
@@ -123,7 +136,7 @@ struct CollectionLifetime {
         let isStandalone = partition.pointee.isStandalone
         let isBirth = !isStandalone && (collection.pointee.isFlushed || collection.pointee.isRefilled)
         var deadline = collection.pointee.draftedDeadline == 0 ? nil : collection.pointee.draftedDeadline
-        let marks = cell(.empty, collection.pointee.table.deadlineHash)
+        let marks = cell(.empty, collection.pointee.storage.marksHash)
         let position = collection.marksCell
         if position == nil, deadline == nil, !isBirth { return }
         // `replaceMarks` has written the record.
@@ -148,7 +161,7 @@ struct CollectionLifetime {
         let mark: [KeyOperation] =
             isBirth || deadline != nil ? [.markCollection(isBirth: isBirth, deadline: deadline)] : []
         collection.pointee.mayHaveMarks = true
-        cell(.empty, collection.pointee.table.deadlineHash).compose([.clear] + mark, keepsEpoch: true)
+        cell(.empty, collection.pointee.storage.marksHash).compose([.clear] + mark, keepsEpoch: true)
     }
 
     /// The frame has removed the last element without a clear of the whole.
@@ -156,7 +169,7 @@ struct CollectionLifetime {
         guard let position = collection.marksCell, position.entry.stamp < partition.pointee.draftStamp,
             collection.pointee.flaggedHorizon == 0, !collection.pointee.owner.hasDeadline
         else { return }
-        let marks = cell(.empty, collection.pointee.table.deadlineHash)
+        let marks = cell(.empty, collection.pointee.storage.marksHash)
         var record = PlainRecord(marks.place)
         record.clears = true
         if !marks.write(record, position) { marks.compose([.clear]) }
@@ -166,7 +179,7 @@ struct CollectionLifetime {
         -> Bool
     {
         var record = PlainRecord(marks.place)
-        guard marks.addLifetime(setting: deadline, to: &record, position?.entry) else { return false }
+        guard record.addLifetime(setting: deadline, position?.entry, partition) else { return false }
         if isBirth {
             record.lifetime = record.lifetime ?? LifetimeChange()
             record.lifetime?.flags.insert(.birth)
@@ -179,14 +192,13 @@ struct CollectionLifetime {
         let horizon = collection.pointee.flaggedHorizon
         if partition.pointee.receiver.faults.contains(.keepsHiddenParts) { return }
         var names: [[UInt8]] = []
-        partition.pointee.visitCells(of: collection) { place, slot in
+        collection.forEachCell { place, slot in
             if place.part == .element, slot.entry.hasValue(before: horizon) { names.append(place.element.array) }
         }
         for name in names {
             name.withView { name in
                 let element = cell(name, partition.pointee.hash(of: name))
-                partition.pointee.leaveOrder(of: collection, name, element.hash)
-                collection.noteWritten(element.hash)
+                collection.willChange(name, element.hash, &partition.pointee.ownedBytes)
                 element.compose([.removeExpired])
             }
         }
@@ -201,7 +213,7 @@ struct CollectionLifetime {
             !collection.isExpired(at: now), !collection.pointee.isContested
         else { return }
         var isDivided = false
-        partition.pointee.visitCells(of: collection) { _, slot in
+        collection.forEachCell { _, slot in
             if slot.entry.isUnsettled, slot.entry.hasValue(before: horizon), slot.entry.outlives(horizon) {
                 isDivided = true
             }
@@ -213,50 +225,16 @@ struct CollectionLifetime {
     }
 }
 
-extension Partition {
-    /// After the other records of a frame.
-    @inline(__always)
-    mutating func writeLifetimeRecords(_ context: inout ExecutionContext) {
-        for index in collections.touched.indices {
-            let collection = collections.touched[index]
-            if isStandalone, !collection.pointee.mayHaveMarks, collection.pointee.draftedDeadline == 0 { continue }
-            if collection.pointee.writes == .none { continue }
-            writeLifetimeRecord(of: collection, &context)
-        }
-    }
-
+extension UnsafeMutablePointer<Collection> {
+    /// Writes of `body` bypass the draft and do not count as an access of the key.
     @inline(never)
-    private mutating func writeLifetimeRecord(
-        of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext
-    ) {
-        withLifetime(of: collection, &context) { $0.writeRecord() }
-    }
-
-    /// What it writes goes past the draft, and counts as no use of a key.
-    mutating func withLifetime(
-        of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext,
+    func withLifetime(
+        _ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>,
         _ body: (CollectionLifetime) -> Void
     ) {
-        let (yields, leavesAccessAlone) = (context.draftYields, context.leavesAccessAlone)
-        (context.draftYields, context.leavesAccessAlone) = (false, true)
-        withUnsafeMutablePointer(to: &self) { partition in
-            withUnsafeMutablePointer(to: &context) { context in
-                body(CollectionLifetime(collection: collection, partition: partition, context: context))
-            }
-        }
-        (context.draftYields, context.leavesAccessAlone) = (yields, leavesAccessAlone)
-    }
-
-    /// Flags the elements that a horizon hides, and no others. Zero takes the flags away.
-    mutating func flagElements(of collection: UnsafeMutablePointer<Collection>, before horizon: Int64) {
-        collection.pointee.flaggedHorizon = horizon
-        let now = collection.pointee.order?.pointee.hiddenUpToMilliseconds ?? .min
-        forgetOrder(of: collection)
-        var elements: [Entry] = []
-        visitCells(of: collection) { if $0.part == .element, !$1.entry.isDrafted { elements.append($1.entry) } }
-        for entry in elements {
-            if entry.kind == .general { setHorizon(horizon, of: entry) }
-            collection.table.pointee.setGone(entry, entry.isExpired(at: now) || collection.hides(entry))
-        }
+        let (yields, leavesAccessAlone) = (context.pointee.draftYields, context.pointee.leavesAccessAlone)
+        (context.pointee.draftYields, context.pointee.leavesAccessAlone) = (false, true)
+        body(CollectionLifetime(collection: self, partition: partition, context: context))
+        (context.pointee.draftYields, context.pointee.leavesAccessAlone) = (yields, leavesAccessAlone)
     }
 }

@@ -11,102 +11,40 @@
 import Base
 import CRDT
 
-extension Partition {
-    /// Of several values under one key, the one that hides the others. It may have expired.
-    func winner(_ database: Int, _ key: ByteView, _ hash: UInt64, at unixMilliseconds: Int64) -> Entry? {
-        let values = entries(database, key, hash).filter(\.hasAnythingToRemove)
-        if values.count < 2 { return values.first }
-        let contenders = values.map {
-            Contender(type: $0.valueType, written: latestWrite(of: $0), isExpired: $0.isExpired(at: unixMilliseconds))
-        }
-        return contenders.winnerIndex.map { values[$0] }
-    }
-
-    /// The same where readers see it.
-    func shownValue(_ database: Int, _ key: ByteView, _ hash: UInt64, at unixMilliseconds: Int64) -> Entry? {
-        winner(database, key, hash, at: unixMilliseconds).flatMap { $0.isExpired(at: unixMilliseconds) ? nil : $0 }
-    }
-
-    private func latestWrite(of entry: Entry) -> Stamp {
-        entry.kind == .collection ? latestWrite(in: entry.collection) : entry.written
-    }
-
-    func entries(_ database: Int, _ key: ByteView, _ hash: UInt64) -> [Entry] {
-        var entries: [Entry] = []
-        _ = tables[database].find(hash) {
-            if $0.matches(key) { entries.append($0) }
-            return false
-        }
-        return entries
-    }
-
-    /// A key may have got a second value: this marks each of its collections.
-    mutating func noteNeighbours(_ database: Int, _ key: ByteView, _ hash: UInt64) {
+extension CollectionList {
+    /// Marks the collections of a key as contested if the key has got a second value.
+    mutating func noteNeighbours(_ values: KeyValues) {
         var entries = 0
-        _ = tables[database].find(hash) {
-            if $0.matches(key) { entries += 1 }
+        _ = values.first { _ in
+            entries += 1
             return false
         }
         if entries < 2 { return }
-        collections.mayBeContested = true
-        for type in ValueType.allCases where type != .string {
-            guard let found = findCollection(type, database, key, hash) else { continue }
-            found.entry.collection.pointee.isContested = true
-            touch(found.entry.collection)
+        mayBeContested = true
+        values.forEachCollection {
+            $0.pointee.isContested = true
+            touch($0)
         }
     }
 
-    /// Of several values under one key readers see one, and the table counts one.
-    mutating func showWinner(_ database: Int, _ key: ByteView, _ hash: UInt64, at unixMilliseconds: Int64 = .min) {
-        let table = changeableTable(database)
-        let entries = entries(database, key, hash)
-        let winner = shownValue(database, key, hash, at: unixMilliseconds)
-        for entry in entries {
-            if entry.kind == .collection { entry.collection.pointee.isContested = entries.count > 1 }
-            // Listeners have heard that it has expired.
-            if entry.isGone, entry.isExpired(at: sweep.lookedMilliseconds) { continue }
-            if !entry.isDrafted { table.pointee.setGone(entry, entry.address != winner?.address) }
-        }
-    }
-
-    /// Now and then the cells that a contest keeps unsettled get in line again: the contest may have ended.
-    mutating func retryContestedCells() {
-        guard !collections.contestedCells.isEmpty, settleCut > unsettled.cut,
-            settleCut.unixMilliseconds > collections.contestedCells.cut.unixMilliseconds + Self.contestRetryMilliseconds
+    /// Once a minute, queues the cells that a contest keeps unsettled again, since the contest may have ended.
+    mutating func retryContestedCells(at settleCut: Stamp, in unsettled: inout WaitingKeys) {
+        guard !contestedCells.isEmpty, settleCut > unsettled.cut,
+            settleCut.unixMilliseconds > contestedCells.cut.unixMilliseconds + 60_000
         else { return }
-        for key in collections.contestedCells.take(at: settleCut) { unsettled.insert(key) }
+        for key in contestedCells.take(at: settleCut) { unsettled.insert(key) }
+    }
+}
+
+extension Partition {
+    mutating func showWinner(_ database: Int, _ key: ByteView, _ hash: UInt64, at unixMilliseconds: Int64 = .min) {
+        values(database, key, hash).showWinner(at: unixMilliseconds, announcedMilliseconds: sweep.lookedMilliseconds)
     }
 
-    private static let contestRetryMilliseconds: Int64 = 60_000
-
-    // MARK: expiry
-
-    /// Whether what has expired of a key's value has to stay. A rival that the draft has removed counts: an undo brings it back.
+    /// Whether the expired parts of a value must stay because the key has another value.
     func keepsExpired(of value: Entry, _ database: Int) -> Bool {
-        guard collections.mayBeContested, !receiver.faults.contains(.reclaimsContested) else { return false }
-        let rival = tables[database].find(hash(of: value.key)) { other in
-            guard other.address != value.address, other.matches(value.key) else { return false }
-            return other.hasAnythingToRemove || other.isDrafted
-                || other.kind == .collection && other.collection.pointee.isFlushed
-        }
-        return rival != nil
-    }
-
-    /// Removes the losers of the keys that the sweep has noted. It passes over a key that has not settled: a frame may
-    /// still change which type wins there.
-    mutating func removeLosersOfExpired(_ context: inout ExecutionContext) {
-        let keys = collections.expiredContests.sorted()
-        collections.expiredContests = []
-        let time = isStandalone ? context.nowMilliseconds : settleCut.unixMilliseconds
-        let cut = isStandalone ? .distantFuture : settleCut
-        for key in keys {
-            withHandle(key, &context) { key in
-                guard key.partition.pointee.entries(key.database, key.name, key.hash).allSatisfy({ $0.stamp <= cut }),
-                    let winner = key.partition.pointee.winner(key.database, key.name, key.hash, at: time)
-                else { return }
-                key.deleteValues(otherThan: winner.valueType)
-            }
-        }
+        collections.mayBeContested && !receiver.faults.contains(.reclaimsContested)
+            && values(database, value.key, hash(of: value.key)).hasRival(of: value)
     }
 }
 
@@ -118,9 +56,8 @@ extension KeyHandle {
     @inline(never)
     private func findsRival() -> Bool {
         let key = place.key
-        let rival = partition.pointee.tables[database].find(partition.pointee.hash(of: key)) { entry in
-            guard entry.matches(key) else { return false }
-            return (entry.kind == .collection ? entry.collection : nil) != collection && entry.hasAnythingToRemove
+        let rival = partition.pointee.values(database, key, partition.pointee.hash(of: key)).first { entry in
+            (entry.kind == .collection ? entry.collection : nil) != collection && entry.hasAnythingToRemove
         }
         return rival != nil
     }
@@ -138,7 +75,7 @@ extension KeyHandle {
     var isBehindCollection: Bool {
         if isCollection { return true }
         guard collection == nil, hasRival else { return false }
-        return partition.pointee.winner(database, name, hash, at: context.pointee.nowMilliseconds)?.kind == .collection
+        return values.winner(at: nowMilliseconds)?.kind == .collection
     }
 
     /// Before a client changes or creates a string: what readers do not see of the key goes.
@@ -153,13 +90,17 @@ extension KeyHandle {
     @inline(never)
     func deleteValues(otherThan winner: ValueType) {
         if partition.pointee.receiver.faults.contains(.keepsOtherTypes) { return }
-        for type in ValueType.allCases where type != .string && type != winner {
-            guard let other = partition.pointee.findCollection(type, database, name, hash) else { continue }
-            if other.entry.collection.hasAnythingToRemove {
-                partition.pointee.flush(other.entry.collection, &context.pointee)
-            }
-        }
+        values.forEachCollection { if $0.pointee.type != winner, $0.hasAnythingToRemove { partitionDraft.flush($0) } }
         if winner != .string { deleteHiddenString() }
+    }
+
+    /// For the sweep. Skips a key that has not settled, because a frame may still change which type wins.
+    func deleteLosersOfExpired() {
+        let cut = isStandalone ? .distantFuture : partition.pointee.settleCut
+        guard values.all.allSatisfy({ $0.stamp <= cut }),
+            let winner = values.winner(at: isStandalone ? nowMilliseconds : cut.unixMilliseconds)
+        else { return }
+        deleteValues(otherThan: winner.valueType)
     }
 
     func deleteHiddenString() {
@@ -169,7 +110,7 @@ extension KeyHandle {
     /// Removes a cell that readers do not see. No client has asked for that, so it begins no epoch of a HyperLogLog.
     func deleteHiddenCell() {
         guard let position = slot else { return }
-        context.pointee.drafts = true
+        openDraft()
         draftDelete(position)
         context.pointee.draft.keys[position.entry.draftNumber].pointee.keepsEpoch = true
     }

@@ -22,124 +22,105 @@ struct ElementOrder: ~Copyable {
     var text = ByteBuffer(capacity: 32)
 
     var footprintBytes: Int { MemoryLayout<ElementOrder>.stride + tree.footprintBytes }
+
+    fileprivate mutating func removeAll(isKnown: Bool, _ ownedBytes: inout Int) {
+        ownedBytes -= tree.footprintBytes
+        tree = OrderedTree()
+        changed.removeAll()
+        self.isKnown = isKnown
+    }
 }
 
-extension Partition {
-    mutating func makeOrder(of collection: UnsafeMutablePointer<Collection>) {
+extension UnsafeMutablePointer<Collection> {
+    func makeOrder(_ ownedBytes: inout Int) {
         let order = UnsafeMutablePointer<ElementOrder>.allocate(capacity: 1)
         order.initialize(to: ElementOrder())
-        collection.pointee.order = order
+        pointee.order = order
         ownedBytes += order.pointee.footprintBytes
     }
 
-    mutating func releaseOrder(of collection: UnsafeMutablePointer<Collection>) {
-        guard let order = collection.pointee.order else { return }
-        ownedBytes -= order.pointee.footprintBytes
-        if collection.pointee.type == .hash { collections.expiringHashes -= 1 }
+    func releaseOrder(_ partition: inout Partition) {
+        guard let order = pointee.order else { return }
+        partition.ownedBytes -= order.pointee.footprintBytes
+        if pointee.type == .hash { partition.collections.expiringHashes -= 1 }
         order.deinitialize(count: 1)
         order.deallocate()
-        collection.pointee.order = nil
+        pointee.order = nil
     }
 
-    /// The collection has a new table, with nothing in it.
-    mutating func emptyOrder(of collection: UnsafeMutablePointer<Collection>) {
-        guard let order = collection.pointee.order else { return }
-        removeAll(from: order)
-        order.pointee.isKnown = true
-    }
+    /// After all cells were removed.
+    func emptyOrder(_ ownedBytes: inout Int) { pointee.order?.pointee.removeAll(isKnown: true, &ownedBytes) }
 
-    /// The collection has its former table back.
-    mutating func forgetOrder(of collection: UnsafeMutablePointer<Collection>) {
-        guard let order = collection.pointee.order else { return }
-        removeAll(from: order)
-        order.pointee.isKnown = false
-    }
-
-    private mutating func removeAll(from order: UnsafeMutablePointer<ElementOrder>) {
-        ownedBytes -= order.pointee.tree.footprintBytes
-        order.pointee.tree = OrderedTree()
-        order.pointee.changed.removeAll()
-    }
+    /// After a change of many cells. The next reader rebuilds the order.
+    func forgetOrder(_ ownedBytes: inout Int) { pointee.order?.pointee.removeAll(isKnown: false, &ownedBytes) }
 
     // MARK: before a cell changes
 
     /// To be called before the cell of a name changes, whether there is one or not.
     @inline(__always)
-    mutating func leaveOrder(of collection: UnsafeMutablePointer<Collection>, _ name: ByteView, _ hash: UInt64) {
-        if collection.pointee.order == nil { return }
-        guard let entry = collection.table.pointee.find(name, hash)?.entry else {
-            return noteChange(of: collection, hash)
-        }
-        leaveOrder(of: collection, entry, hash)
+    func leaveOrder(_ name: ByteView, _ hash: UInt64, _ ownedBytes: inout Int) {
+        guard let order = pointee.order else { return }
+        guard let entry = pointee.storage.find(name, hash)?.entry else { return order.pointee.changed.append(hash) }
+        leaveOrder(entry, hash, &ownedBytes)
     }
 
     /// The same of an entry that is known.
-    mutating func leaveOrder(of collection: UnsafeMutablePointer<Collection>, _ entry: Entry, _ hash: UInt64) {
-        guard let order = collection.pointee.order else { return }
-        noteChange(of: collection, hash)
+    func leaveOrder(_ entry: Entry, _ hash: UInt64, _ ownedBytes: inout Int) {
+        guard let order = pointee.order else { return }
+        order.pointee.changed.append(hash)
         guard entry.isOrdered else { return }
         if order.pointee.isKnown {
             let before = order.pointee.tree.footprintBytes
-            let isFound = order.pointee.tree.remove(collection.item(entry))
+            let isFound = order.pointee.tree.remove(item(entry))
             ownedBytes += order.pointee.tree.footprintBytes - before
-            precondition(isFound, "an element of a \(collection.pointee.type) that is not where its order has it")
+            precondition(isFound, "an element of a \(pointee.type) that is not where its order has it")
         }
         entry.isOrdered = false
     }
 
-    private func noteChange(of collection: UnsafeMutablePointer<Collection>, _ hash: UInt64) {
-        collection.pointee.order?.pointee.changed.append(hash)
-    }
-
     // MARK: before the order is looked at, and when a frame ends
 
-    mutating func bringOrderUpToDate(of collection: UnsafeMutablePointer<Collection>) {
-        guard let order = collection.pointee.order else { return }
+    func updateOrder(_ ownedBytes: inout Int) {
+        guard let order = pointee.order else { return }
         if order.pointee.isKnown, order.pointee.changed.isEmpty { return }
         let before = order.pointee.tree.footprintBytes
         if order.pointee.isKnown {
-            if collection.pointee.type == .hash {
-                for hash in order.pointee.changed { takeInFields(hash, collection, order) }
+            if pointee.type == .hash {
+                for hash in order.pointee.changed { takeInFields(hash, order) }
             } else {
-                for hash in order.pointee.changed { takeIn(hash, collection, order) }
+                for hash in order.pointee.changed { takeIn(hash, order) }
             }
         } else {
-            orderAnew(collection, order)
+            orderAnew(order)
         }
         order.pointee.changed.removeAll(keepingCapacity: order.pointee.changed.capacity <= 1024)
         ownedBytes += order.pointee.tree.footprintBytes - before
         assert(
-            collection.pointee.type == .hash || order.pointee.tree.count == collection.count,
+            pointee.type == .hash || order.pointee.tree.count == count,
             "an order that misses an element")
     }
 
-    private func takeIn(
-        _ hash: UInt64, _ collection: UnsafeMutablePointer<Collection>, _ order: UnsafeMutablePointer<ElementOrder>
-    ) {
-        while let entry = collection.table.pointee.find(
-            hash, where: { !$0.isOrdered && !$0.isGone && self.hash(of: $0.key) == hash })?.entry
+    private func takeIn(_ hash: UInt64, _ order: UnsafeMutablePointer<ElementOrder>) {
+        while let entry = pointee.storage.find(
+            hash, where: { !$0.isOrdered && !$0.isGone && pointee.storage.hash(of: $0.key) == hash })?.entry
         {
             entry.isOrdered = true
-            order.pointee.tree.insert(collection.item(entry))
+            order.pointee.tree.insert(item(entry))
         }
     }
 
-    private func orderAnew(
-        _ collection: UnsafeMutablePointer<Collection>, _ order: UnsafeMutablePointer<ElementOrder>
-    ) {
+    private func orderAnew(_ order: UnsafeMutablePointer<ElementOrder>) {
         order.pointee.isKnown = true
-        visitCells(of: collection) { place, slot in
-            slot.entry.isOrdered = place.part == .element && collection.orders(slot.entry)
+        forEachCell { place, slot in
+            slot.entry.isOrdered = place.part == .element && orders(slot.entry)
             guard slot.entry.isOrdered else { return }
-            order.pointee.tree.insert(collection.item(slot.entry))
-            guard collection.pointee.type == .hash else { return }
+            order.pointee.tree.insert(item(slot.entry))
+            guard pointee.type == .hash else { return }
             order.pointee.survivors.note(
-                slot.entry, hash: hash(of: slot.entry.key), at: order.pointee.hiddenUpToMilliseconds)
+                slot.entry, hash: pointee.storage.hash(of: slot.entry.key), at: order.pointee.hiddenUpToMilliseconds)
         }
     }
-}
 
-extension UnsafeMutablePointer<Collection> {
     /// Whether the element of this entry has a place in the order.
     @inline(__always)
     func orders(_ entry: Entry) -> Bool {

@@ -3,6 +3,10 @@ import Base
 import CRDT
 
 extension KeyHandle {
+    /// Of a key, not of an element.
+    @inline(__always)
+    var values: KeyValues { partition.pointee.values(self.database, name, hash) }
+
     /// The slot of the collection that readers see under the key's name.
     @inline(__always)
     func shownCollection() -> SlotPosition? {
@@ -12,27 +16,26 @@ extension KeyHandle {
     @inline(never)
     private func findShownCollection() -> SlotPosition? {
         if partition.pointee.collections.expiringHashes > 0 {
-            partition.pointee.hideExpiredFields(database, name, hash, at: context.pointee.nowMilliseconds)
+            values.hideExpiredFields(at: nowMilliseconds, &partition.pointee.ownedBytes)
         }
-        if let shown = partition.pointee.shownCollection(database, name, hash, at: context.pointee.nowMilliseconds) {
+        if let shown = values.shownCollection(at: nowMilliseconds) {
             let owner = shown.entry
             // Elements can be flagged before the deadline, if the clock has been set back.
             if owner.hasDeadline,
-                owner.deadlineMilliseconds <= context.pointee.nowMilliseconds
-                    || owner.collection.pointee.flaggedHorizon != 0
+                owner.deadlineMilliseconds <= nowMilliseconds || owner.collection.pointee.flaggedHorizon != 0
             {
                 return flagExpiredElements(of: owner.collection) ? shown : nil
             }
             return shown
         }
         // One that has expired is no longer counted from here on; the sweep frees it.
-        if let any = findAnyCollection()?.entry, !any.collection.pointee.isTouched,
-            any.collection.isExpired(at: context.pointee.nowMilliseconds)
+        if let any = values.anyCollection?.entry, !any.collection.pointee.isTouched,
+            any.collection.isExpired(at: nowMilliseconds)
         {
             if !any.isGone { partition.pointee.announceExpiry(database, name, &context.pointee) }
             table.pointee.setGone(any, true)
             // The end of the next frame keeps the flag only if the collection had expired by this time.
-            partition.pointee.sweep.lookedMilliseconds = context.pointee.nowMilliseconds
+            partition.pointee.sweep.lookedMilliseconds = nowMilliseconds
             // So that the next reader need not search for a survivor again.
             _ = flagExpiredElements(of: any.collection)
         }
@@ -41,7 +44,7 @@ extension KeyHandle {
 
     /// Returns whether an element is left.
     private func flagExpiredElements(of collection: UnsafeMutablePointer<Collection>) -> Bool {
-        partition.pointee.withLifetime(of: collection, &context.pointee) { $0.flagExpiredElements() }
+        collection.withLifetime(partition, context) { $0.flagExpiredElements() }
         return collection.count > 0
     }
 
@@ -64,14 +67,10 @@ extension KeyHandle {
     /// Removes the key's collections, those that readers no longer see as well. Returns whether they saw one.
     @discardableResult
     func deleteCollections() -> Bool {
-        guard collection == nil, findAnyCollection() != nil else { return false }
+        guard collection == nil, values.anyCollection != nil else { return false }
         let wasShown = isCollection
         if !wasShown, slot != nil, isBehindCollection { deleteHiddenString() }
-        for type in ValueType.allCases where type != .string {
-            guard let found = partition.pointee.findCollection(type, database, name, hash) else { continue }
-            let collection = found.entry.collection
-            if collection.hasAnythingToRemove { partition.pointee.flush(collection, &context.pointee) }
-        }
+        values.forEachCollection { if $0.hasAnythingToRemove { partitionDraft.flush($0) } }
         return wasShown
     }
 
@@ -87,15 +86,11 @@ extension KeyHandle {
         return change
     }
 
-    private func findAnyCollection() -> SlotPosition? {
-        table.pointee.find(hash) { $0.kind == .collection && $0.matches(name) }
-    }
-
     /// The key's string has another entry than before: which of the key's values readers see is to be found out anew.
     @inline(__always)
     func noteNeighbours() {
         if !partition.pointee.collections.isEmpty, collection == nil {
-            partition.pointee.noteNeighbours(database, name, hash)
+            partition.pointee.collections.noteNeighbours(values)
         }
     }
 
@@ -107,16 +102,6 @@ extension KeyHandle {
         if collection.pointee.isContested { deleteValues(otherThan: collection.pointee.type) }
         collection.pointee.writes = .changes
         collection.pointee.draftedDeadline = max(milliseconds, Lifetime.longAgo)
-    }
-
-    /// All of it.
-    func visible(_ collection: UnsafeMutablePointer<Collection>) -> VisibleValue {
-        var elements: [(name: [UInt8], value: [UInt8])] = []
-        partition.pointee.visitCells(of: collection) { place, slot in
-            if place.part != .element || slot.entry.isGone { return }
-            elements.append((place.element.array, bytes(of: shown(slot).value)?.array ?? []))
-        }
-        return VisibleValue(collection.pointee.type, cells: elements)
     }
 
     // MARK: getting hold of one
@@ -154,7 +139,7 @@ extension KeyHandle {
             noteAccess(handle.collection.pointee.owner)
             partition.pointee.touch(handle.collection)
             // Only a draft builds on what readers see of an element, and not on its entry.
-            if handle.collection.pointee.flaggedHorizon != 0 { context.pointee.drafts = true }
+            if handle.collection.pointee.flaggedHorizon != 0 { openDraft() }
             if handle.collection.pointee.isContested { deleteValues(otherThan: type) }
         }
         return found
@@ -167,7 +152,7 @@ extension KeyHandle {
         case .wrongType: return nil
         case .missing: break
         }
-        if let emptied = partition.pointee.findCollection(type, database, name, hash)?.entry.collection,
+        if let emptied = values.collection(type),
             emptied.emptiesCellByCell
         {
             partition.pointee.touch(emptied)
@@ -179,10 +164,16 @@ extension KeyHandle {
         let collection = partition.pointee.makeCollection(
             type, database, name, hash, access: context.pointee.access.initialWord)
         partition.pointee.touch(collection)
-        partition.pointee.flush(collection, &context.pointee)
+        partitionDraft.flush(collection)
         return CollectionHandle(key: self, collection: collection)
     }
 
+    /// Deletes the key's value and returns an empty collection to be filled in the same frame.
+    public func replace(withEmpty type: ValueType) -> CollectionHandle? {
+        openDraft()
+        delete()
+        return makeCollection(type)
+    }
 }
 
 extension UnsafeMutablePointer<Partition> {
@@ -204,9 +195,8 @@ extension UnsafeMutablePointer<Partition> {
             access: context.pointee.access.initialWord)
         pointee.touch(collection)
         if place.part == .deadline { collection.pointee.mayHaveMarks = true }
-        let hash = pointee.hash(of: place, in: collection)
-        if place.part == .element { pointee.leaveOrder(of: collection, place.element, hash) }
-        if place.part == .element { collection.noteWritten(hash) }
+        let hash = collection.pointee.storage.hash(of: place)
+        if place.part == .element { collection.willChange(place.element, hash, &pointee.ownedBytes) }
         return KeyHandle(
             partition: self, context: context, database: place.database, collection: collection, hash: hash,
             name: place.element)

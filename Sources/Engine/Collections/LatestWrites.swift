@@ -49,7 +49,7 @@ extension UnsafeMutablePointer<Collection> {
     private func addToLatestWrites(_ hash: UInt64) {
         guard let writes = pointee.latestWrites else { return }
         // By now these writes have paid for another walk.
-        if writes.pointee.count > 2 * pointee.table.count { return forgetLatestWrites() }
+        if writes.pointee.count > 2 * pointee.storage.count { return forgetLatestWrites() }
         writes.pointee.insert((.distantFuture, hash))
     }
 
@@ -58,14 +58,12 @@ extension UnsafeMutablePointer<Collection> {
         pointee.latestWrites?.deallocate()
         pointee.latestWrites = nil
     }
-}
 
-extension Partition {
     /// Expired fields count.
-    func latestWrite(in collection: UnsafeMutablePointer<Collection>) -> Stamp {
-        let writes = latestWrites(of: collection)
+    var latestWrite: Stamp {
+        let writes = indexLatestWrites()
         while let write = writes.pointee.removeLatest() {
-            let cell = collection.table.pointee.find(write.hash) { hash(of: $0.key) == write.hash }
+            let cell = pointee.storage.find(write.hash) { pointee.storage.hash(of: $0.key) == write.hash }
             guard let entry = cell?.entry, entry.holdsValue else { continue }
             writes.pointee.insert((entry.written, write.hash))
             if entry.written == write.stamp { return write.stamp }
@@ -73,14 +71,16 @@ extension Partition {
         return .zero
     }
 
-    private func latestWrites(of collection: UnsafeMutablePointer<Collection>) -> UnsafeMutablePointer<LatestWrites> {
-        if let writes = collection.pointee.latestWrites { return writes }
+    private func indexLatestWrites() -> UnsafeMutablePointer<LatestWrites> {
+        if let writes = pointee.latestWrites { return writes }
         let writes = UnsafeMutablePointer<LatestWrites>.allocate(capacity: 1)
         writes.initialize(to: LatestWrites())
-        visitCells(of: collection) { place, slot in
-            if place.part == .element { writes.pointee.insert((slot.entry.written, hash(of: place.element))) }
+        forEachCell { place, slot in
+            if place.part == .element {
+                writes.pointee.insert((slot.entry.written, pointee.storage.hash(of: place.element)))
+            }
         }
-        collection.pointee.latestWrites = writes
+        pointee.latestWrites = writes
         return writes
     }
 }

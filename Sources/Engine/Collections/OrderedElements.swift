@@ -12,13 +12,12 @@ extension CollectionHandle {
     public func elementToChange(_ name: ByteView, isNews: Bool = true) -> KeyHandle {
         noteWrite(isNews: isNews)
         let element = element(name)
-        key.partition.pointee.leaveOrder(of: collection, name, element.hash)
-        collection.noteWritten(element.hash)
+        collection.willChange(name, element.hash, &key.partition.pointee.ownedBytes)
         return element
     }
 
     private var order: UnsafeMutablePointer<ElementOrder> {
-        key.partition.pointee.bringOrderUpToDate(of: collection)
+        collection.updateOrder(&key.partition.pointee.ownedBytes)
         guard let order = collection.pointee.order else { preconditionFailure("a \(type) has no order") }
         return order
     }
@@ -63,9 +62,9 @@ extension CollectionHandle {
     /// ZADD of one member. One that has the score already (`isNews` is false) is written anew only where another node may be
     /// removing it.
     public func setScore(_ score: Double, of name: ByteView, isNews: Bool = true, mark: ScoreMark? = nil) {
-        if !isNews, key.partition.pointee.isStandalone { return }
+        if !isNews, key.isStandalone { return }
         let member = elementToChange(name, isNews: isNews)
-        guard let mark, !key.partition.pointee.isStandalone else { return spell(score) { member.set(.bytes($0)) } }
+        guard let mark, !key.isStandalone else { return spell(score) { member.set(.bytes($0)) } }
         spell(score) { member.draftSet(.bytes($0), merging: .score(mark)) }
     }
 
@@ -79,11 +78,11 @@ extension CollectionHandle {
         {
             return sum
         }
-        key.context.pointee.drafts = true
+        key.openDraft()
         var text: [UInt8] = []
         spell(sum) { text = $0.array }
         // Increments have 17 decimals. A sum with more would go out as a new score, and replace a concurrent one.
-        guard !key.partition.pointee.isStandalone, Self.roundedScores ~= sum.magnitude,
+        guard !key.isStandalone, Self.roundedScores ~= sum.magnitude,
             let rounded = text.withView({ Amount(rounding: $0) })?.text
         else {
             member.draftIncrementFloat(to: text)
@@ -137,7 +136,7 @@ extension CollectionHandle {
     public func replace(at place: Int, with value: NewValue) {
         withName(at: place) { name in
             let element = elementToChange(name)
-            if key.partition.pointee.isStandalone || isPushedByDraft(element) { return element.set(value) }
+            if key.isStandalone || isPushedByDraft(element) { return element.set(value) }
             element.draftSet(value, merging: .replacesPushed)
         }
     }
@@ -150,8 +149,16 @@ extension CollectionHandle {
     /// Removes the elements of these places. With the last goes all that the key has.
     public func remove(_ places: Range<Int>) {
         if places.isEmpty { return }
-        if places.count == count, count > 1 { return key.partition.pointee.flush(collection, &key.context.pointee) }
-        for _ in places { withName(at: places.lowerBound) { _ = remove($0) } }
+        if places.count == count, count > 1 { return key.partitionDraft.flush(collection) }
+        for _ in batch(places) { withName(at: places.lowerBound) { _ = remove($0) } }
+    }
+
+    /// LTRIM: removes the elements outside of these places.
+    public func trim(to kept: Range<Int>) {
+        key.openDraft()
+        if kept.isEmpty { return remove(0..<count) }
+        remove(kept.upperBound..<count)
+        remove(0..<kept.lowerBound)
     }
 
     /// The name lies in the entry, which the write frees.

@@ -18,21 +18,34 @@ struct CollectionList {
     var expiredContests: Set<DatabaseKey> = []
     /// Hashes that have fields with a deadline.
     var expiringHashes = 0
-    /// Tables of large collections that are gone: their entries are freed in slices.
-    var abandoned: [AbandonedTable] = []
-    /// What they will give back, about: it counts as free already, or eviction would go on until it is.
-    var abandonedBytes = 0
+    var abandoned = AbandonedTables()
     /// What every `StagedCollection` here takes.
     var stagedBytes = 0
 
     var isEmpty: Bool { count == 0 }
-}
 
-struct AbandonedTable {
-    let table: UnsafeMutablePointer<Table>
-    let bytesPerEntry: Int
-    /// Everything before it has been freed.
-    var position: UInt64? = 0
+    /// To be called before a cell of the collection changes.
+    @inline(__always)
+    mutating func touch(_ collection: UnsafeMutablePointer<Collection>) {
+        if collection.pointee.isTouched { return }
+        collection.pointee.isTouched = true
+        touched.append(collection)
+    }
+
+    /// By how much a database's count of keys lags behind what the frame under way has done to collections.
+    func uncountedChange(_ database: Int) -> Int {
+        var change = 0
+        for collection in touched where collection.pointee.database == database {
+            let isGone = collection.count == 0
+            if isGone != collection.pointee.owner.isGone { change += isGone ? -1 : 1 }
+        }
+        return change
+    }
+
+    mutating func remove(_ collection: UnsafeMutablePointer<Collection>) {
+        if collection.pointee.isTouched { touched.removeAll { $0 == collection } }
+        count -= 1
+    }
 }
 
 extension Partition {
@@ -43,40 +56,21 @@ extension Partition {
         return UnsafeMutableRawPointer(table).assumingMemoryBound(to: Collection.self)
     }
 
-    func findCollection(_ type: ValueType, _ database: Int, _ key: ByteView, _ hash: UInt64) -> SlotPosition? {
-        tables[database].find(hash) {
-            $0.kind == .collection && $0.matches(key) && $0.collection.pointee.type == type
-        }
-    }
-
-    /// The slot of the collection that a reader of the key sees at a time.
     @inline(__always)
-    func shownCollection(
-        _ database: Int, _ key: ByteView, _ hash: UInt64, at unixMilliseconds: Int64
-    ) -> SlotPosition? {
-        guard let any = tables[database].find(hash, where: { $0.kind == .collection && $0.matches(key) }) else {
-            return nil
-        }
-        let collection = any.entry.collection
-        if !collection.pointee.isContested {
-            return collection.count > 0 && !collection.isExpired(at: unixMilliseconds) ? any : nil
-        }
-        guard let winner = shownValue(database, key, hash, at: unixMilliseconds), winner.kind == .collection else {
-            return nil
-        }
-        return tables[database].find(hash) { $0.address == winner.address }
+    func values(_ database: Int, _ key: ByteView, _ hash: UInt64) -> KeyValues {
+        KeyValues(table: changeableTable(database), key: key, hash: hash)
     }
 
     /// The key's collection of this type. One that is not there is made, and goes again where nothing comes into it.
     mutating func makeCollection(
         _ type: ValueType, _ database: Int, _ key: ByteView, _ hash: UInt64, access: UInt32
     ) -> UnsafeMutablePointer<Collection> {
-        if let found = findCollection(type, database, key, hash) { return found.entry.collection }
+        if let found = values(database, key, hash).collection(type) { return found }
         let collection = allocateCollection(type, database, key, access: access)
         let table = changeableTable(database)
         hang(collection.pointee.owner, table, hash)
         table.pointee.setGone(collection.pointee.owner, true)
-        noteNeighbours(database, key, hash)
+        collections.noteNeighbours(values(database, key, hash))
         touch(collection)
         return collection
     }
@@ -88,10 +82,11 @@ extension Partition {
         let owner = allocate(kind: .collection, key: key, valueLength: 8, deadline: nil, stamp: .zero, access: access)
         let collection = UnsafeMutablePointer<Collection>.allocate(capacity: 1)
         collection.initialize(
-            to: Collection(table: Table(hashSeed: hashSeed), type: type, database: database, owner: owner))
+            to: Collection(storage: CollectionStorage(hashSeed: hashSeed), type: type, database: database, owner: owner)
+        )
         owner.collection = collection
         ownedBytes += Collection.bytes
-        if type.isOrdered { makeOrder(of: collection) }
+        if type.isOrdered { collection.makeOrder(&ownedBytes) }
         collections.count += 1
         if type == .quota { quotas.counts.keys += 1 }
         return collection
@@ -99,32 +94,11 @@ extension Partition {
 
     /// The collection that a cell belongs to.
     func findCollection(of place: CellPlace) -> UnsafeMutablePointer<Collection>? {
-        findCollection(place.type, place.database, place.key, hash(of: place.key))?.entry.collection
+        values(place.database, place.key, hash(of: place.key)).collection(place.type)
     }
 
-    /// Where a cell stands in its collection's table.
     @inline(__always)
-    func hash(of place: CellPlace, in collection: UnsafeMutablePointer<Collection>) -> UInt64 {
-        place.part == .deadline ? collection.pointee.table.deadlineHash : hash(of: place.element)
-    }
-
-    /// To be called before a cell of the collection changes.
-    @inline(__always)
-    mutating func touch(_ collection: UnsafeMutablePointer<Collection>) {
-        if collection.pointee.isTouched { return }
-        collection.pointee.isTouched = true
-        collections.touched.append(collection)
-    }
-
-    /// By how much a database's count of keys lags behind what the frame under way has done to collections.
-    func uncountedChange(_ database: Int) -> Int {
-        var change = 0
-        for collection in collections.touched where collection.pointee.database == database {
-            let isGone = collection.count == 0
-            if isGone != collection.pointee.owner.isGone { change += isGone ? -1 : 1 }
-        }
-        return change
-    }
+    mutating func touch(_ collection: UnsafeMutablePointer<Collection>) { collections.touch(collection) }
 
     // MARK: after a frame
 
@@ -136,106 +110,104 @@ extension Partition {
 
     @inline(never)
     private mutating func updateTouched(_ stamp: Stamp, _ isOwnFrame: Bool) {
-        while let collection = collections.touched.popLast() {
-            collection.pointee.isTouched = false
-            if collection.pointee.type == .quota || collection.pointee.database == QuotaLedger.database {
-                quotas.noteChange(hash: hash(of: collection.pointee.owner.key))
-            }
-            collection.pointee.draftedCells = Chain()
-            collection.pointee.isFlushed = false
-            collection.pointee.writes = .none
-            collection.pointee.earliest = .zero
-            collection.pointee.latest = max(collection.pointee.latest, stamp)
-            collection.pointee.draftedDeadline = 0
-            collection.pointee.isRefilled = false
-            if isOwnFrame { collection.pointee.isWrittenHere = true }
-            if collection.pointee.table.count == 0 { forget(collection) } else { update(collection) }
-        }
-    }
-
-    mutating func forget(_ collection: UnsafeMutablePointer<Collection>) {
-        let (owner, database) = (collection.pointee.owner, collection.pointee.database)
-        let hash = hash(of: owner.key)
-        guard let position = tables[database].find(hash, where: { $0.address == owner.address }) else {
-            preconditionFailure("a collection without a slot")
-        }
-        forget(position, changeableTable(database), hash)
-    }
-
-    private mutating func update(_ collection: UnsafeMutablePointer<Collection>) {
-        if collection.pointee.flaggedHorizon != 0 { flagElements(of: collection, before: 0) }
-        if let order = collection.pointee.order {
-            bringOrderUpToDate(of: collection)
-            order.pointee.elementsNamed = 0
-            letGoOfFieldDeadlines(collection)
-        }
-        tidyTable(of: collection)
-        if collection.pointee.latest > collection.pointee.owner.stamp {
-            collection.pointee.owner.stamp = collection.pointee.latest
-        }
-        if collection.pointee.mayHaveMarks { moveDeadline(of: collection) }
-        let (owner, database) = (collection.pointee.owner, collection.pointee.database)
-        if collection.pointee.isContested { return showWinner(database, owner.key, hash(of: owner.key)) }
-        // Listeners may have heard that it has expired.
-        let isGone = collection.count == 0 || owner.isGone && collection.isExpired(at: sweep.lookedMilliseconds)
-        if isGone != owner.isGone { changeableTable(database).pointee.setGone(owner, isGone) }
-    }
-
-    /// What inserts would do: a table that only shrinks goes on moving too.
-    private mutating func tidyTable(of collection: UnsafeMutablePointer<Collection>) {
-        let table = collection.table
-        let before = table.pointee.bucketBytes
-        if table.pointee.isMoving {
-            table.pointee.move(bucketsMax: 4, &arena, pages)
-        } else {
-            table.pointee.shrinkIfSparse(&arena, pages)
-        }
-        ownedBytes += table.pointee.bucketBytes - before
-    }
-
-    /// Gives the key's entry the deadline that the collection has.
-    private mutating func moveDeadline(of collection: UnsafeMutablePointer<Collection>) {
-        let old = collection.pointee.owner
-        let marks = collection.marksCell?.entry
-        let deadline = marks?.firstEndOfMarks
-        collection.pointee.mayHaveMarks = marks != nil
-        if let marks, deadline == nil, collection.count == 0 {
-            let place = CellPlace(
-                database: collection.pointee.database, key: old.key, type: collection.pointee.type, part: .deadline)
-            noteOrphan(place, modified: marks.stamp)
-        }
-        if deadline == (old.hasDeadline ? old.deadlineMilliseconds : nil) { return }
-        let table = changeableTable(collection.pointee.database)
-        guard let position = table.pointee.find(hash(of: old.key), where: { $0.address == old.address }) else {
-            preconditionFailure("a collection without a slot")
-        }
-        let owner = allocate(
-            kind: .collection, key: old.key, valueLength: 8, deadline: deadline, stamp: old.stamp, access: old.access)
-        owner.collection = collection
-        collection.pointee.owner = owner
-        if old.isGone { table.pointee.setGone(old, false) }
-        countDeadline(table, hash(of: old.key), from: old.hasDeadline, to: deadline)
-        position.point(at: owner)
-        table.pointee.setGone(owner, collection.count == 0)
-        freeShell(old)
+        while let collection = collections.touched.popLast() { collection.endFrame(stamp, isOwnFrame, &self) }
     }
 
     /// Writes what peers' frames have left to this node.
     public mutating func writeAmendments(_ context: inout ExecutionContext) {
-        removeLosersOfExpired(&context)
-        removeExpiredParts(&context)
-        removeOvertakenGroups(&context)
-    }
-
-    private mutating func removeExpiredParts(_ context: inout ExecutionContext) {
+        for key in exchange(&collections.expiredContests, with: []).sorted() {
+            withHandle(key, &context) { $0.deleteLosersOfExpired() }
+        }
         for key in exchange(&collections.partlyExpired, with: []) {
             guard let collection = key.withPlace({ findCollection(of: $0) }) else { continue }
-            withLifetime(of: collection, &context) { $0.removeExpiredPart() }
+            withDraft(&context) { collection.withLifetime($0.partition, $0.context) { $0.removeExpiredPart() } }
+        }
+        for overtaken in exchange(&collections.overtaken, with: []) {
+            withHandle(overtaken.stream, &context) { overtaken.remove(from: $0) }
         }
     }
 
     @inline(__always)
     public var hasAmendments: Bool {
         !collections.partlyExpired.isEmpty || !collections.overtaken.isEmpty || !collections.expiredContests.isEmpty
+    }
+}
+
+extension UnsafeMutablePointer<Collection> {
+    /// Resets the state of the frame that has changed the collection, and updates the key's entry. Frees an empty collection.
+    @inline(__always)
+    fileprivate func endFrame(_ stamp: Stamp, _ isOwnFrame: Bool, _ partition: inout Partition) {
+        pointee.isTouched = false
+        if pointee.type == .quota || pointee.database == QuotaLedger.database {
+            partition.quotas.noteChange(hash: pointee.storage.hash(of: pointee.owner.key))
+        }
+        pointee.draftedCells = Chain()
+        pointee.isFlushed = false
+        pointee.writes = .none
+        pointee.earliest = .zero
+        pointee.latest = max(pointee.latest, stamp)
+        pointee.draftedDeadline = 0
+        pointee.isRefilled = false
+        if isOwnFrame { pointee.isWrittenHere = true }
+        if pointee.storage.count == 0 { forget(&partition) } else { update(&partition) }
+    }
+
+    private func forget(_ partition: inout Partition) {
+        let hash = pointee.storage.hash(of: pointee.owner.key)
+        let table = partition.changeableTable(pointee.database)
+        partition.forget(ownerSlot(in: table), table, hash)
+    }
+
+    private func ownerSlot(in table: UnsafeMutablePointer<Table>) -> SlotPosition {
+        let owner = pointee.owner
+        let slot = table.pointee.find(pointee.storage.hash(of: owner.key)) { $0.address == owner.address }
+        guard let slot else { preconditionFailure("a collection without a slot") }
+        return slot
+    }
+
+    private func update(_ partition: inout Partition) {
+        if pointee.flaggedHorizon != 0 { flagElements(before: 0, &partition.ownedBytes) }
+        if let order = pointee.order {
+            updateOrder(&partition.ownedBytes)
+            order.pointee.elementsNamed = 0
+            // A hash needs an order only for the deadlines of its fields.
+            if pointee.type == .hash, pointee.storage.volatileCount == 0 { releaseOrder(&partition) }
+        }
+        let grownBytes = pointee.storage.tidy(&partition.arena, partition.pages)
+        partition.ownedBytes += grownBytes
+        if pointee.latest > pointee.owner.stamp {
+            pointee.owner.stamp = pointee.latest
+        }
+        if pointee.mayHaveMarks { moveDeadline(&partition) }
+        let (owner, database) = (pointee.owner, pointee.database)
+        if pointee.isContested { return partition.showWinner(database, owner.key, pointee.storage.hash(of: owner.key)) }
+        // Listeners may have heard that it has expired.
+        let isGone = count == 0 || owner.isGone && isExpired(at: partition.sweep.lookedMilliseconds)
+        if isGone != owner.isGone { partition.changeableTable(database).pointee.setGone(owner, isGone) }
+    }
+
+    /// Gives the key's entry the deadline that the collection has.
+    private func moveDeadline(_ partition: inout Partition) {
+        let old = pointee.owner
+        let marks = marksCell?.entry
+        let deadline = marks?.firstEndOfMarks
+        pointee.mayHaveMarks = marks != nil
+        if let marks, deadline == nil, count == 0 {
+            let place = CellPlace(
+                database: pointee.database, key: old.key, type: pointee.type, part: .deadline)
+            partition.noteOrphan(place, modified: marks.stamp)
+        }
+        if deadline == old.effectiveDeadline { return }
+        let table = partition.changeableTable(pointee.database)
+        let position = ownerSlot(in: table)
+        let owner = partition.allocate(
+            kind: .collection, key: old.key, valueLength: 8, deadline: deadline, stamp: old.stamp, access: old.access)
+        owner.collection = self
+        pointee.owner = owner
+        if old.isGone { table.pointee.setGone(old, false) }
+        partition.countDeadline(table, pointee.storage.hash(of: old.key), from: old.hasDeadline, to: deadline)
+        position.point(at: owner)
+        table.pointee.setGone(owner, count == 0)
+        partition.freeShell(old)
     }
 }

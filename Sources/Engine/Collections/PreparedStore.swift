@@ -8,7 +8,19 @@ import CRDT
 
 public final class PreparedStore {
     /// No client has this id.
-    public static let watcher = UInt64.max
+    private static let watcher = UInt64.max
+
+    public static func watch(_ source: KeyHandle) {
+        source.partition.pointee.watch(
+            client: watcher, database: source.database, key: source.name, &source.context.pointee)
+    }
+
+    public static func unwatch(_ source: KeyHandle) { source.partition.pointee.unwatch(client: watcher) }
+
+    /// Whether any watched key in the source's partition has changed.
+    public static func hasChanged(_ source: KeyHandle) -> Bool {
+        source.partition.pointee.watchFailed(client: watcher, &source.context.pointee)
+    }
 
     public let type: ValueType
     private let database: Int
@@ -21,8 +33,8 @@ public final class PreparedStore {
     /// The frame's first record, and then those of the part that has been read and not staged. They refer to it for their key.
     private var part = ByteBuffer(capacity: 4096)
     private var firstRecordBytes = 0
-    /// Where `watcher` watches the sources. The command holds these partitions.
-    public var watched: [UnsafeMutablePointer<Partition>] = []
+    /// They are watched, and the command holds their partitions.
+    public var sources: [KeyHandle] = []
     /// The collection that has taken the cells.
     private(set) var taker: UnsafeMutablePointer<Collection>?
 
@@ -90,21 +102,19 @@ public final class PreparedStore {
     fileprivate func suits(_ key: KeyHandle) -> Bool {
         guard taker == nil, key.partition == partition, key.database == database, name.withView({ $0 == key.name })
         else { return false }
-        if watched.contains(where: { $0.pointee.watchFailed(client: Self.watcher, &key.context.pointee) }) {
-            return false
-        }
+        if sources.contains(where: Self.hasChanged) { return false }
         // Each of these needs a record of its own for a cell: a waiting client's pop, a counter's reset, a write seen ahead.
-        let former = partition.pointee.findCollection(type, database, key.name, key.hash)?.entry.collection
+        let former = partition.pointee.values(database, key.name, key.hash).collection(type)
         return !(partition.pointee.hasWaiters && type.isOrdered)
-            && former.map { partition.pointee.hasHistories($0) } != true
+            && former.map { $0.hasHistories(after: partition.pointee.settleCut) } != true
             && partition.pointee.causal.dependenciesBehind() == nil
     }
 
     fileprivate func put(under key: KeyHandle) -> Int {
-        key.context.pointee.drafts = true
+        key.openDraft()
         key.delete()
         guard !entries.isEmpty, let collection = key.makeCollection(type)?.collection else { return 0 }
-        partition.pointee.flush(collection, &key.context.pointee)
+        key.partitionDraft.flush(collection)
         let stamp = partition.pointee.draftStamp
         entries.withUnsafeBufferPointer { entries in
             for index in entries.indices {

@@ -18,14 +18,14 @@ final class StagedCollection {
 
     /// Nil, and nothing added, where a cell of that name is there.
     func add(_ plain: PlainEntry, _ context: UnsafeMutablePointer<ExecutionContext>) -> Entry? {
-        let hash = partition.pointee.hash(of: plain.place, in: cells)
-        guard cells.table.pointee.find(plain.place.element, hash) == nil else { return nil }
+        let hash = cells.pointee.storage.hash(of: plain.place)
+        guard cells.pointee.storage.find(plain.place.element, hash) == nil else { return nil }
         let before = partition.pointee.footprintBytes
         let entry = plain.allocate(
             named: plain.place.element, access: context.pointee.access.initialWord, in: &partition.pointee)
-        partition.pointee.leaveOrder(of: cells, entry, hash)
-        partition.pointee.hang(entry, cells.table, hash)
-        partition.pointee.bringOrderUpToDate(of: cells)
+        cells.leaveOrder(entry, hash, &partition.pointee.ownedBytes)
+        cells.insert(entry, hash, &partition.pointee)
+        cells.updateOrder(&partition.pointee.ownedBytes)
         let added = partition.pointee.footprintBytes - before
         bytes += added
         partition.pointee.collections.stagedBytes += added
@@ -37,18 +37,18 @@ final class StagedCollection {
         partition.pointee.touch(collection)
         // The lifetime marks stay.
         if let position = collection.marksCell {
-            let (marks, hash) = (position.entry, collection.pointee.table.deadlineHash)
-            collection.table.pointee.remove(position, hash, &partition.pointee.arena)
-            partition.pointee.hang(marks, cells.table, hash)
+            let (marks, hash) = (position.entry, collection.pointee.storage.marksHash)
+            collection.pointee.storage.detach(marks, hash, &partition.pointee.arena)
+            cells.insert(marks, hash, &partition.pointee)
         }
-        swap(&collection.table.pointee, &cells.table.pointee)
+        swap(&collection.pointee.storage, &cells.pointee.storage)
         let order = collection.pointee.order
         collection.pointee.order = cells.pointee.order
         cells.pointee.order = order
         collection.forgetLatestWrites()
         collection.forgetClearIndex()
         // A sweep that has passed meanwhile has not seen these deadlines.
-        if collection.pointee.table.volatileCount > 0 { partition.pointee.earliestDeadlineMilliseconds = 0 }
+        if collection.pointee.storage.volatileCount > 0 { partition.pointee.earliestDeadlineMilliseconds = 0 }
     }
 
     /// To be called once, as the last method.

@@ -85,7 +85,7 @@ struct DraftedKey {
     /// The deadline of the frame's EXPIRE, or `Lifetime.never` for a PERSIST; nil for neither.
     @inline(__always)
     var newDeadline: Int64? {
-        effect.contains(.deadline) ? entry.hasDeadline ? entry.deadlineMilliseconds : Lifetime.never : nil
+        effect.contains(.deadline) ? entry.effectiveDeadline ?? Lifetime.never : nil
     }
 
     @inline(__always)
@@ -281,7 +281,7 @@ struct Draft: ~Copyable {
         case .score(let mark): return [.setScore(key.entry.text, mark)]
         case .replacesPushed: return [.patches([.replace(key.entry.text)])]
         }
-        let deadline = key.entry.hasDeadline ? key.entry.deadlineMilliseconds : nil
+        let deadline = key.entry.effectiveDeadline
         if key.effect.contains(.sets) { return [.set(key.entry.text, deadline.map { .at($0) } ?? .none)] }
         var operations: [KeyOperation] = []
         if key.effect.contains(.clears) { operations.append(.clear) }

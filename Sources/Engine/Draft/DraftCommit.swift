@@ -6,97 +6,73 @@ import Base
 import CIntrinsics
 import CRDT
 
-/// The net effect of a draft on one partition.
-public enum DraftKind {
-    case writes, writesAndRemoves, removes
-}
-
-extension Partition {
-    public mutating func draftKind(_ context: inout ExecutionContext) -> DraftKind {
-        var (writes, removes) = (false, false)
-        func add(_ keys: Chain) {
-            var number = keys.first
-            while number != Chain.end, !writes || !removes {
-                let key = context.draft.keys[number]
-                number = context.draft.keys.next(number)
-                if key.pointee.isDropped { continue }
-                if key.pointee.effect == .clears { removes = true } else { writes = true }
-            }
-        }
-        add(draftedKeys)
-        for collection in collections.touched {
-            add(collection.pointee.draftedCells)
-            if collection.pointee.draftedDeadline != 0 { writes = true }
-            guard collection.pointee.isFlushed else { continue }
-            if collection.count == 0 { removes = true } else { writes = true }
-        }
-        return !removes ? .writes : writes ? .writesAndRemoves : .removes
-    }
-
-    /// Writes the records that wait for the end of a frame: this partition's part of the draft, and the lifetime marks of
-    /// collections. What they say is final then.
+extension PartitionDraft {
+    /// Writes the records that wait for the end of a frame: this partition's part of the draft, then the lifetime marks of
+    /// collections.
     @inline(__always)
-    public mutating func finishRecords(_ context: inout ExecutionContext) {
-        if context.drafts { commitDraft(&context) }
-        if !collections.touched.isEmpty { writeLifetimeRecords(&context) }
+    func finishRecords() {
+        if context.pointee.drafts { commit() }
+        for index in partition.pointee.collections.touched.indices {
+            let collection = partition.pointee.collections.touched[index]
+            if partition.pointee.isStandalone, !collection.pointee.mayHaveMarks, collection.pointee.draftedDeadline == 0
+            {
+                continue
+            }
+            if collection.pointee.writes == .none { continue }
+            collection.withLifetime(partition, context) { $0.writeRecord() }
+        }
     }
 
     @inline(never)
-    private mutating func commitDraft(_ context: inout ExecutionContext) {
-        if context.draft.isEmpty { return }
-        let (drafts, leavesAccessAlone) = (context.drafts, context.leavesAccessAlone)
-        // What is written now is written for good, and counts as no use of a key.
-        context.drafts = false
-        context.leavesAccessAlone = true
-        withUnsafeMutablePointer(to: &self) { partition in
-            withUnsafeMutablePointer(to: &context) { context in
-                partition.commitFlushes(context)
-                if !partition.pointee.collections.isEmpty { partition.noteNeighboursOfDrafted(context) }
-                partition.commitKeys(partition.pointee.draftedKeys.first, context)
-                for collection in partition.pointee.collections.touched {
-                    partition.commitKeys(collection.pointee.draftedCells.first, context)
-                    collection.pointee.draftedCells = Chain()
-                }
-            }
+    private func commit() {
+        if context.pointee.draft.isEmpty { return }
+        let leavesAccessAlone = context.pointee.leavesAccessAlone
+        // These writes are final, and do not count as an access of a key.
+        (context.pointee.drafts, context.pointee.leavesAccessAlone) = (false, true)
+        commitFlushes()
+        if !partition.pointee.collections.isEmpty { noteNeighboursOfDrafted() }
+        commitKeys(partition.pointee.draftedKeys.first)
+        for collection in partition.pointee.collections.touched {
+            commitKeys(collection.pointee.draftedCells.first)
+            collection.pointee.draftedCells = Chain()
         }
-        draftedKeys = Chain()
-        context.drafts = drafts
-        context.leavesAccessAlone = leavesAccessAlone
+        partition.pointee.draftedKeys = Chain()
+        (context.pointee.drafts, context.pointee.leavesAccessAlone) = (true, leavesAccessAlone)
     }
-}
 
-extension UnsafeMutablePointer<Partition> {
     /// A key that the frame has written may have a collection beside it.
-    fileprivate func noteNeighboursOfDrafted(_ context: UnsafeMutablePointer<ExecutionContext>) {
-        var number = pointee.draftedKeys.first
+    private func noteNeighboursOfDrafted() {
+        var number = partition.pointee.draftedKeys.first
         while number != Chain.end {
-            let key = context.pointee.draft.keys[number].pointee
-            number = context.pointee.draft.keys.next(number)
-            if !key.isDropped { pointee.noteNeighbours(Int(key.database), key.entry.key, key.hash) }
+            let key = keys[number].pointee
+            number = keys.next(number)
+            if key.isDropped { continue }
+            let values = partition.pointee.values(Int(key.database), key.entry.key, key.hash)
+            partition.pointee.collections.noteNeighbours(values)
         }
     }
 
-    fileprivate func commitKeys(_ first: UInt32, _ context: UnsafeMutablePointer<ExecutionContext>) {
+    private func commitKeys(_ first: UInt32) {
         var number = first
         // Of the keys to come the draft's own lines are fetched first, and then their entries.
         var near = number
-        for _ in 0..<2 { advance(&near, context) }
+        for _ in 0..<2 { advance(&near) }
         var far = near
-        for _ in 0..<4 { advance(&far, context) }
+        for _ in 0..<4 { advance(&far) }
         while number != Chain.end {
-            if far != Chain.end { a2_prefetch_write(context.pointee.draft.keys[far]) }
-            if near != Chain.end { prefetchEntries(context.pointee.draft.keys[near]) }
-            advance(&far, context)
-            advance(&near, context)
-            let next = context.pointee.draft.keys.next(number)
-            commit(number, context)
+            if far != Chain.end { a2_prefetch_write(keys[far]) }
+            if near != Chain.end { prefetchEntries(keys[near]) }
+            advance(&far)
+            advance(&near)
+            let next = keys.next(number)
+            commit(number)
             number = next
         }
     }
 
     @inline(__always)
-    private func advance(_ number: inout UInt32, _ context: UnsafeMutablePointer<ExecutionContext>) {
-        if number != Chain.end { number = context.pointee.draft.keys.next(number) }
+    private func advance(_ number: inout UInt32) {
+        if number != Chain.end { number = keys.next(number) }
     }
 
     @inline(__always)
@@ -105,12 +81,12 @@ extension UnsafeMutablePointer<Partition> {
         if let old = key.pointee.old { a2_prefetch_write(old.address) }
     }
 
-    private func commit(_ number: UInt32, _ context: UnsafeMutablePointer<ExecutionContext>) {
-        let key = context.pointee.draft.keys[number]
+    private func commit(_ number: UInt32) {
+        let key = keys[number]
         if key.pointee.isDropped { return }
-        if key.pointee.entry.isGone { return commitDelete(key, context) }
+        if key.pointee.entry.isGone { return commitDelete(key) }
         if !context.pointee.draftYields, key.pointee.mergeRule.isLatest, isFinal(key.pointee) {
-            append(key, context)
+            append(key)
             keep(key)
             return
         }
@@ -118,36 +94,36 @@ extension UnsafeMutablePointer<Partition> {
         let position = putBack(key)
         position?.entry.access = entry.access
         // The name lies in the frame's entry, which lasts until the end.
-        let handle = makeHandle(key, entry.key, context)
-        if !handle.writePlainly(key.pointee, position) { handle.writeInGeneral(key.pointee) }
+        let handle = makeHandle(key, entry.key)
+        key.pointee.write(to: handle, position)
         if entry.isRaw, let written = handle.slot?.entry, written.kind == .bytes || written.kind == .marked {
             written.isRaw = true
         }
-        pointee.free(entry)
+        partition.pointee.free(entry)
     }
 
     private func makeHandle(
-        _ key: UnsafeMutablePointer<DraftedKey>, _ name: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>
+        _ key: UnsafeMutablePointer<DraftedKey>, _ name: ByteView
     ) -> KeyHandle {
         KeyHandle(
-            partition: self, context: context, database: Int(key.pointee.database),
-            collection: pointee.collection(of: key.pointee.table), hash: key.pointee.hash, name: name)
+            partition: partition, context: context, database: Int(key.pointee.database),
+            collection: partition.pointee.collection(of: key.pointee.table), hash: key.pointee.hash, name: name)
     }
 
     /// Whether the frame's entry is what the key becomes: always where everything is settled at once, and with peers
     /// where a value replaces one that has no history.
     @inline(__always)
     private func isFinal(_ key: DraftedKey) -> Bool {
-        if pointee.holdsAhead || pointee.receiver.faults.contains(.composesAll) { return false }
+        if partition.pointee.holdsAhead || partition.pointee.receiver.faults.contains(.composesAll) { return false }
         if let old = key.old, old.isUnsettled {
-            guard old.kind == .counter, old.stamp <= pointee.settleCut else { return false }
+            guard old.kind == .counter, old.stamp <= partition.pointee.settleCut else { return false }
             return key.effect.contains(.sets)
         }
         if key.effect.contains(.sets) || key.effect.isEmpty { return true }
-        guard pointee.isStandalone else { return false }
+        guard partition.pointee.isStandalone else { return false }
         // See `KeyHandle.isOvertaken`.
         guard let old = key.old, old.hasDeadline, !key.effect.contains(.clears) else { return true }
-        return old.deadlineMilliseconds > pointee.draftStamp.unixMilliseconds
+        return old.deadlineMilliseconds > partition.pointee.draftStamp.unixMilliseconds
     }
 
     /// The frame's entry stays, under the frame's stamp; the old one goes.
@@ -155,12 +131,14 @@ extension UnsafeMutablePointer<Partition> {
     private func keep(_ key: UnsafeMutablePointer<DraftedKey>) {
         let entry = key.pointee.entry
         entry.isDrafted = false
-        entry.stamp = pointee.draftStamp
-        guard let old = key.pointee.old else { return pointee.resurrectedKeys.noteInsert(pointee.draftStamp) }
+        entry.stamp = partition.pointee.draftStamp
+        guard let old = key.pointee.old else {
+            return partition.pointee.resurrectedKeys.noteInsert(partition.pointee.draftStamp)
+        }
         // Without an effect there is no record, and the key is as old as it was.
         if key.pointee.effect.isEmpty { entry.stamp = old.stamp }
         entry.waits = old.waits
-        pointee.free(old)
+        partition.pointee.free(old)
     }
 
     /// Hangs the entry from before the frame back into its slot. Nil where there was none.
@@ -169,13 +147,13 @@ extension UnsafeMutablePointer<Partition> {
         guard let position = table.pointee.find(key.pointee.hash, where: { $0.address == entry.address }) else {
             preconditionFailure("a drafted key without a slot")
         }
-        if let collection = pointee.collection(of: table) {
-            pointee.leaveOrder(of: collection, entry, key.pointee.hash)
+        if let collection = partition.pointee.collection(of: table) {
+            collection.leaveOrder(entry, key.pointee.hash, &partition.pointee.ownedBytes)
         }
         table.pointee.setGone(entry, false)
         guard let old = key.pointee.old else {
             if entry.hasDeadline { table.pointee.volatileCount -= 1 }
-            table.pointee.remove(position, key.pointee.hash, &pointee.arena)
+            table.pointee.remove(position, key.pointee.hash, &partition.pointee.arena)
             return nil
         }
         if old.address == entry.address {
@@ -190,131 +168,123 @@ extension UnsafeMutablePointer<Partition> {
     }
 
     private func commitDelete(
-        _ key: UnsafeMutablePointer<DraftedKey>, _ context: UnsafeMutablePointer<ExecutionContext>
+        _ key: UnsafeMutablePointer<DraftedKey>
     ) {
         let entry = key.pointee.entry
-        let hasElements = pointee.collection(of: key.pointee.table).map { $0.count > 0 } ?? false
+        let hasElements = partition.pointee.collection(of: key.pointee.table).map { $0.count > 0 } ?? false
         let position = putBack(key)
         let wasMadeHere = key.pointee.old?.address != entry.address
-        defer { if wasMadeHere { pointee.free(entry) } }
+        defer { if wasMadeHere { partition.pointee.free(entry) } }
         // What the frame made and removed clients that watch must know of, others need not.
-        if wasMadeHere { makeHandle(key, entry.key, context).announce() }
+        if wasMadeHere { makeHandle(key, entry.key).announce() }
         guard let position else { return }
         // The name lies in what is about to go.
         context.pointee.name.removeAll()
         context.pointee.name.append(position.entry.key)
-        let handle = makeHandle(key, context.pointee.name.view, context)
+        let handle = makeHandle(key, context.pointee.name.view)
         if hasElements, handle.name.isEmpty, handle.place.part == .deadline, let collection = handle.collection {
-            return pointee.withLifetime(of: collection, &context.pointee) { $0.replaceMarks() }
+            return collection.withLifetime(partition, context) { $0.replaceMarks() }
         }
-        if !handle.writePlainly(key.pointee, position) { handle.writeInGeneral(key.pointee) }
+        key.pointee.write(to: handle, position)
     }
 
     // MARK: records of what is final
 
     @inline(__always)
-    private func append(_ key: UnsafeMutablePointer<DraftedKey>, _ context: UnsafeMutablePointer<ExecutionContext>) {
+    private func append(_ key: UnsafeMutablePointer<DraftedKey>) {
         let entry = key.pointee.entry
-        let handle = makeHandle(key, entry.key, context)
+        let handle = makeHandle(key, entry.key)
         let key = key.pointee
         handle.announce()
         if key.effect.isEmpty { return }
         if key.effect == [.clears, .sets], entry.kind == .bytes {
             var record = PlainRecord(handle.place)
-            record.set(entry.inlineBytes, deadline: entry.hasDeadline ? entry.deadlineMilliseconds : nil)
+            record.set(entry.inlineBytes, deadline: entry.effectiveDeadline)
             record.append(to: &context.pointee.records)
             return
         }
-        handle.append(key)
+        key.appendRecord(for: handle)
     }
 }
 
-extension KeyHandle {
+extension DraftedKey {
     /// The record of a draft whose entry stays.
     @inline(never)
-    fileprivate func append(_ key: DraftedKey) {
-        let deadline = key.entry.hasDeadline ? key.entry.deadlineMilliseconds : nil
-        var record = PlainRecord(place)
-        if key.effect.contains(.sets) {
-            record.set(shownBytes(of: key.entry), deadline: deadline)
-            return append(record)
+    fileprivate func appendRecord(for handle: KeyHandle) {
+        let deadline = entry.effectiveDeadline
+        var record = PlainRecord(handle.place)
+        if effect.contains(.sets) {
+            record.set(handle.bytes(of: handle.value(of: entry)) ?? .empty, deadline: deadline)
+            return handle.append(record)
         }
-        let target = key.effect.contains(.clears) ? PatchTarget.empty : key.old.map { .settled($0.stamp) } ?? .empty
-        if key.effect.contains(.adds), key.hasExactSum {
+        let target = effect.contains(.clears) ? PatchTarget.empty : old.map { .settled($0.stamp) } ?? .empty
+        if effect.contains(.adds), hasExactSum {
             var delta = Delta()
-            let amount = context.pointee.draft.amount(of: key)
-            delta.clears = key.effect.contains(.clears)
+            let amount = handle.context.pointee.draft.amount(of: self)
+            delta.clears = effect.contains(.clears)
             delta.increment = Delta.Increment(start: nil, sum: amount, amount: amount)
-            delta.lifetime = key.newDeadline.map { LifetimeChange(expireAt: $0) }
-            if key.effect.contains(.patches) {
+            delta.lifetime = newDeadline.map { LifetimeChange(expireAt: $0) }
+            if effect.contains(.patches) {
                 delta.patches = Delta.NewPatches(
-                    target: target, operations: context.pointee.draft.patchOperations(of: key))
+                    target: target, operations: handle.context.pointee.draft.patchOperations(of: self))
             }
-            RecordCodec.append(delta, place, to: &context.pointee.records)
+            RecordCodec.append(delta, handle.place, to: &handle.context.pointee.records)
             return
         }
-        record.clears = key.effect.contains(.clears)
-        if key.effect.contains(.adds) { record.increment(by: key.sum) }
-        record.lifetime = key.newDeadline.map { LifetimeChange(expireAt: $0) }
-        guard key.effect.contains(.patches) else { return append(record) }
-        record.append(to: &context.pointee.records, hasPatches: true)
+        record.clears = effect.contains(.clears)
+        if effect.contains(.adds) { record.increment(by: sum) }
+        record.lifetime = newDeadline.map { LifetimeChange(expireAt: $0) }
+        guard effect.contains(.patches) else { return handle.append(record) }
+        record.append(to: &handle.context.pointee.records, hasPatches: true)
         RecordCodec.beginPatches(
-            on: target, count: context.pointee.draft.patchCount(of: key), to: &context.pointee.records)
-        context.pointee.draft.forEachPatch(of: key) { patch, bytes in
-            RecordCodec.append(patch.kind, at: Int(patch.offset), bytes, to: &context.pointee.records)
+            on: target, count: handle.context.pointee.draft.patchCount(of: self), to: &handle.context.pointee.records)
+        handle.context.pointee.draft.forEachPatch(of: self) { patch, bytes in
+            RecordCodec.append(patch.kind, at: Int(patch.offset), bytes, to: &handle.context.pointee.records)
         }
     }
 
-    // MARK: the net effect as a single write
+    /// Applies the net effect, as a single write, to the entry from before the frame.
+    @inline(__always)
+    fileprivate func write(to handle: KeyHandle, _ position: SlotPosition?) {
+        if !writePlainly(to: handle, position) { writeInGeneral(to: handle) }
+    }
 
     /// The net effect on the entry that was there before, by the rule for plain records. False, and nothing changed, where
     /// the general rules are needed.
-    fileprivate func writePlainly(_ key: DraftedKey, _ position: SlotPosition?) -> Bool {
-        guard key.effect.isSubset(of: [.clears, .sets, .adds, .deadline]), !key.hasExactSum, !key.effect.isEmpty,
-            !context.pointee.draftYields, key.mergeRule.isLatest,
-            !partition.pointee.receiver.faults.contains(.composesAll)
+    private func writePlainly(to handle: KeyHandle, _ position: SlotPosition?) -> Bool {
+        guard effect.isSubset(of: [.clears, .sets, .adds, .deadline]), !hasExactSum, !effect.isEmpty,
+            !handle.context.pointee.draftYields, mergeRule.isLatest,
+            !handle.partition.pointee.receiver.faults.contains(.composesAll)
         else { return false }
-        var record = PlainRecord(place)
-        guard key.effect.contains(.clears) else {
-            if let entry = position?.entry, isOvertaken(entry) { return false }
+        var record = PlainRecord(handle.place)
+        guard effect.contains(.clears) else {
+            if let old = position?.entry, handle.isOvertaken(old) { return false }
             let fits =
-                key.effect.contains(.adds)
-                ? addIncrement(key.sum, setting: key.newDeadline, to: &record, position?.entry)
-                : addLifetime(setting: key.newDeadline, to: &record, position?.entry)
-            return fits && write(record, position)
+                effect.contains(.adds)
+                ? record.addIncrement(sum, setting: newDeadline, position?.entry, handle.partition)
+                : record.addLifetime(setting: newDeadline, position?.entry, handle.partition)
+            return fits && handle.write(record, position)
         }
-        if let entry = position?.entry, !key.effect.contains(.sets), beginsEpoch(deleting: entry) { return false }
-        if let entry = position?.entry, !clearsPlainly(entry, &record) { return false }
+        if let old = position?.entry, !effect.contains(.sets), handle.beginsEpoch(deleting: old) { return false }
+        if let old = position?.entry, !handle.clearsPlainly(old, &record) { return false }
         record.clears = true
-        if key.effect.contains(.adds) { record.increment(by: key.sum) }
-        record.lifetime = key.newDeadline.map { LifetimeChange(expireAt: $0) }
-        guard key.effect.contains(.sets) else { return write(record, position) }
+        if effect.contains(.adds) { record.increment(by: sum) }
+        record.lifetime = newDeadline.map { LifetimeChange(expireAt: $0) }
+        guard effect.contains(.sets) else { return handle.write(record, position) }
         record.set(
-            shownBytes(of: key.entry), deadline: key.entry.hasDeadline ? key.entry.deadlineMilliseconds : nil)
-        guard key.entry.kind == .shared else { return write(record, position) }
-        key.entry.block.retain()
-        if write(record, position, block: key.entry.block) { return true }
-        key.entry.block.release()
+            handle.bytes(of: handle.value(of: entry)) ?? .empty, deadline: entry.effectiveDeadline)
+        guard entry.kind == .shared else { return handle.write(record, position) }
+        entry.block.retain()
+        if handle.write(record, position, block: entry.block) { return true }
+        entry.block.release()
         return false
     }
 
-    fileprivate func writeInGeneral(_ key: DraftedKey) {
-        if key.effect.isEmpty { return announce() }
-        if compose(context.pointee.draft.operations(of: key), keepsEpoch: key.keepsEpoch) { return }
+    private func writeInGeneral(to handle: KeyHandle) {
+        if effect.isEmpty { return handle.announce() }
+        if handle.compose(handle.context.pointee.draft.operations(of: self), keepsEpoch: keepsEpoch) { return }
         // A number that the general rules cannot count with.
-        let deadline = key.entry.hasDeadline ? key.entry.deadlineMilliseconds : nil
-        compose([.set(key.entry.text, deadline.map { .at($0) } ?? .none)])
-    }
-
-    /// Of a plain value, valid until the context's text changes.
-    private func shownBytes(of entry: Entry) -> ByteView {
-        switch entry.kind {
-        case .bytes, .general, .counter, .marked, .collection: return entry.inlineBytes
-        case .shared: return entry.block.view
-        case .integer:
-            context.pointee.text.removeAll()
-            context.pointee.text.append(decimal: entry.integer)
-            return context.pointee.text.view
-        }
+        let deadline = entry.effectiveDeadline
+        handle.compose([.set(entry.text, deadline.map { .at($0) } ?? .none)])
     }
 }

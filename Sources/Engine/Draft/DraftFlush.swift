@@ -15,75 +15,56 @@ struct DraftedFlush {
     var isDropped = false
 }
 
-extension Partition {
-    /// FLUSHDB here: all that has been observed of the database goes, with one record. Returns whether there
-    /// was anything.
-    @discardableResult
-    public mutating func flush(database: Int, _ context: inout ExecutionContext) -> Bool {
-        let table = changeableTable(database)
+extension PartitionDraft {
+    /// FLUSHDB: removes everything that this node has seen of the database, with one record. Returns whether there was anything.
+    func flush(database: Int) -> Bool {
+        let table = partition.pointee.changeableTable(database)
         guard table.pointee.count > 0 else { return false }
-        _ = stampForWrite(&context)
-        context.drafts = true
-        withUnsafeMutablePointer(to: &self) { partition in
-            withUnsafeMutablePointer(to: &context) { context in
-                partition.undoCollections(context) { $0 == database }
-                partition.undoKeys(partition.pointee.draftedKeys, context) { $0.table == table }
-            }
-        }
-        // A second flush finds no more than collections that the frame has made, empty again: they go at its end.
-        if table.pointee.count == 0 || isFlushed(table, context.draft) { return true }
-        setAside(table, database, &context)
-        recountTableBytes()
+        _ = partition.pointee.stampForWrite(&context.pointee)
+        context.pointee.drafts = true
+        undoCollections { $0 == database }
+        undoKeys(partition.pointee.draftedKeys) { $0.table == table }
+        // A second flush finds only collections that the frame has made and emptied. They are freed at its end.
+        if table.pointee.count == 0 || isFlushed(table) { return true }
+        note(DraftedFlush(database: database, table: table, aside: table.detach()))
+        partition.pointee.recountTableBytes()
         return true
     }
 
-    private func isFlushed(_ table: UnsafeMutablePointer<Table>, _ draft: borrowing Draft) -> Bool {
-        var number = draftedFlushes.first
+    private func isFlushed(_ table: UnsafeMutablePointer<Table>) -> Bool {
+        var number = partition.pointee.draftedFlushes.first
         while number != Chain.end {
-            let flush = draft.flushes[number].pointee
+            let flush = context.pointee.draft.flushes[number].pointee
             if flush.table == table, !flush.isDropped { return true }
-            number = draft.flushes.next(number)
+            number = context.pointee.draft.flushes.next(number)
         }
         return false
     }
 
-    /// DEL of a collection. What comes into it afterwards is not cleared by the record, so a new one begins with this too.
-    mutating func flush(_ collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext) {
-        _ = stampForWrite(&context)
-        context.drafts = true
-        touch(collection)
-        withUnsafeMutablePointer(to: &self) { partition in
-            withUnsafeMutablePointer(to: &context) { context in
-                partition.undoKeys(collection.pointee.draftedCells, context) { _ in true }
-            }
-        }
+    /// DEL of a collection. The record does not clear later writes of the frame, so a new collection begins with this too.
+    func flush(_ collection: UnsafeMutablePointer<Collection>) {
+        _ = partition.pointee.stampForWrite(&context.pointee)
+        context.pointee.drafts = true
+        partition.pointee.touch(collection)
+        undoKeys(collection.pointee.draftedCells) { _ in true }
         collection.pointee.draftedCells = Chain()
         collection.pointee.draftedDeadline = 0
-        // What the frame has written since is gone already, and the record says the rest.
+        // The writes since the first flush have just been rolled back, and its record covers the rest.
         if collection.pointee.isFlushed { return }
         collection.pointee.isFlushed = true
-        setAside(collection.table, collection.pointee.database, &context)
-        emptyOrder(of: collection)
-        collection.forgetClearIndex()
+        let aside = collection.detachCells(&partition.pointee.ownedBytes)
+        note(DraftedFlush(database: collection.pointee.database, table: collection.looseCells, aside: aside))
     }
 
-    private mutating func setAside(
-        _ table: UnsafeMutablePointer<Table>, _ database: Int, _ context: inout ExecutionContext
-    ) {
-        let aside = UnsafeMutablePointer<Table>.allocate(capacity: 1)
-        aside.moveInitialize(from: table, count: 1)
-        table.initialize(to: Table(hashSeed: hashSeed))
-        context.draft.flushes.append(
-            DraftedFlush(database: database, table: table, aside: aside), to: &draftedFlushes)
+    private func note(_ flush: DraftedFlush) {
+        context.pointee.draft.flushes.append(flush, to: &partition.pointee.draftedFlushes)
     }
-}
 
-extension UnsafeMutablePointer<Partition> {
     /// Puts the tables back.
     func undoFlushes(
-        _ context: UnsafeMutablePointer<ExecutionContext>, where isMeant: (DraftedFlush) -> Bool = { _ in true }
+        where isMeant: (DraftedFlush) -> Bool = { _ in true }
     ) {
-        var number = pointee.draftedFlushes.first
+        var number = partition.pointee.draftedFlushes.first
         if number == Chain.end { return }
         while number != Chain.end {
             let flush = context.pointee.draft.flushes[number]
@@ -91,60 +72,59 @@ extension UnsafeMutablePointer<Partition> {
             if flush.pointee.isDropped || !isMeant(flush.pointee) { continue }
             flush.pointee.isDropped = true
             let table = flush.pointee.table
-            if let collection = pointee.collection(of: table) {
+            if let collection = partition.pointee.collection(of: table) {
                 collection.pointee.isFlushed = false
-                pointee.forgetOrder(of: collection)
-                pointee.ownedBytes -= table.pointee.bucketBytes
+                collection.forgetOrder(&partition.pointee.ownedBytes)
+                partition.pointee.ownedBytes -= table.pointee.bucketBytes
             } else {
                 // Collections that the frame has made since: there is nothing in them any more.
                 var position: UInt64? = table.pointee.count == 0 ? nil : 0
-                while let at = position { position = table.pointee.visit(at) { pointee.free($0.entry) } }
+                while let at = position { position = table.pointee.visit(at) { partition.pointee.free($0.entry) } }
             }
-            table.pointee.removeBuckets(&pointee.arena, pointee.pages)
+            table.pointee.removeBuckets(&partition.pointee.arena, partition.pointee.pages)
             table.deinitialize(count: 1)
             table.moveInitialize(from: flush.pointee.aside, count: 1)
             flush.pointee.aside.deallocate()
         }
-        pointee.recountTableBytes()
+        partition.pointee.recountTableBytes()
     }
 
     /// Takes back what the frame has done to the collections of some databases.
-    func undoCollections(_ context: UnsafeMutablePointer<ExecutionContext>, inDatabase isMeant: (Int) -> Bool) {
-        for collection in pointee.collections.touched where isMeant(collection.pointee.database) {
-            undoKeys(collection.pointee.draftedCells, context) { _ in true }
+    func undoCollections(inDatabase isMeant: (Int) -> Bool) {
+        for collection in partition.pointee.collections.touched where isMeant(collection.pointee.database) {
+            undoKeys(collection.pointee.draftedCells) { _ in true }
             collection.pointee.draftedCells = Chain()
             collection.pointee.draftedDeadline = 0
             collection.pointee.isRefilled = false
             collection.pointee.writes = .none
         }
-        undoFlushes(context) { pointee.collection(of: $0.table) != nil && isMeant($0.database) }
+        undoFlushes() { partition.pointee.collection(of: $0.table) != nil && isMeant($0.database) }
     }
 
     /// Writes the records of the flushes, which go before those of keys, and frees what stood there.
-    func commitFlushes(_ context: UnsafeMutablePointer<ExecutionContext>) {
-        var number = pointee.draftedFlushes.first
+    func commitFlushes() {
+        var number = partition.pointee.draftedFlushes.first
         if number == Chain.end { return }
         while number != Chain.end {
             let flush = context.pointee.draft.flushes[number].pointee
             number = context.pointee.draft.flushes.next(number)
             if flush.isDropped { continue }
-            pointee.resurrectedKeys.hasRemoval = true
-            if let collection = pointee.collection(of: flush.table) {
-                commitFlush(of: collection, flush, context)
+            partition.pointee.resurrectedKeys.hasRemoval = true
+            if let collection = partition.pointee.collection(of: flush.table) {
+                commitFlush(of: collection, flush)
                 continue
             }
             RecordCodec.appendClearDatabase(database: flush.database, to: &context.pointee.records)
             markWatches(of: flush, context.pointee.nowMilliseconds)
-            takeHistories(flush, context)
+            takeHistories(flush)
             release(flush.aside, isLast: number == Chain.end)
         }
-        pointee.draftedFlushes = Chain()
-        pointee.recountTableBytes()
+        partition.pointee.draftedFlushes = Chain()
+        partition.pointee.recountTableBytes()
     }
 
     private func commitFlush(
-        of collection: UnsafeMutablePointer<Collection>, _ flush: DraftedFlush,
-        _ context: UnsafeMutablePointer<ExecutionContext>
+        of collection: UnsafeMutablePointer<Collection>, _ flush: DraftedFlush
     ) {
         let key = collection.pointee.owner.key
         var record = PlainRecord(
@@ -155,18 +135,18 @@ extension UnsafeMutablePointer<Partition> {
         } else {
             record.append(to: &context.pointee.records)
         }
-        pointee.announceClear(of: collection, &context.pointee)
-        let dependencies = pointee.causal.dependenciesBehind()
-        if pointee.hasHistories(collection) || dependencies != nil {
-            takeHistories(from: flush.aside, into: flush.table, dependencies, context)
+        partition.pointee.announceClear(of: collection, &context.pointee)
+        let dependencies = partition.pointee.causal.dependenciesBehind()
+        if collection.hasHistories(after: partition.pointee.settleCut) || dependencies != nil {
+            takeHistories(from: flush.aside, into: flush.table, dependencies)
         }
-        pointee.abandon(flush.aside)
+        partition.pointee.abandon(flush.aside)
     }
 
     private func markWatches(of flush: DraftedFlush, _ nowMilliseconds: Int64) {
-        guard !pointee.watches.isEmpty else { return }
-        let seed = pointee.hashSeed
-        pointee.watches.markAllWritten(database: flush.database) { name in
+        guard !partition.pointee.watches.isEmpty else { return }
+        let seed = partition.pointee.hashSeed
+        partition.pointee.watches.markAllWritten(database: flush.database) { name in
             let found = flush.aside.pointee.find(keyHash(name, seed: seed)) {
                 $0.matches(name) && !$0.isExpired(at: nowMilliseconds)
             }
@@ -174,23 +154,23 @@ extension UnsafeMutablePointer<Partition> {
         }
     }
 
-    private func takeHistories(_ flush: DraftedFlush, _ context: UnsafeMutablePointer<ExecutionContext>) {
-        let dependencies = pointee.causal.dependenciesBehind()
-        guard pointee.owningEntries > 0 || dependencies != nil else { return }
-        takeHistories(from: flush.aside, into: flush.table, dependencies, context)
-        var position: UInt64? = pointee.collections.isEmpty ? nil : 0
+    private func takeHistories(_ flush: DraftedFlush) {
+        let dependencies = partition.pointee.causal.dependenciesBehind()
+        guard partition.pointee.owningEntries > 0 || dependencies != nil else { return }
+        takeHistories(from: flush.aside, into: flush.table, dependencies)
+        var position: UInt64? = partition.pointee.collections.isEmpty ? nil : 0
         while let at = position {
             position = flush.aside.pointee.visit(at) { slot in
                 guard slot.entry.kind == .collection else { return }
                 let old = slot.entry.collection
-                guard pointee.hasHistories(old) || dependencies != nil else { return }
-                let new = pointee.makeCollection(
-                    old.pointee.type, flush.database, slot.entry.key, pointee.hash(of: slot.entry.key),
+                guard old.hasHistories(after: partition.pointee.settleCut) || dependencies != nil else { return }
+                let new = partition.pointee.makeCollection(
+                    old.pointee.type, flush.database, slot.entry.key, partition.pointee.hash(of: slot.entry.key),
                     access: slot.entry.access)
-                pointee.touch(new)
+                partition.pointee.touch(new)
                 new.pointee.mayHaveHistories = true
                 if old.pointee.mayHaveMarks { new.pointee.mayHaveMarks = true }
-                takeHistories(from: old.table, into: new.table, dependencies, context)
+                takeHistories(from: old.looseCells, into: new.looseCells, dependencies)
             }
         }
     }
@@ -199,8 +179,7 @@ extension UnsafeMutablePointer<Partition> {
     /// record of each names what its author had seen.
     private func takeHistories(
         from aside: UnsafeMutablePointer<Table>, into table: UnsafeMutablePointer<Table>,
-        _ dependencies: VersionVector?,
-        _ context: UnsafeMutablePointer<ExecutionContext>
+        _ dependencies: VersionVector?
     ) {
         var histories: [(entry: Entry, hash: UInt64)] = []
         var position: UInt64? = 0
@@ -215,21 +194,21 @@ extension UnsafeMutablePointer<Partition> {
                 }
             }
         }
-        let collection = pointee.collection(of: table)
-        let database = collection?.pointee.database ?? table - pointee.tables
+        let collection = partition.pointee.collection(of: table)
+        let database = collection?.pointee.database ?? table - partition.pointee.tables
         for (entry, hash) in histories {
             guard let place = aside.pointee.find(hash, where: { $0.address == entry.address }) else { continue }
-            aside.pointee.remove(place, hash, &pointee.arena)
+            aside.pointee.remove(place, hash, &partition.pointee.arena)
             // The order went with the table.
             entry.isOrdered = false
             if let made = table.pointee.find(entry.key, hash)?.entry {
                 // The frame has made the cell anew, which clears what had been there.
-                context.pointee.draft.keys[made.draftNumber].pointee.old = entry
-                context.pointee.draft.keys[made.draftNumber].pointee.keepsEpoch = true
+                keys[made.draftNumber].pointee.old = entry
+                keys[made.draftNumber].pointee.keepsEpoch = true
                 continue
             }
             if let collection, dependencies == nil, entry.isRemoveAlone {
-                pointee.keep(entry, hash, in: collection)
+                collection.reinsert(entry, hash, &partition.pointee)
                 continue
             }
             var key = DraftedKey(hash: hash, table: table, database: database, entry: entry, old: entry)
@@ -237,13 +216,9 @@ extension UnsafeMutablePointer<Partition> {
             key.keepsEpoch = true
             key.clear()
             entry.isGone = false
-            pointee.hang(entry, table, hash)
+            partition.pointee.hang(entry, table, hash)
             entry.isDrafted = true
-            if let collection {
-                entry.draftNumber = context.pointee.draft.keys.append(key, to: &collection.pointee.draftedCells)
-            } else {
-                entry.draftNumber = context.pointee.draft.keys.append(key, to: &pointee.draftedKeys)
-            }
+            entry.draftNumber = append(key, in: collection)
             table.pointee.setGone(entry, true)
         }
     }
@@ -251,21 +226,23 @@ extension UnsafeMutablePointer<Partition> {
     private func release(_ table: UnsafeMutablePointer<Table>, isLast: Bool) {
         // Where nothing else lives here the arena forgets all blocks at once; only what is outside it is freed.
         let isAlone =
-            isLast && pointee.keyCount == 0 && pointee.collections.isEmpty && pointee.collections.abandoned.isEmpty
-        var position: UInt64? = isAlone && pointee.owningEntries == 0 ? nil : 0
+            isLast && partition.pointee.keyCount == 0 && partition.pointee.collections.isEmpty
+            && partition.pointee.collections.abandoned.isEmpty
+        var position: UInt64? = isAlone && partition.pointee.owningEntries == 0 ? nil : 0
         while let at = position {
             position = table.pointee.visit(at) { slot in
-                if !isAlone || Partition.ownsMemory(slot.entry) { pointee.free(slot.entry) }
+                if !isAlone || Partition.ownsMemory(slot.entry) { partition.pointee.free(slot.entry) }
             }
         }
-        table.pointee.removeBuckets(&pointee.arena, pointee.pages)
+        table.pointee.removeBuckets(&partition.pointee.arena, partition.pointee.pages)
         table.deinitialize(count: 1)
         table.deallocate()
         guard isAlone else { return }
         // Tables without keys may still hold on to overflow buckets.
-        for other in 0..<pointee.databaseCount {
-            pointee.changeableTable(other).pointee.removeBuckets(&pointee.arena, pointee.pages)
+        for other in 0..<partition.pointee.databaseCount {
+            partition.pointee.changeableTable(other).pointee.removeBuckets(
+                &partition.pointee.arena, partition.pointee.pages)
         }
-        pointee.arena.removeAll()
+        partition.pointee.arena.removeAll()
     }
 }

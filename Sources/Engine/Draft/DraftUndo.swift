@@ -5,36 +5,29 @@
 import Base
 import CRDT
 
-extension Partition {
-    /// Takes back this partition's part of the draft.
-    public mutating func undoDraft(_ context: inout ExecutionContext) {
-        withUnsafeMutablePointer(to: &self) { partition in
-            withUnsafeMutablePointer(to: &context) { context in
-                partition.undoCollections(context) { _ in true }
-                partition.undoKeys(partition.pointee.draftedKeys, context) { _ in true }
-                partition.undoFlushes(context)
-            }
-        }
-        draftedKeys = Chain()
-        draftedFlushes = Chain()
-        draftStamp = .zero
-        settleTouched(.zero)
+extension PartitionDraft {
+    func undo() {
+        undoCollections { _ in true }
+        undoKeys(partition.pointee.draftedKeys) { _ in true }
+        undoFlushes()
+        partition.pointee.draftedKeys = Chain()
+        partition.pointee.draftedFlushes = Chain()
+        partition.pointee.draftStamp = .zero
+        partition.pointee.settleTouched(.zero)
     }
-}
 
-extension UnsafeMutablePointer<Partition> {
     /// Puts back what stood in the slots of those keys.
     func undoKeys(
-        _ drafted: Chain, _ context: UnsafeMutablePointer<ExecutionContext>, where isMeant: (DraftedKey) -> Bool
+        _ drafted: Chain, where isMeant: (DraftedKey) -> Bool
     ) {
         var number = drafted.first
         while number != Chain.end {
-            let key = context.pointee.draft.keys[number]
-            number = context.pointee.draft.keys.next(number)
+            let key = keys[number]
+            number = keys.next(number)
             if key.pointee.isDropped || !isMeant(key.pointee) { continue }
             key.pointee.isDropped = true
             _ = putBack(key)
-            if key.pointee.old?.address != key.pointee.entry.address { pointee.free(key.pointee.entry) }
+            if key.pointee.old?.address != key.pointee.entry.address { partition.pointee.free(key.pointee.entry) }
         }
     }
 }

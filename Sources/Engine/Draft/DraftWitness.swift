@@ -35,32 +35,38 @@
                 cell.withPlace { entry(at: $0) }.map { "\(cell.type) \(cell.element) \($0.kind) \(state(of: $0))" }
             }
         }
+    }
 
+    extension DraftWitness {
         /// A read may free expired keys, and a rollback does not restore them. So a witness first frees all that reads can.
         /// That takes several passes: an expired value is kept until the other types under its key have been freed.
-        private mutating func reclaimByReading(_ database: Int, _ context: inout ExecutionContext) {
+        private static func reclaimByReading(
+            _ database: Int, _ partition: inout Partition, _ context: inout ExecutionContext
+        ) {
             var entryBytes: Int
             repeat {
-                entryBytes = arena.liveBytes
-                for key in cells(of: database) {
-                    withHandle(DatabaseKey(database: database, key: key.key), &context) { _ = $0.isCollection }
-                    withHandle(key, &context) { _ = $0.exists }
+                entryBytes = partition.arena.liveBytes
+                for key in partition.cells(of: database) {
+                    partition.withHandle(DatabaseKey(database: database, key: key.key), &context) {
+                        _ = $0.isCollection
+                    }
+                    partition.withHandle(key, &context) { _ = $0.exists }
                 }
-                settleTouched(.zero)
-            } while arena.liveBytes < entryBytes
+                partition.settleTouched(.zero)
+            } while partition.arena.liveBytes < entryBytes
         }
 
-        /// To be taken while nothing is being drafted.
-        public mutating func witness(_ context: inout ExecutionContext) -> DraftWitness {
+        /// No frame may be under way.
+        public init(of partition: inout Partition, _ context: inout ExecutionContext) {
             var counts: [Int] = []
             var found: [DraftWitness.Key] = []
             var (overflowBytes, bucketBytes) = (0, 0)
-            for database in 0..<databaseCount {
-                reclaimByReading(database, &context)
+            for database in 0..<partition.databaseCount {
+                Self.reclaimByReading(database, &partition, &context)
                 var cells: [(DatabaseKey, SlotPosition)] = []
                 var position: UInt64? = 0
                 while let at = position {
-                    position = visitCells(database, from: at) { cells.append((DatabaseKey($0), $1)) }
+                    position = partition.visitCells(database, from: at) { cells.append((DatabaseKey($0), $1)) }
                 }
                 for (name, slot) in cells {
                     let entry = slot.entry
@@ -68,26 +74,27 @@
                         DraftWitness.Key(
                             name: name, kind: entry.kind, stamp: entry.stamp,
                             flags: [entry.isRaw, entry.waits, entry.isDrafted, entry.isGone, slot.hasDeadline],
-                            state: state(of: entry)))
+                            state: partition.state(of: entry)))
                 }
                 counts += [
-                    count(database: database), volatileCount(database: database), tables[database].volatileCount,
+                    partition.count(database: database), partition.volatileCount(database: database),
+                    partition.tables[database].volatileCount,
                 ]
-                overflowBytes += tables[database].overflowBytes
+                overflowBytes += partition.tables[database].overflowBytes
                 position = 0
                 while let at = position {
-                    position = tables[database].visit(at) { slot in
+                    position = partition.tables[database].visit(at) { slot in
                         guard slot.entry.kind == .collection else { return }
-                        overflowBytes += slot.entry.collection.pointee.table.overflowBytes
-                        bucketBytes += slot.entry.collection.pointee.table.bucketBytes
+                        overflowBytes += slot.entry.collection.pointee.storage.overflowBytes
+                        bucketBytes += slot.entry.collection.pointee.storage.bucketBytes
                         bucketBytes += slot.entry.collection.pointee.order?.pointee.tree.footprintBytes ?? 0
                     }
                 }
             }
-            return DraftWitness(
-                keys: found.sorted { $0.name < $1.name }, history: History(of: self),
-                entryBytes: arena.liveBytes - overflowBytes,
-                ownedBytes: ownedBytes - bucketBytes, owningEntries: owningEntries, counts: counts)
+            self.init(
+                keys: found.sorted { $0.name < $1.name }, history: History(of: partition),
+                entryBytes: partition.arena.liveBytes - overflowBytes,
+                ownedBytes: partition.ownedBytes - bucketBytes, owningEntries: partition.owningEntries, counts: counts)
         }
     }
 #endif

@@ -11,6 +11,19 @@ extension KeyHandle {
         context.pointee.drafts && !partition.pointee.receiver.faults.contains(.severalRecords)
     }
 
+    @inline(__always)
+    var partitionDraft: PartitionDraft { PartitionDraft(partition: partition, context: context) }
+
+    /// Sends the remaining writes of the frame into the draft. An operation that may write a cell twice calls this first.
+    @inline(__always)
+    func openDraft() { context.pointee.drafts = true }
+
+    /// Makes the values that this frame writes lose against concurrent writes of other nodes: see `CellBase.yields`.
+    public func yieldToConcurrentWrites() {
+        openDraft()
+        context.pointee.draftYields = !isStandalone
+    }
+
     /// The cell's slot, whatever a reader would see there.
     @inline(__always)
     var slot: SlotPosition? { table.pointee.find(name, hash) }
@@ -70,12 +83,7 @@ extension KeyHandle {
 
     private func note(_ entry: Entry, old: Entry?) -> UInt32 {
         let key = DraftedKey(hash: hash, table: table, database: database, entry: entry, old: old)
-        let number: UInt32
-        if let collection {
-            number = context.pointee.draft.keys.append(key, to: &collection.pointee.draftedCells)
-        } else {
-            number = context.pointee.draft.keys.append(key, to: &partition.pointee.draftedKeys)
-        }
+        let number = partitionDraft.append(key, in: collection)
         entry.isDrafted = true
         entry.draftNumber = number
         return number
@@ -139,7 +147,7 @@ extension KeyHandle {
 
     /// Sets an element under another rule than that of SET. The plain records cannot express one, so this begins a draft.
     func draftSet(_ value: NewValue, merging rule: DraftedKey.MergeRule) {
-        context.pointee.drafts = true
+        openDraft()
         draftSet(value, .none)
         guard let entry = slot?.entry else { preconditionFailure("a drafted key without a slot") }
         context.pointee.draft.keys[entry.draftNumber].pointee.mergeRule = rule
@@ -201,7 +209,7 @@ extension KeyHandle {
     /// Changes `bytes.count` bytes, or a bit, of the value. Returns the value's length.
     func draftPatch(_ kind: PatchKind, at offset: Int, _ bytes: ByteView) -> Int {
         let live = liveEntry()
-        let present = live.map { lengthOfValue($0.entry) } ?? 0
+        let present = live.map { $0.entry.valueLength(at: nowMilliseconds) } ?? 0
         let number: UInt32
         if let live {
             number = draftCopy(live, deadline: deadline(of: live))

@@ -68,8 +68,8 @@ public final class ExpiredRemoval {
         var values = [entry]
         if partition.keepsExpired(of: entry, database) {
             let hash = partition.hash(of: entry.key)
-            values = partition.entries(database, entry.key, hash).filter(\.hasAnythingToRemove)
-            guard partition.shownValue(database, entry.key, hash, at: now) == nil,
+            values = partition.values(database, entry.key, hash).all.filter(\.hasAnythingToRemove)
+            guard partition.values(database, entry.key, hash).shownValue(at: now) == nil,
                 selection == .all || values.allSatisfy({ partition.causal.isYoung($0, untilMilliseconds: end) })
             else { return }
         }
@@ -88,7 +88,7 @@ public final class ExpiredRemoval {
     ) {
         let now = context.nowMilliseconds
         guard let order = collection.pointee.order else { return }
-        partition.hideExpiredFields(collection, at: now)
+        collection.hideExpiredFields(at: now, &partition.ownedBytes)
         let due = order.pointee.tree.countBefore(
             upTo: now - (selection == .overdue ? Self.graceMilliseconds : 0))
         if due == 0 { return }
@@ -191,7 +191,7 @@ public final class ExpiredRemoval {
         else {
             return
         }
-        partition.flush(collection, &context)
+        partition.withDraft(&context) { $0.flush(collection) }
     }
 }
 

@@ -8,7 +8,7 @@ extension Partition {
         resurrectedKeys.noteInsert(entry.stamp)
         hang(entry, table, hash)
         if !collections.isEmpty, table >= tables, table < tables + databaseCount {
-            noteNeighbours(table - tables, entry.key, hash)
+            collections.noteNeighbours(values(table - tables, entry.key, hash))
         }
     }
 
@@ -34,7 +34,7 @@ extension Partition {
         table.pointee.volatileCount += 1
         earliestDeadlineMilliseconds = min(earliestDeadlineMilliseconds, deadline)
         if let collection = collection(of: table), collection.pointee.order == nil, collection.pointee.type == .hash {
-            orderFieldDeadlines(of: collection, first: hash)
+            collection.orderFieldDeadlines(first: hash, &self)
         }
     }
 

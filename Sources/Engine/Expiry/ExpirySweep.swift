@@ -134,7 +134,7 @@ final class ExpirySweep {
             partition.forget(position, partition.changeableTable(database), hash)
         }
         for collection in hashes {
-            let fields = partition.reclaimFields(of: collection, at: now)
+            let fields = collection.reclaimFields(at: now, &partition)
             if fields.count > 0 {
                 hasForgotten = true
                 partition.announceExpiry(database, collection.pointee.owner.key, ofFields: true, &context)

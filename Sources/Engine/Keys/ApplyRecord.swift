@@ -46,7 +46,7 @@ extension KeyHandle {
         if let entry = position?.entry {
             if entry.isUnsettled {
                 if entry.kind == .marked { return replaceMarked(record, stamp, author, position, block) }
-                guard entry.kind == .counter, !partition.pointee.isStandalone else { return false }
+                guard entry.kind == .counter, !isStandalone else { return false }
                 if extendRun(entry, record, stamp) { return true }
                 return applyToCounter(record, stamp, author, position, block)
             }
@@ -59,7 +59,7 @@ extension KeyHandle {
             replaceAll(nil, record, stamp, block)
             return true
         }
-        if partition.pointee.isStandalone { return add(record, stamp, position) }
+        if isStandalone { return add(record, stamp, position) }
         return applyToCounter(record, stamp, author, position, block)
     }
 
@@ -99,7 +99,7 @@ extension KeyHandle {
         } else if let entry, entry.kind == .bytes, entry.inlineBytes.canonicalInteger == nil {
             value = MarkedValue(plain: entry, isSettled: entry.stamp <= partition.pointee.settleCut)
         } else if entry != nil || record.place.part == .element {
-            if partition.pointee.isStandalone || entry?.kind == .general { return false }
+            if isStandalone || entry?.kind == .general { return false }
             return applyToCounter(record, stamp, author, position, nil)
         }
         if record.clears || record.increments || record.resetCount > 0 { return false }
@@ -164,7 +164,7 @@ extension KeyHandle {
             noteAccess(entry)
             return true
         }
-        let deadline = entry.hasDeadline ? entry.deadlineMilliseconds : nil
+        let deadline = entry.effectiveDeadline
         shape(position, kind: .integer, valueLength: 8, deadline: deadline, stamp: stamp).integer = sum
         return true
     }

@@ -4,9 +4,6 @@ import Base
 import CRDT
 
 extension KeyHandle {
-    /// The key's whole state, in general form whatever form its entry has.
-    public var state: KeyState { partition.pointee.state(of: self) }
-
     /// Spoils what the key shows and tells no peer; false for a key that is not there.
     public func corrupt() -> Bool {
         partition.pointee.corrupt(database: database, key: name, &context.pointee)
@@ -37,8 +34,8 @@ extension CollectionHandle {
     public func addFingerprints(from position: UInt64, key clusterKey: (UInt64, UInt64), to sum: inout UInt128)
         -> UInt64?
     {
-        let now = key.context.pointee.nowMilliseconds
-        return collection.pointee.table.visit(position) { slot in
+        let now = key.nowMilliseconds
+        return collection.pointee.storage.visit(position) { slot in
             sum &+= slot.entry.fingerprint(collection.place(of: slot), at: now, key: clusterKey) ?? 0
         }
     }

@@ -6,6 +6,12 @@ import Base
 import CRDT
 
 extension KeyHandle {
+    /// The whole state of the cell in general form, whether it has expired or not.
+    public var state: KeyState {
+        guard let entry = slot?.entry, !entry.isDeletedByDraft else { return KeyState() }
+        return partition.pointee.state(of: entry)
+    }
+
     /// Applies operations that are one write, and writes their record. False, and nothing changed, where they cannot be
     /// done on the value as it is.
     @discardableResult
@@ -16,7 +22,7 @@ extension KeyHandle {
         if !keepsEpoch, case .clear? = operations.first, let entry = slot?.entry {
             author.keepsEpoch = partition.pointee.causal.skipsEpoch(deleting: entry, at: author.nowMilliseconds)
         }
-        var before = partition.pointee.state(of: self)
+        var before = state
         var delta = Delta()
         for operation in operations {
             guard delta.compose(operation, before: before, author: author) else { return false }
@@ -29,8 +35,8 @@ extension KeyHandle {
         if slot?.entry.kind == .general {
             // A second reference to the patches would make a copy of them.
             before = KeyState()
-            let isMerged = mergeInPlace(delta, stamp: author.stamp) { $0.apply(delta, author: author) }
-            if !isMerged { become(state.applying(delta, author: author)) }
+            let isMerged = InPlaceString(self)?.merge(delta, stamp: author.stamp) { $0.apply(delta, author: author) }
+            if isMerged != true { become(state.applying(delta, author: author)) }
         } else {
             become(before.applying(delta, author: author))
         }
@@ -40,7 +46,7 @@ extension KeyHandle {
 
     /// A write, here or elsewhere, has given the key this state.
     func become(_ state: KeyState) {
-        partition.pointee.store(state, for: self)
+        state.store(for: self)
         announceChange()
     }
 
@@ -99,64 +105,53 @@ extension KeyHandle {
     }
 
     /// Returns the new length of the value.
-    func generalPatch(_ operation: PatchOperation) -> Int { generalPatches([operation]) }
-
-    func generalPatches(_ operations: [PatchOperation]) -> Int {
+    func generalPatch(_ operation: PatchOperation) -> Int {
         let wasThere = exists
-        compose([.patches(operations)])
+        compose([.patches([operation])])
         // APPEND to nothing stores what it was given, as SET would.
-        if case .append? = operations.first, !wasThere { return liveEntry().map { lengthOfValue($0.entry) } ?? 0 }
+        if case .append = operation, !wasThere {
+            return liveEntry().map { $0.entry.valueLength(at: nowMilliseconds) } ?? 0
+        }
         if let entry = liveEntry()?.entry, entry.kind == .bytes { entry.isRaw = true }
-        return liveEntry().map { lengthOfValue($0.entry) } ?? 0
+        return liveEntry().map { $0.entry.valueLength(at: nowMilliseconds) } ?? 0
     }
 
     /// What any reader sees, whatever the type.
     public var visible: VisibleValue? {
-        if let owner = shownCollection()?.entry { return visible(owner.collection) }
+        if let collection = peekCollection() { return collection.visible }
         if isBehindCollection { return nil }
-        return partition.pointee.state(of: self).visible(at: context.pointee.nowMilliseconds).map { .string($0) }
+        return state.visible(at: nowMilliseconds).map { .string($0) }
     }
 
     /// When it will be gone for any reader; nil for never, or where there is nothing.
     public var visibleDeadline: Int64? {
         if let owner = shownCollection()?.entry { return owner.collection.deadline }
         if isBehindCollection { return nil }
-        return partition.pointee.state(of: self).deadline(at: context.pointee.nowMilliseconds)
+        return state.deadline(at: nowMilliseconds)
     }
 }
 
 extension Partition {
-    /// A key's state in general form, whatever form its entry has, expired or not.
-    mutating func state(of handle: KeyHandle) -> KeyState {
-        guard let entry = handle.slot?.entry, !entry.isDeletedByDraft else {
-            return KeyState()
-        }
-        return state(of: entry)
-    }
-
+    /// The state of a cell in general form, whether it has expired or not.
     mutating func state(of entry: Entry) -> KeyState {
-        let deadline = entry.hasDeadline ? entry.deadlineMilliseconds : nil
         let stamp = entry.isDrafted ? draftStamp : entry.stamp
-        let isSettled = stamp <= settleCut || isStandalone
         switch entry.kind {
-        case .general: return entry.general.takeUnretainedValue().state
+        case .general, .counter, .marked: return entry.unsettledState ?? KeyState()
         case .collection: return KeyState()
-        case .counter: return CompactCounter(entry).state
-        case .marked: return MarkedValue(entry).state
-        case .bytes:
-            return KeyState(
-                value: entry.inlineBytes.array, stamp: stamp, deadline: deadline, isSettled: isSettled)
-        case .shared:
-            return KeyState(value: entry.block.view.array, stamp: stamp, deadline: deadline, isSettled: isSettled)
-        case .integer:
-            return KeyState(
-                value: Array(String(entry.integer).utf8), stamp: stamp, deadline: deadline, isSettled: isSettled)
+        case .bytes, .shared, .integer:
+            let isSettled = stamp <= settleCut || isStandalone
+            return KeyState(value: entry.text, stamp: stamp, deadline: entry.effectiveDeadline, isSettled: isSettled)
         }
     }
+}
 
-    /// Makes `state` the key's state, in the most compact form that says it all.
-    mutating func store(_ state: KeyState, for handle: KeyHandle) {
-        var state = state
+extension KeyState {
+    /// Makes this the key's state, in the most compact form that says it all.
+    func store(for handle: KeyHandle) {
+        var state = self
+        let (partition, isStandalone, settleCut) = (
+            handle.partition, handle.isStandalone, handle.partition.pointee.settleCut
+        )
         let position = handle.slot
         let isMarks = handle.collection != nil && handle.place.part == .deadline
         let isHeld = !isStandalone && !isMarks && (handle.decidesContest(state) || handle.isBehindHorizon)
@@ -168,11 +163,11 @@ extension Partition {
             state.settle(settleCut)
         }
         let spent = state.spentResets
-        if let own = causal.ownReset(among: spent) { state.dropReset(own) }
+        if let own = partition.pointee.causal.ownReset(among: spent) { state.dropReset(own) }
         if state.isBlank {
             // A remove that came ahead of all it removes finds nothing, and is one all the same.
-            resurrectedKeys.noteVanishing(state.modified)
-            if let position { discard(position, handle.table, handle.hash) }
+            partition.pointee.resurrectedKeys.noteVanishing(state.modified)
+            if let position { partition.pointee.discard(position, handle.table, handle.hash) }
             return
         }
         if let compact = state.compact {
@@ -180,25 +175,32 @@ extension Partition {
             return
         }
         let waits = !isStandalone && state.modified > settleCut
-        if waits, !isMarks, let counter = CompactCounter(state), counter.store(at: position, for: handle) { return }
+        if waits, !isMarks, let counter = CompactCounter(state),
+            counter.store(at: position, for: handle)
+        {
+            return
+        }
         if isMarks || waits && state.cell.exists, MarkedValue.with(state, { $0.store(at: position, for: handle) }) {
             return
         }
         if !spent.isEmpty {
-            spentResets.enqueue(state.spentResets, of: handle, modified: state.modified, former: position?.entry)
+            partition.pointee.spentResets.enqueue(
+                state.spentResets, of: handle, modified: state.modified, former: position?.entry)
         }
-        if !state.cell.exists, !state.lifetime.isBlank, !isMarks { noteOrphan(handle.place, modified: state.modified) }
+        if !state.cell.exists, !state.lifetime.isBlank, !isMarks {
+            partition.pointee.noteOrphan(handle.place, modified: state.modified)
+        }
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
-        give(state, to: entry)
+        partition.pointee.give(state, to: entry)
         // A clear of the whole collection says all about any other cell.
         if state.cell.hasIncrements || !state.cell.resets.isEmpty { handle.collection?.pointee.mayHaveHistories = true }
-        handle.table.pointee.setGone(entry, !isMarks && !state.exists(at: handle.context.pointee.nowMilliseconds))
+        handle.table.pointee.setGone(entry, !isMarks && !state.exists(at: handle.nowMilliseconds))
         // What is settled stays as it is until the next write: only other types keep the general form then.
         if waits {
-            unsettled.insert(DatabaseKey(handle.place))
+            partition.pointee.unsettled.insert(DatabaseKey(handle.place))
         } else if isHeld {
-            collections.contestedCells.insert(DatabaseKey(handle.place))
+            partition.pointee.collections.contestedCells.insert(DatabaseKey(handle.place))
         }
     }
 }

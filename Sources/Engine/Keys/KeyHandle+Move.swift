@@ -8,7 +8,9 @@ extension KeyHandle {
         let isRaw = liveEntry()?.entry.isRaw ?? false
         switch peek() {
         case .missing: return
-        case .wrongType: return copyCollection(to: destination)
+        case .wrongType:
+            peekCollection()?.copy(to: destination)
+            return
         case .shared(let block):
             // Both keys hold the one block until either changes it.
             block.retain()
@@ -25,18 +27,17 @@ extension KeyHandle {
         }
         if isRaw { destination.liveEntry()?.entry.isRaw = true }
     }
+}
 
-    private func copyCollection(to destination: KeyHandle) {
-        guard let source = shownCollection()?.entry.collection else { return }
-        let deadline = source.deadline
+extension CollectionHandle {
+    fileprivate func copy(to destination: KeyHandle) {
+        let deadline = collection.deadline
         defer { if let deadline { destination.setDeadline(milliseconds: deadline) } }
         if destination.takePrepared() != nil { return }
-        destination.context.pointee.drafts = true
-        destination.delete()
-        guard let copy = destination.makeCollection(source.pointee.type) else { return }
+        guard let copy = destination.replace(withEmpty: type) else { return }
         var position: UInt64? = 0
         while let at = position {
-            position = CollectionHandle(key: self, collection: source).visit(from: at) { element in
+            position = visit(from: at) { element in
                 let deadline: DeadlineChange = element.deadlineMilliseconds.map { .at(milliseconds: $0) } ?? .none
                 if case .shared(let block) = element.value {
                     block.retain()

@@ -15,7 +15,7 @@ extension KeyHandle {
             set(.bytes(suffix))
             return suffix.count
         }
-        let length = lengthOfValue(position.entry)
+        let length = position.entry.valueLength(at: nowMilliseconds)
         if suffix.isEmpty {
             // Nothing changes, but Redis counts it as a write, and has taken the value out of its compact encoding.
             if drafts { draftCopy(position) } else { announce() }
@@ -36,7 +36,7 @@ extension KeyHandle {
         var digits = ByteBuffer(capacity: 24)
         digits.append(decimal: old.integer)
         let entry = shape(
-            position, kind: .bytes, valueLength: length, deadline: old.hasDeadline ? old.deadlineMilliseconds : nil,
+            position, kind: .bytes, valueLength: length, deadline: old.effectiveDeadline,
             stamp: old.stamp)
         a2_memory_copy(entry.valueAddress, digits.view.start, length)
         entry.isRaw = true
@@ -48,7 +48,7 @@ extension KeyHandle {
         if drafts { return draftPatch(.overwrite, at: offset, bytes) }
         guard let position = liveEntry() else {
             if !shortWay(nil) { return generalPatch(.overwrite(offset: offset, bytes: bytes.array)) }
-            let block = zeroed(offset + bytes.count)
+            let block = CountedBlock.zeroed(offset + bytes.count)
             a2_memory_copy(block.bytes + offset, bytes.start, bytes.count)
             return setRaw(block)
         }
@@ -56,7 +56,7 @@ extension KeyHandle {
             return generalPatch(.overwrite(offset: offset, bytes: bytes.array))
         }
         recordPatch(.overwrite, on: position, at: offset, bytes)
-        let length = max(lengthOfValue(position.entry), offset + bytes.count)
+        let length = max(position.entry.valueLength(at: nowMilliseconds), offset + bytes.count)
         let value = extend(position, to: length)
         a2_memory_copy(value + offset, bytes.start, bytes.count)
         return length
@@ -76,7 +76,7 @@ extension KeyHandle {
                 _ = generalPatch(.setBit(offset: offset, bit: bit))
                 return
             }
-            let block = zeroed(byteOffset + 1)
+            let block = CountedBlock.zeroed(byteOffset + 1)
             if bit { block.bytes[byteOffset] |= mask }
             setRaw(block)
             return
@@ -86,15 +86,15 @@ extension KeyHandle {
             return
         }
         // Written even where it changes nothing, but then no client that watches need know.
-        let isChange = changesBit(position.entry, byteOffset, mask, bit)
+        let isChange = position.entry.changesBit(byteOffset, mask, bit)
         recordPatch(bit ? .setBit : .clearBit, on: position, at: offset, .empty, isAnnounced: isChange)
-        let value = extend(position, to: max(lengthOfValue(position.entry), byteOffset + 1))
+        let value = extend(position, to: max(position.entry.valueLength(at: nowMilliseconds), byteOffset + 1))
         value[byteOffset] = bit ? value[byteOffset] | mask : value[byteOffset] & ~mask
     }
 
     /// Overwrites several parts with one record, which is all that a key has in a frame.
     public func overwrite(_ parts: [(offset: Int, bytes: [UInt8])]) {
-        context.pointee.drafts = true
+        openDraft()
         for part in parts { _ = part.bytes.withView { overwrite(at: part.offset, $0) } }
     }
 
@@ -125,20 +125,6 @@ extension KeyHandle {
         markRaw()
     }
 
-    private func changesBit(_ entry: Entry, _ byteOffset: Int, _ mask: UInt8, _ bit: Bool) -> Bool {
-        let value: ByteView
-        var digits = ByteBuffer()
-        switch entry.kind {
-        case .bytes: value = entry.inlineBytes
-        case .shared: value = entry.block.view
-        case .integer:
-            digits.append(decimal: entry.integer)
-            value = digits.view
-        case .general, .counter, .marked, .collection: return true
-        }
-        return byteOffset >= value.count || (value[byteOffset] & mask != 0) != bit
-    }
-
     private func recordPatch(
         _ kind: PatchKind, on position: SlotPosition, at offset: Int, _ bytes: ByteView, isAnnounced: Bool = true
     ) {
@@ -147,13 +133,6 @@ extension KeyHandle {
         RecordCodec.appendPatch(
             place, target: .settled(position.entry.stamp), kind, at: offset, bytes,
             to: &context.pointee.records)
-    }
-
-    private func zeroed(_ count: Int) -> CountedBlock {
-        let block = CountedBlock.allocate(capacity: count)
-        a2_memory_zero(block.bytes, count)
-        block.count = count
-        return block
     }
 
     /// SET of a value put together byte by byte, inline when it is small. The block passes to the key.
@@ -175,27 +154,19 @@ extension KeyHandle {
         liveEntry()?.entry.isRaw = true
     }
 
-    func lengthOfValue(_ entry: Entry) -> Int {
-        switch entry.kind {
-        case .bytes: entry.inlineBytes.count
-        case .marked: entry.markedText.count
-        case .integer: decimalLength(entry.integer)
-        case .shared: entry.block.count
-        case .counter: decimalLength(entry.counterShown)
-        case .general: entry.general.takeUnretainedValue().length(at: context.pointee.nowMilliseconds)
-        case .collection: 0
-        }
-    }
-
     /// Gives the value room for `length` bytes, new ones zeroed, in its own memory and under a new stamp.
     /// Returns where its bytes are.
     func extend(_ position: SlotPosition, to length: Int) -> UnsafeMutablePointer<UInt8> {
         let entry = position.entry
         let stamp = entry.isDrafted ? entry.stamp : partition.pointee.stampForWrite(&context.pointee)
-        if entry.kind == .shared { return extendBlock(entry, to: length, stamp) }
+        if entry.kind == .shared {
+            entry.stamp = stamp
+            noteAccess(entry)
+            return entry.extendBlock(to: length, &partition.pointee.ownedBytes)
+        }
         var digits = ByteBuffer(capacity: 24)
         if entry.kind == .integer { digits.append(decimal: entry.integer) }
-        let deadline = entry.hasDeadline ? entry.deadlineMilliseconds : nil
+        let deadline = entry.effectiveDeadline
         let present = entry.kind == .integer ? digits.count : entry.inlineBytes.count
         if length >= Limits.sharedValueBytesMin {
             let block = CountedBlock.allocate(capacity: length + length / 2)
@@ -218,19 +189,19 @@ extension KeyHandle {
         grown.isRaw = true
         return value
     }
+}
 
+extension Entry {
     /// In place while no connection is sending the block and it has room; into a larger copy otherwise.
-    private func extendBlock(_ entry: Entry, to length: Int, _ stamp: Stamp) -> UnsafeMutablePointer<UInt8> {
-        entry.stamp = stamp
-        noteAccess(entry)
-        entry.isRaw = true
-        var block = entry.block
+    fileprivate func extendBlock(to length: Int, _ ownedBytes: inout Int) -> UnsafeMutablePointer<UInt8> {
+        isRaw = true
+        var block = self.block
         if !block.isUnique || block.capacity < length {
             let larger = CountedBlock.copying(
                 block.view, capacity: length > block.capacity ? length + length / 4 : length)
-            partition.pointee.ownedBytes += larger.footprintBytes - block.footprintBytes
+            ownedBytes += larger.footprintBytes - block.footprintBytes
             block.release()
-            entry.block = larger
+            self.block = larger
             block = larger
         }
         if block.count < length {
@@ -238,5 +209,40 @@ extension KeyHandle {
             block.count = length
         }
         return block.bytes
+    }
+
+    func valueLength(at unixMilliseconds: Int64) -> Int {
+        switch kind {
+        case .bytes: inlineBytes.count
+        case .marked: markedText.count
+        case .integer: decimalLength(integer)
+        case .shared: block.count
+        case .counter: decimalLength(counterShown)
+        case .general: general.takeUnretainedValue().length(at: unixMilliseconds)
+        case .collection: 0
+        }
+    }
+
+    fileprivate func changesBit(_ byteOffset: Int, _ mask: UInt8, _ bit: Bool) -> Bool {
+        let value: ByteView
+        var digits = ByteBuffer()
+        switch kind {
+        case .bytes: value = inlineBytes
+        case .shared: value = block.view
+        case .integer:
+            digits.append(decimal: integer)
+            value = digits.view
+        case .general, .counter, .marked, .collection: return true
+        }
+        return byteOffset >= value.count || (value[byteOffset] & mask != 0) != bit
+    }
+}
+
+extension CountedBlock {
+    fileprivate static func zeroed(_ count: Int) -> CountedBlock {
+        let block = CountedBlock.allocate(capacity: count)
+        a2_memory_zero(block.bytes, count)
+        block.count = count
+        return block
     }
 }

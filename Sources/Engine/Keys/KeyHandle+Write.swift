@@ -46,7 +46,7 @@ public enum IncrementFailure: Error {
 extension KeyHandle {
     @inline(__always)
     func shortWay(_ position: SlotPosition?) -> Bool {
-        guard partition.pointee.isStandalone else { return false }
+        guard isStandalone else { return false }
         guard let entry = position?.entry else { return true }
         return !entry.isUnsettled && !isOvertaken(entry)
     }
@@ -55,7 +55,7 @@ extension KeyHandle {
     /// peers it may still be there.
     @inline(__always)
     private func writtenPosition() -> SlotPosition? {
-        partition.pointee.isStandalone ? liveEntry() : slot
+        isStandalone ? liveEntry() : slot
     }
 
     /// Whether the stamp of a write passes the key's deadline: the key has expired, or stamps lead the clock. A reader of
@@ -91,19 +91,9 @@ extension KeyHandle {
     @inline(__always)
     func omitsRecord(valueBytes: Int) -> Bool {
         guard valueBytes > Limits.backlogFrameBytesMax, !context.pointee.keepsLargeRecords,
-            partition.pointee.isStandalone
+            isStandalone
         else { return false }
         context.pointee.hasOmittedRecord = true
-        return true
-    }
-
-    /// Names what this node has seen of the increments that a clear takes away: of each replica the latest run. False
-    /// where there are more of them than a record has room for.
-    @inline(never)
-    private func addResets(of counter: CompactCounter, to record: inout PlainRecord) -> Bool {
-        for index in counter.runsInOrder where counter.isLatestRun(index) {
-            guard record.reset(counter[index].last, sum: counter[index].sum) else { return false }
-        }
         return true
     }
 
@@ -111,20 +101,14 @@ extension KeyHandle {
     @inline(__always)
     func clearsPlainly(_ entry: Entry, _ record: inout PlainRecord) -> Bool {
         guard entry.isUnsettled, entry.kind != .marked else { return true }
-        guard entry.kind == .counter, !partition.pointee.isStandalone, !isOvertaken(entry) else { return false }
-        return entry.stamp <= partition.pointee.settleCut || addResets(of: CompactCounter(entry), to: &record)
+        guard entry.kind == .counter, !isStandalone, !isOvertaken(entry) else { return false }
+        return entry.stamp <= partition.pointee.settleCut || record.addResets(of: CompactCounter(entry))
     }
 
     /// Whether this plain value is a HyperLogLog to which a peer may be adding: see `CRDT/Merge/Epochs`.
     @inline(__always)
     func beginsEpoch(deleting entry: Entry) -> Bool {
-        guard !partition.pointee.isStandalone, collection == nil else { return false }
-        switch entry.kind {
-        case .bytes: return HyperLogLog.form(of: entry.inlineBytes) != nil
-        case .marked: return HyperLogLog.form(of: entry.markedText) != nil
-        case .shared: return HyperLogLog.form(of: entry.block.view) != nil
-        case .integer, .counter, .general, .collection: return false
-        }
+        !isStandalone && collection == nil && entry.isHyperLogLog
     }
 
     /// SET: everything observed of the key goes, the new value stands alone.
@@ -186,78 +170,10 @@ extension KeyHandle {
         }
         let (sum, overflow) = present.addingReportingOverflow(amount)
         if overflow { throw .overflow }
-        guard addIncrement(amount, to: &record, position?.entry), write(record, position) else {
+        guard record.addIncrement(amount, position?.entry, partition), write(record, position) else {
             return try generalIncrement(by: amount)
         }
         return sum
-    }
-
-    /// Adds an increment and the deadline that it leaves in force, which is `deadline` where the frame sets one.
-    @inline(__always)
-    func addIncrement(
-        _ amount: Int64, setting deadline: Int64? = nil, to record: inout PlainRecord, _ entry: Entry?
-    ) -> Bool {
-        guard addRun(amount, to: &record, entry) else { return false }
-        let living = record.clears ? nil : entry
-        if deadline == nil {
-            guard let living, !partition.pointee.isStandalone,
-                living.hasDeadline || living.kind == .counter && living.counterHasDeadlineMarks
-            else { return true }
-        }
-        return addLifetime(setting: deadline, to: &record, living)
-    }
-
-    /// Adds what `LifetimeRules.change` asks of a write to this entry, of which nothing has expired. Returns false where the
-    /// general rules are needed.
-    @inline(never)
-    func addLifetime(setting deadline: Int64?, to record: inout PlainRecord, _ entry: Entry?) -> Bool {
-        var (set, marks): (WinningSet?, CompactLifetime) = (nil, CompactLifetime())
-        if let entry {
-            switch entry.kind {
-            case .bytes, .integer:
-                set = WinningSet(dot: entry.stamp, deadline: entry.hasDeadline ? entry.deadlineMilliseconds : nil)
-            case .counter:
-                let counter = CompactCounter(entry)
-                (set, marks) = (counter.winner, counter.marks)
-            case .marked:
-                let value = MarkedValue(entry)
-                (set, marks) = (value.winner, value.marks)
-            case .shared, .general, .collection: return false
-            }
-        }
-        var fits = true
-        let change = marks.change(
-            setting: deadline, of: set, by: partition.pointee.replica, cut: partition.pointee.announcedCut
-        ) { if !record.remove($0) { fits = false } }
-        record.lifetime = change
-        return fits
-    }
-
-    /// Goes on with this replica's run where no member may have folded it, else begins one. False where it has grown
-    /// too large.
-    @inline(__always)
-    private func addRun(_ amount: Int64, to record: inout PlainRecord, _ entry: Entry?) -> Bool {
-        guard let entry else {
-            record.clears = true
-            record.increment(by: amount)
-            return true
-        }
-        guard entry.kind == .counter else {
-            record.increment(by: amount)
-            return true
-        }
-        let replica = partition.pointee.replica
-        let folded = partition.pointee.causal.foldedUpTo
-        for index in 0..<entry.counterPartCount {
-            let run = entry.counterPart(index)
-            guard !run.isReset, run.last > folded, run.last.replica == replica else { continue }
-            let (runSum, overflow) = run.sum.addingReportingOverflow(amount)
-            record.increment(by: amount, runStart: run.start, sum: runSum)
-            return !overflow
-        }
-        record.clears = !entry.counterExists
-        record.increment(by: amount)
-        return true
     }
 
     /// Makes the key's entry one of this shape, in place where it fits, and puts it under its stamp. The
@@ -347,60 +263,39 @@ extension KeyHandle {
 
     /// EXPIREAT: the key ends at `milliseconds`. The caller has checked that it exists and that the moment
     /// lies in the future.
-    public func setDeadline(milliseconds: Int64) {
-        guard let position = liveEntry() else { return setCollectionDeadline(milliseconds) }
-        deleteLosers()
-        if drafts { return draftDeadline(milliseconds, position) }
-        guard shortWay(position) else { return markDeadline(milliseconds, position) }
-        let entry = position.entry
-        let stamp = recordDeadline(milliseconds)
-        if entry.hasDeadline {
-            setDeadline(entry, milliseconds)
-            entry.stamp = stamp
-        } else {
-            relocate(position, deadline: milliseconds, stamp: stamp)
-        }
-    }
-
-    private func recordDeadline(_ deadline: Int64) -> Stamp {
-        announce()
-        var record = PlainRecord(place)
-        record.lifetime = LifetimeChange(expireAt: deadline)
-        append(record)
-        return partition.pointee.stampForWrite(&context.pointee)
-    }
-
-    /// EXPIRE and PERSIST on a node with peers, where the mark stays until it settles.
-    private func markDeadline(_ deadline: Int64, _ position: SlotPosition) {
-        var record = PlainRecord(place)
-        if !isOvertaken(position.entry), addLifetime(setting: deadline, to: &record, position.entry),
-            write(record, position)
-        {
-            return
-        }
-        generalDeadline(deadline == Lifetime.never ? nil : deadline)
-    }
+    public func setDeadline(milliseconds: Int64) { changeDeadline(to: milliseconds) }
 
     /// PERSIST. Returns whether there was a deadline.
     public func persist() -> Bool {
-        // A history's entry shows the next deadline of it, which may have passed what is still there by.
+        // The entry of a history has its next deadline, which the surviving writes may have outlived.
         guard deadlineMilliseconds != nil else { return false }
-        guard let position = liveEntry() else {
-            setCollectionDeadline(Lifetime.never)
-            return true
-        }
-        deleteLosers()
-        if drafts {
-            draftDeadline(nil, position)
-            return true
-        }
-        guard shortWay(position) else {
-            markDeadline(Lifetime.never, position)
-            return true
-        }
-        let stamp = recordDeadline(Lifetime.never)
-        relocate(position, deadline: nil, stamp: stamp)
+        changeDeadline(to: nil)
         return true
+    }
+
+    private func changeDeadline(to deadline: Int64?) {
+        let recorded = deadline ?? Lifetime.never
+        guard let position = liveEntry() else { return setCollectionDeadline(recorded) }
+        deleteLosers()
+        if drafts { return draftDeadline(deadline, position) }
+        var record = PlainRecord(place)
+        guard shortWay(position) else {
+            // With peers the lifetime mark stays until it settles.
+            let isWritten =
+                !isOvertaken(position.entry) && record.addLifetime(setting: recorded, position.entry, partition)
+                && write(record, position)
+            if !isWritten { generalDeadline(recorded == Lifetime.never ? nil : recorded) }
+            return
+        }
+        announce()
+        record.lifetime = LifetimeChange(expireAt: recorded)
+        append(record)
+        let stamp = partition.pointee.stampForWrite(&context.pointee)
+        guard let deadline, position.entry.hasDeadline else {
+            return relocate(position, deadline: deadline, stamp: stamp)
+        }
+        setDeadline(position.entry, deadline)
+        position.entry.stamp = stamp
     }
 
     /// Moves the same value into an entry with or without room for a deadline.
@@ -416,12 +311,14 @@ extension KeyHandle {
     }
 }
 
-extension CompactCounter {
-    /// Whether this is the latest live run of its replica.
-    fileprivate func isLatestRun(_ index: Int) -> Bool {
-        !self[index].isReset && lastRun(of: self[index].last.replica)?.last == self[index].last
+extension Entry {
+    @inline(__always)
+    fileprivate var isHyperLogLog: Bool {
+        switch kind {
+        case .bytes: HyperLogLog.form(of: inlineBytes) != nil
+        case .marked: HyperLogLog.form(of: markedText) != nil
+        case .shared: HyperLogLog.form(of: block.view) != nil
+        case .integer, .counter, .general, .collection: false
+        }
     }
-
-    /// Parts by their last stamp, as the general form lists runs.
-    fileprivate var runsInOrder: [Int] { (0..<count).sorted { self[$0].last < self[$1].last } }
 }

@@ -1,13 +1,12 @@
 /// A command's grip on one key, or on one element of a collection: partition, table, hash and name, worked out once.
 ///
-/// Valid while the partition is lent, that is until the command returns. Reading is in this file,
-/// writing in `KeyHandle+Write`; both end in the partition's own methods.
+/// It is valid while the partition is locked, that is until the command returns. This file reads; `KeyHandle+Write` writes.
 import Base
 import CRDT
 
 public struct KeyHandle {
-    public let partition: UnsafeMutablePointer<Partition>
-    public let context: UnsafeMutablePointer<ExecutionContext>
+    let partition: UnsafeMutablePointer<Partition>
+    let context: UnsafeMutablePointer<ExecutionContext>
     public let database: Int
     /// That the element is of; nil for a key.
     let collection: UnsafeMutablePointer<Collection>?
@@ -37,11 +36,21 @@ public struct KeyHandle {
         self.name = name
     }
 
+    @inline(__always) public var nowMilliseconds: Int64 { context.pointee.nowMilliseconds }
+    /// Whether this node is the only member of its cluster.
+    @inline(__always) public var isStandalone: Bool { partition.pointee.isStandalone }
+    public var partitionIndex: Int { partition.pointee.index }
+
+    public func isIn(_ other: UnsafeMutablePointer<Partition>) -> Bool { partition == other }
+
+    /// Whether every member has a write with this stamp, and knows that of the others.
+    public func isSettled(_ stamp: Stamp) -> Bool { stamp <= partition.pointee.settleCut || isStandalone }
+
     /// Where its entry stands.
     @inline(__always)
     var table: UnsafeMutablePointer<Table> {
         guard let collection else { return partition.pointee.changeableTable(database) }
-        return collection.table
+        return collection.looseCells
     }
 
     /// As records and states name it.
@@ -53,7 +62,7 @@ public struct KeyHandle {
 
     private var placeInCollection: CellPlace {
         guard let collection else { return CellPlace(database: database, key: name) }
-        let isDeadline = name.isEmpty && hash == collection.pointee.table.deadlineHash
+        let isDeadline = name.isEmpty && hash == collection.pointee.storage.marksHash
         return CellPlace(
             database: database, key: collection.pointee.owner.key, type: collection.pointee.type,
             part: isDeadline ? .deadline : .element, element: name)
@@ -97,7 +106,7 @@ extension KeyHandle {
         if isVisible { return isBehindCollection ? nil : position }
         if entry.hasDeadline {
             partition.pointee.reclaimExpired(position, table, hash, &context.pointee)
-        } else if partition.pointee.isStandalone, !entry.isDrafted {
+        } else if isStandalone, !entry.isDrafted {
             // A short write that follows takes the slot for free.
             partition.pointee.discard(position, table, hash)
         }
@@ -108,7 +117,7 @@ extension KeyHandle {
     /// key. May give the entry another form.
     private func isVisible(_ position: SlotPosition) -> Bool {
         let entry = position.entry
-        let now = context.pointee.nowMilliseconds
+        let now = nowMilliseconds
         if collection?.hides(entry) == true || entry.isExpired(at: now) { return false }
         if entry.kind == .counter, entry.hasDeadline, entry.deadlineMilliseconds <= now {
             CompactCounter.generalize(position, self)
@@ -169,7 +178,7 @@ extension KeyHandle {
         case .counter: return .integer(entry.counterShown)
         case .general:
             return partition.pointee.stringValue(
-                of: entry.general.takeUnretainedValue(), at: context.pointee.nowMilliseconds)
+                of: entry.general.takeUnretainedValue(), at: nowMilliseconds)
         case .collection: return .wrongType
         }
     }
@@ -198,7 +207,7 @@ extension KeyHandle {
     func deadline(of live: SlotPosition?) -> Int64? {
         guard let entry = live?.entry, entry.hasDeadline else { return nil }
         guard entry.kind == .general else { return entry.deadlineMilliseconds }
-        return entry.general.takeUnretainedValue().unhidden.deadline(at: context.pointee.nowMilliseconds)
+        return entry.general.takeUnretainedValue().unhidden.deadline(at: nowMilliseconds)
     }
 
     /// What OBJECT and A2.META tell of a key, without touching it.

@@ -22,7 +22,7 @@ extension Partition {
     }
 
     func shownType(_ database: Int, _ key: ByteView, _ hash: UInt64, _ nowMilliseconds: Int64) -> ValueType? {
-        if collections.mayBeContested { return shownValue(database, key, hash, at: nowMilliseconds)?.valueType }
-        return tables[database].find(hash) { $0.matches(key) && !$0.isExpired(at: nowMilliseconds) }?.entry.valueType
+        if collections.mayBeContested { return values(database, key, hash).shownValue(at: nowMilliseconds)?.valueType }
+        return values(database, key, hash).first { !$0.isExpired(at: nowMilliseconds) }?.entry.valueType
     }
 }

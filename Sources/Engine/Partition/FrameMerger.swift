@@ -180,9 +180,11 @@ struct FrameMerger {
             func merge(into state: inout KeyState) {
                 state.merge(delta, of: key, in: frame, receiver: &partition.pointee.causal.receiver)
             }
-            if !delta.packs.isEmpty, handle.repack(merge) { return }
-            if handle.mergeInPlace(delta, stamp: frame.stamp, merge) { return }
-            var state = partition.pointee.state(of: handle)
+            if let string = InPlaceString(handle) {
+                if !delta.packs.isEmpty { return string.repack(merge) }
+                if string.merge(delta, stamp: frame.stamp, merge) { return }
+            }
+            var state = handle.state
             merge(into: &state)
             handle.become(state)
         }
@@ -203,7 +205,9 @@ struct FrameMerger {
             }
         }
         for key in keys { partition.pointee.mergeClear(key, frame, &context.pointee) }
-        for collection in found { partition.pointee.mergeClear(collection, frame, &context.pointee) }
+        for collection in found {
+            CollectionClear(collection: collection, frame: frame).apply(&partition.pointee, &context.pointee)
+        }
     }
 
     // MARK: The log of a standalone node

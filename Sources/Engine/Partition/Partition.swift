@@ -72,7 +72,7 @@ public struct Partition: ~Copyable {
 
     deinit {
         // Entries that own memory are freed one by one; the arena takes the rest with it.
-        releaseCollections()
+        collections.releaseAll(in: tables, databaseCount: databaseCount, pages)
         for database in 0..<databaseCount {
             if owningEntries > 0 {
                 var position: UInt64? = 0
@@ -106,7 +106,7 @@ public struct Partition: ~Copyable {
 
     /// Memory in use by keys, values and tables, and by what waits to settle; without what is about to be freed.
     public var usedBytes: Int {
-        mutating get { max(footprintBytes - collections.abandonedBytes - collections.stagedBytes, 0) }
+        mutating get { max(footprintBytes - collections.abandoned.bytes - collections.stagedBytes, 0) }
     }
 
     /// The same with it.
@@ -243,7 +243,7 @@ public struct Partition: ~Copyable {
             ownedBytes -= entry.block.footprintBytes
             entry.block.release()
         case .general: take(entry.general)
-        case .collection: release(entry.collection)
+        case .collection: entry.collection.release(&self)
         case .bytes, .integer, .counter, .marked: break
         }
     }
@@ -257,7 +257,7 @@ public struct Partition: ~Copyable {
     /// Takes the entry out of its table and frees it.
     mutating func forget(_ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64) {
         let entry = position.entry
-        if entry.isOrdered, let collection = collection(of: table) { leaveOrder(of: collection, entry, hash) }
+        if entry.isOrdered, let collection = collection(of: table) { collection.leaveOrder(entry, hash, &ownedBytes) }
         if entry.isGone { table.pointee.countGone(entry, -1) }
         if entry.hasDeadline { table.pointee.volatileCount -= 1 }
         table.pointee.remove(position, hash, &arena)

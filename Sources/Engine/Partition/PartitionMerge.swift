@@ -69,7 +69,7 @@ extension Partition {
 
     mutating func mergeClear(_ key: DatabaseKey, _ frame: FrameContext, _ context: inout ExecutionContext) {
         withHandle(key, &context) { handle in
-            var state = handle.partition.pointee.state(of: handle)
+            var state = handle.state
             state.mergeClear(in: frame)
             handle.become(state)
         }

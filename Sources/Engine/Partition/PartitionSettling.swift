@@ -5,7 +5,7 @@ import CRDT
 extension Partition {
     /// Forgets the history that no frame still in flight can ask for; of compact counters a share of them.
     public mutating func settleWhatIsStable(_ context: inout ExecutionContext) {
-        retryContestedCells()
+        collections.retryContestedCells(at: settleCut, in: &unsettled)
         settleHistories(&context)
         settleCounters(&context)
         settleTouched(.zero)
@@ -26,7 +26,7 @@ extension Partition {
             withHandle(key, &context) { handle in
                 guard let entry = handle.slot?.entry, entry.kind == .general else { return }
                 // Storing settles, and remembers the key again if something is left.
-                handle.partition.pointee.store(entry.general.takeUnretainedValue().state, for: handle)
+                entry.general.takeUnretainedValue().state.store(for: handle)
                 handle.noteNeighbours()
             }
         }

@@ -44,11 +44,11 @@ extension Partition {
         if !collections.isEmpty, entry.isGone || entry.kind == .collection {
             // There may be several values under one name, of which readers see one.
             let hash = hash(of: entry.key)
-            if let shown = shownCollection(database, entry.key, hash, at: nowMilliseconds)?.entry {
+            if let shown = values(database, entry.key, hash).shownCollection(at: nowMilliseconds)?.entry {
                 return shown.address == entry.address ? shown.collection.pointee.type : nil
             }
             if entry.kind == .collection { return nil }
-            if winner(database, entry.key, hash, at: nowMilliseconds)?.kind == .collection { return nil }
+            if values(database, entry.key, hash).winner(at: nowMilliseconds)?.kind == .collection { return nil }
         }
         return entry.isExpired(at: nowMilliseconds) ? nil : .string
     }

@@ -74,21 +74,21 @@ public struct PatchPacker {
         let ceiling = faults.contains(.packsUnshared) ? .distantFuture : shared
         key.withPlace { place in
             let handle = partition.handle(place, context)
-            guard let general = handle.stateChangeableInPlace?.general else {
+            guard let string = InPlaceString(handle) else {
                 // The key is gone or hidden. If it shows again, its next patch counts anew.
                 if let entry = handle.slot?.entry, entry.kind == .general {
                     entry.general.takeUnretainedValue().packing = nil
                 }
                 return
             }
+            let general = string.general
             guard general.packing?.dueStamp ?? .zero <= ceiling else { return partition.pointee.packer.due.insert(key) }
             var delta = Delta()
             delta.packs = general.state.cell.packs(
                 of: partition.pointee.replica, above: floor(in: partition), upTo: ceiling, faults: faults)
             if !delta.isEmpty {
                 let author = partition.pointee.causal.author(at: context.pointee.nowMilliseconds)
-                let isPacked = handle.repack { $0.apply(delta, author: author) }
-                precondition(isPacked, "a key has changed while its patches were packed")
+                string.repack { $0.apply(delta, author: author) }
                 RecordCodec.append(delta, place, to: &context.pointee.records)
             }
             recount(handle, general) { $0.stamp <= ceiling }

@@ -16,6 +16,19 @@ public struct QuotaHandle {
     /// Keys travel in offers and questions.
     public static let nameBytesMax = 1024
 
+    /// The statistics of the quota's partition.
+    @inline(__always)
+    public var counts: QuotaCounts {
+        get { key.partition.pointee.quotas.counts }
+        nonmutating set { key.partition.pointee.quotas.counts = newValue }
+    }
+
+    /// For a command that goes on to spend, in the same frame.
+    public func setDeadline(milliseconds: Int64) {
+        key.openDraft()
+        key.setDeadline(milliseconds: milliseconds)
+    }
+
     /// Nil where the key is no quota.
     @inline(__always)
     public init?(_ key: KeyHandle, _ desk: QuotaCoordinator, steadyMilliseconds: Int64) {
@@ -219,7 +232,7 @@ extension KeyHandle {
 
     /// Lends the cell for a write, which goes into the draft.
     func change(_ cell: LedgerCell, _ body: (KeyHandle) -> Void) {
-        context.pointee.drafts = true
+        openDraft()
         partition.pointee.quotas.noteChange(hash: hash)
         let ledger = inDatabase(QuotaLedger.database)
         // Only a damaged peer writes another type there.
@@ -253,7 +266,7 @@ extension KeyHandle {
                 change(.deal(roster.members.filter { $0.retirement == nil }.map(\.owner))) { $0.set(.bytes(.empty)) }
             }
         }
-        context.pointee.drafts = true
+        openDraft()
         if case .wrongType = peekCollection(.quota) { delete() }
         rule.text.withView { makeCollection(.quota)?.elementToChange(QuotaRule.cellName).set(.bytes($0)) }
         return true

@@ -13,6 +13,15 @@ struct OvertakenGroups {
     let group: [UInt8]?
     /// What this node writes later has seen the remove. A log that is replayed finds the same stamp.
     let upTo: Stamp
+
+    func remove(from key: KeyHandle) {
+        // Not `changeCollection`, which would remove the value that has replaced the stream.
+        guard case .found(let cells) = key.peekCollection(.stream) else { return }
+        let stream = StreamHandle(cells)
+        let names = stream.ownCells(of: self)
+        if !names.isEmpty { key.partition.pointee.touch(cells.collection) }
+        for name in names { name.withView { _ = stream.removeCell($0) } }
+    }
 }
 
 extension Partition {
@@ -23,19 +32,6 @@ extension Partition {
         if receiver.faults.contains(.keepsOvertakenGroups) { return }
         let key = DatabaseKey(database: stream.pointee.database, key: stream.pointee.owner.key.array)
         collections.overtaken.append(OvertakenGroups(stream: key, group: group, upTo: latestOwnStamp))
-    }
-
-    mutating func removeOvertakenGroups(_ context: inout ExecutionContext) {
-        for overtaken in exchange(&collections.overtaken, with: []) {
-            withHandle(overtaken.stream, &context) { key in
-                // Not `changeCollection`, which would remove the value that has replaced the stream.
-                guard case .found(let cells) = key.peekCollection(.stream) else { return }
-                let stream = StreamHandle(cells)
-                let names = stream.ownCells(of: overtaken)
-                if !names.isEmpty { key.partition.pointee.touch(cells.collection) }
-                for name in names { name.withView { _ = stream.removeCell($0) } }
-            }
-        }
     }
 }
 

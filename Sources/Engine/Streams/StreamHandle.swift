@@ -12,6 +12,17 @@ public struct StreamHandle {
     /// The lane that this node adds to.
     public var ownLane: UInt16 { cells.key.partition.pointee.replica.rawValue }
 
+    /// The first id from this one on that no other node can choose. A standalone node makes the same ids as Redis.
+    public func ownID(from id: StreamID) -> StreamID? {
+        cells.key.isStandalone ? id : id.ownFromHere(cells.key.partition.pointee.replica)
+    }
+
+    /// The first id of the current time. It is never before a fence that this node has promised, which ORDERED readers rely on.
+    public var currentID: StreamID {
+        let promised = cells.key.isStandalone ? 0 : cells.key.partition.pointee.momentMilliseconds
+        return StreamID(UInt64(max(cells.key.nowMilliseconds, promised)), 0)
+    }
+
     // MARK: cells
 
     func place(of name: [UInt8]) -> Int { name.withView { cells.countCells(before: $0) } }
@@ -46,13 +57,13 @@ public struct StreamHandle {
     func write(_ value: some StreamCellValue, as name: [UInt8]) {
         var encoded = ByteBuffer(capacity: 64)
         value.encode(to: &encoded)
-        cells.key.context.pointee.drafts = true
+        cells.key.openDraft()
         name.withView { cells.elementToChange($0).set(.bytes(encoded.view)) }
     }
 
     @discardableResult
     func removeCell(_ name: ByteView) -> Bool {
-        cells.key.context.pointee.drafts = true
+        cells.key.openDraft()
         return cells.element(name).exists && cells.elementToChange(name).delete()
     }
 
@@ -137,7 +148,9 @@ public struct StreamHandle {
 
     // MARK: changing entries
 
-    public func add(_ id: StreamID, _ value: ByteView) {
+    /// `willTrim`: the command goes on to remove entries, possibly this one.
+    public func add(_ id: StreamID, _ value: ByteView, willTrim: Bool) {
+        if willTrim { cells.key.openDraft() }
         StreamName.withEntry(id, lane: ownLane) { cells.elementToChange($0).set(.bytes(value)) }
     }
 

@@ -12,7 +12,7 @@ import CRDT
 extension StreamHandle {
     /// Whether entries, trimmed ones included, were added by more than one node.
     public var hasSeveralWriters: Bool {
-        if cells.key.partition.pointee.isStandalone { return false }
+        if cells.key.isStandalone { return false }
         let nodes = ledger.numbers.lazy.map { Replica(rawValue: $0.lane & 1023).node }
         return nodes.contains { $0 != nodes.first }
     }
@@ -22,7 +22,7 @@ extension StreamHandle {
     public func orderedCount(
         of entries: [StreamEntry], patienceMilliseconds: Int64, isMember: (_ node: UInt8) -> Bool
     ) -> Int {
-        let (partition, now) = (cells.key.partition, cells.key.context.pointee.nowMilliseconds)
+        let (partition, now) = (cells.key.partition, cells.key.nowMilliseconds)
         let heard = partition.pointee.causal.fences.stamps.filter {
             $0.replica.node != partition.pointee.replica.node && now - $0.unixMilliseconds < patienceMilliseconds
         }

@@ -30,7 +30,7 @@ extension UnsafeMutablePointer<Collection> {
         var earliest = Stamp.distantFuture
         var position: UInt64? = 0
         while let at = position, !earliest.isZero {
-            position = pointee.table.visit(at) { earliest = Swift.min(earliest, $0.entry.earliestStamp) }
+            position = pointee.storage.visit(at) { earliest = Swift.min(earliest, $0.entry.earliestStamp) }
         }
         pointee.earliest = Swift.max(earliest, Stamp(rawValue: 1))
         return earliest

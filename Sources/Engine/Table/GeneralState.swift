@@ -71,50 +71,58 @@ final class GeneralState {
     }
 }
 
-extension KeyHandle {
+extension Entry {
+    func setHorizon(_ horizon: Int64) { general.takeUnretainedValue().horizon = horizon }
+}
+
+/// A string in general form that has not settled and that readers see whole. Its state can change without being stored anew.
+struct InPlaceString {
+    private let key: KeyHandle
+    private let entry: Entry
+    let general: GeneralState
+
+    init?(_ key: KeyHandle) {
+        guard key.collection == nil, !key.isStandalone, let entry = key.slot?.entry, entry.kind == .general,
+            !entry.isGone, entry.stamp > key.partition.pointee.settleCut, !key.hasRival
+        else { return nil }
+        (self.key, self.entry, general) = (key, entry, entry.general.takeUnretainedValue())
+        guard general.state.isWhole(at: key.nowMilliseconds) else { return nil }
+    }
+
     /// Merges a patch or an EXPIRE into a string with patches, without a copy of these or of the value. `merge` applies the
     /// record to a state. False, and nothing changed, where the state has to be stored anew.
-    func mergeInPlace(_ delta: Delta, stamp: Stamp, _ merge: (inout KeyState) -> Void) -> Bool {
-        guard let (entry, general) = stateChangeableInPlace, stamp > partition.pointee.settleCut,
+    func merge(_ delta: Delta, stamp: Stamp, _ merge: (inout KeyState) -> Void) -> Bool {
+        guard stamp > key.partition.pointee.settleCut,
             general.state.mergesInPlace(delta)
         else { return false }
-        let now = context.pointee.nowMilliseconds
+        let now = key.nowMilliseconds
         let before = (state: general.stateBytes, shown: general.shownBytes)
-        if let patch = general.mergeInPlace(stamp: stamp, at: now, merge), stamp.replica == partition.pointee.replica {
-            PatchPacker.note(patch, of: self, general)
+        if let patch = general.mergeInPlace(stamp: stamp, at: now, merge),
+            stamp.replica == key.partition.pointee.replica
+        {
+            PatchPacker.note(patch, of: key, general)
         }
-        partition.pointee.ownedBytes += general.stateBytes - before.state
-        partition.pointee.shownBytes += general.shownBytes - before.shown
+        key.partition.pointee.ownedBytes += general.stateBytes - before.state
+        key.partition.pointee.shownBytes += general.shownBytes - before.shown
         let deadline = general.state.effectiveDeadline
         guard general.state.isWhole(at: now), entry.hasDeadline == (deadline != nil) else {
-            become(general.state)
+            key.become(general.state)
             return true
         }
-        if let deadline { setDeadline(entry, deadline) }
+        if let deadline { key.setDeadline(entry, deadline) }
         entry.stamp = general.state.modified
-        noteAccess(entry)
-        announceChange()
+        key.noteAccess(entry)
+        key.announceChange()
         return true
     }
 
     /// The same for a record with packs. It is no use of the key, and watchers hear of it only if the value has changed.
-    func repack(_ merge: (inout KeyState) -> Void) -> Bool {
-        guard let (entry, general) = stateChangeableInPlace else { return false }
+    func repack(_ merge: (inout KeyState) -> Void) {
         let before = general.stateBytes
         let isChange = general.repack(merge)
-        partition.pointee.ownedBytes += general.stateBytes - before
+        key.partition.pointee.ownedBytes += general.stateBytes - before
         entry.stamp = general.state.modified
-        if isChange { announceChange() }
-        return true
-    }
-
-    /// A string in general form that waits to settle and that readers see whole.
-    var stateChangeableInPlace: (entry: Entry, general: GeneralState)? {
-        guard collection == nil, !partition.pointee.isStandalone, let entry = slot?.entry, entry.kind == .general,
-            !entry.isGone, entry.stamp > partition.pointee.settleCut, !hasRival
-        else { return nil }
-        let general = entry.general.takeUnretainedValue()
-        return general.state.isWhole(at: context.pointee.nowMilliseconds) ? (entry, general) : nil
+        if isChange { key.announceChange() }
     }
 }
 
@@ -126,8 +134,6 @@ extension Partition {
         shownBytes += general.shownBytes
         entry.setGeneral(.passRetained(general))
     }
-
-    func setHorizon(_ horizon: Int64, of entry: Entry) { entry.general.takeUnretainedValue().horizon = horizon }
 
     mutating func take(_ general: Unmanaged<GeneralState>) {
         ownedBytes -= general.takeUnretainedValue().stateBytes

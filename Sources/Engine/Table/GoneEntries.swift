@@ -10,7 +10,7 @@ extension Partition {
     /// Keys that readers see, and those whose deadline has just passed.
     public func count(database: Int) -> Int {
         tables[database].count - tables[database].goneCount
-            + (collections.touched.isEmpty ? 0 : uncountedChange(database))
+            + (collections.touched.isEmpty ? 0 : collections.uncountedChange(database))
     }
 
     /// Those of them that have a deadline.

@@ -73,7 +73,7 @@ extension SpentResets.Reset {
             }
             var state = handle.partition.pointee.state(of: entry)
             state.dropReset(dot)
-            handle.partition.pointee.store(state, for: handle)
+            state.store(for: handle)
         }
     }
 }

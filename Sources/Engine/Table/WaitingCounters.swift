@@ -122,7 +122,7 @@ extension WaitingCounters.Place {
         if type == .string { return table }
         return table.pointee.find(keyHash) {
             $0.kind == .collection && $0.collection.pointee.type == type && partition.hash(of: $0.key) == keyHash
-        }?.entry.collection.table
+        }?.entry.collection.looseCells
     }
 
     fileprivate func waitingSlot(_ table: UnsafeMutablePointer<Table>, _ partition: borrowing Partition)
@@ -146,7 +146,7 @@ extension WaitingCounters.Place {
                 return partition.waitingCounters.append(written(at: position.entry.stamp))
             }
             rewrite(position, table, &partition, &context) { handle in
-                if !handle.settleCompactly(position) { handle.partition.pointee.store(handle.state, for: handle) }
+                if !handle.settleCompactly(position) { handle.state.store(for: handle) }
             }
         }
     }
@@ -163,7 +163,7 @@ extension WaitingCounters.Place {
         let name = context.text.view
         if let collection = partition.collection(of: table) {
             partition.touch(collection)
-            if hash != table.pointee.deadlineHash { partition.leaveOrder(of: collection, name, hash) }
+            if hash != table.pointee.deadlineHash { collection.leaveOrder(name, hash, &partition.ownedBytes) }
         }
         withUnsafeMutablePointer(to: &partition) { partition in
             withUnsafeMutablePointer(to: &context) { context in
@@ -243,7 +243,7 @@ extension CompactCounter {
     static func generalize(_ position: SlotPosition, _ handle: KeyHandle) {
         let partition = handle.partition
         if let collection = handle.collection {
-            partition.pointee.leaveOrder(of: collection, position.entry, handle.hash)
+            collection.leaveOrder(position.entry, handle.hash, &partition.pointee.ownedBytes)
         }
         let state = CompactCounter(position.entry).state
         let entry = handle.shape(

@@ -142,7 +142,7 @@ public final class JoinWalk {
         guard place.isInCollection, place.part == .element, !place.type.rules.limitsWrites else { return nil }
         if let recent, recent.key.withPlace({ $0.isOfOneValue(with: place) }) { return recent.collection }
         let key = DatabaseKey(CellPlace(database: place.database, key: place.key, type: place.type, part: .whole))
-        let ownCount = partition.pointee.findCollection(of: place)?.pointee.table.count ?? 0
+        let ownCount = partition.pointee.findCollection(of: place)?.pointee.storage.count ?? 0
         if collections[key] == nil, sizes[key] != nil || ownCount >= largeCellsMin {
             collections[key] = JoinedCollection(key, cellsExpected: sizes[key] ?? 0, in: partition)
         }

@@ -30,7 +30,7 @@ final class JoinedCollection {
         init(_ key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>) {
             let found = key.withPlace { partition.pointee.findCollection(of: $0) }
             (latest, cellCount) = (
-                found?.pointee.latest ?? .zero, (found?.pointee.table.count ?? 0) - (found?.marksCell == nil ? 0 : 1)
+                found?.pointee.latest ?? .zero, (found?.pointee.storage.count ?? 0) - (found?.marksCell == nil ? 0 : 1)
             )
         }
     }

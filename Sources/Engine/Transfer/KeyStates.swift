@@ -30,10 +30,9 @@ public struct KeyStates {
         out.append(littleEndian: partition.settleCut.rawValue)
         for (database, name) in keys where database >= 0 && database < partition.databaseCount {
             name.withView { name in
-                _ = partition.tables[database].find(partition.hash(of: name)) { entry in
-                    guard entry.matches(name) else { return false }
+                _ = partition.values(database, name, partition.hash(of: name)).first { entry in
                     if entry.kind == .collection {
-                        partition.visitCells(of: entry.collection) { $1.entry.export($0, to: &out) }
+                        entry.collection.forEachCell { $1.entry.export($0, to: &out) }
                     } else {
                         entry.export(CellPlace(database: database, key: name), to: &out)
                     }
@@ -70,7 +69,7 @@ public struct KeyStates {
         while let (place, theirs) = cells.next(databases: databases) {
             partition.pointee.causal.clock.observe(theirs.modified)
             let handle = partition.handle(place, context)
-            guard theirs.wins(against: partition.pointee.state(of: handle), at: place, key) else { continue }
+            guard theirs.wins(against: handle.state, at: place, key) else { continue }
             handle.become(theirs)
             partition.pointee.causal.noteSeen(theirs.latestParts { _ in true })
             adopted += 1

@@ -58,7 +58,8 @@ extension Partition {
     public mutating func corrupt(database: Int, key: ByteView, _ context: inout ExecutionContext) -> Bool {
         var isDone = false
         var place = CellPlace(database: database, key: key)
-        if let collection = shownCollection(database, key, hash(of: key), at: context.nowMilliseconds)?.entry.collection
+        if let collection = values(database, key, hash(of: key)).shownCollection(at: context.nowMilliseconds)?.entry
+            .collection
         {
             withHandle(place, &context) { key in
                 guard let element = CollectionHandle(key: key, collection: collection).randomElement() else { return }
@@ -68,7 +69,7 @@ extension Partition {
         }
         // The name lies in the entry, which the change frees.
         withHandle(DatabaseKey(place), &context) { handle in
-            var state = handle.partition.pointee.state(of: handle)
+            var state = handle.state
             guard state.damage() else { return }
             isDone = true
             handle.become(state)

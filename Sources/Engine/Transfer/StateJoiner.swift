@@ -172,7 +172,7 @@ struct StateJoiner {
     }
 
     private mutating func join(_ theirs: KeyState, _ handle: KeyHandle, _ rule: StateJoin) {
-        var mine = partition.pointee.state(of: handle)
+        var mine = handle.state
         var theirs = theirs
         if faults.contains(.joinIgnoresPast) { (mine, theirs) = (mine.named(), theirs.named()) }
         var joined = mine

@@ -1,0 +1,92 @@
+/// The values stored under one key name: at most a string and one collection of each type.
+///
+/// There is usually one. Concurrent writes of different types leave several: see `ContestedKeys`.
+import Base
+import CRDT
+
+struct KeyValues {
+    /// The database's.
+    let table: UnsafeMutablePointer<Table>
+    let key: ByteView
+    let hash: UInt64
+
+    var all: [Entry] {
+        var entries: [Entry] = []
+        _ = first {
+            entries.append($0)
+            return false
+        }
+        return entries
+    }
+
+    @inline(__always)
+    func first(where accepts: (Entry) -> Bool) -> SlotPosition? {
+        table.pointee.find(hash) { $0.matches(key) && accepts($0) }
+    }
+
+    @inline(__always)
+    var anyCollection: SlotPosition? { table.pointee.find(hash) { $0.kind == .collection && $0.matches(key) } }
+
+    func collection(_ type: ValueType) -> UnsafeMutablePointer<Collection>? {
+        table.pointee.find(hash) { $0.kind == .collection && $0.matches(key) && $0.collection.pointee.type == type }?
+            .entry.collection
+    }
+
+    /// In the order of their types.
+    func forEachCollection(_ body: (UnsafeMutablePointer<Collection>) -> Void) {
+        for type in ValueType.allCases where type != .string {
+            if let collection = collection(type) { body(collection) }
+        }
+    }
+
+    /// The slot of the collection that readers see at a time.
+    @inline(__always)
+    func shownCollection(at unixMilliseconds: Int64) -> SlotPosition? {
+        guard let any = anyCollection else { return nil }
+        let collection = any.entry.collection
+        if !collection.pointee.isContested {
+            return collection.count > 0 && !collection.isExpired(at: unixMilliseconds) ? any : nil
+        }
+        guard let winner = shownValue(at: unixMilliseconds), winner.kind == .collection else { return nil }
+        return table.pointee.find(hash) { $0.address == winner.address }
+    }
+
+    /// The value that hides the others. It may have expired.
+    func winner(at unixMilliseconds: Int64) -> Entry? {
+        let values = all.filter(\.hasAnythingToRemove)
+        if values.count < 2 { return values.first }
+        let contenders = values.map {
+            Contender(
+                type: $0.valueType, written: $0.kind == .collection ? $0.collection.latestWrite : $0.written,
+                isExpired: $0.isExpired(at: unixMilliseconds))
+        }
+        return contenders.winnerIndex.map { values[$0] }
+    }
+
+    /// The winner, unless it has expired.
+    func shownValue(at unixMilliseconds: Int64) -> Entry? {
+        winner(at: unixMilliseconds).flatMap { $0.isExpired(at: unixMilliseconds) ? nil : $0 }
+    }
+
+    /// Flags all values but the winner as gone, so that the table counts one key. A value stays flagged if it had expired at
+    /// `announcedMilliseconds`, because listeners have been notified.
+    func showWinner(at unixMilliseconds: Int64, announcedMilliseconds: Int64) {
+        let entries = all
+        let winner = shownValue(at: unixMilliseconds)
+        for entry in entries {
+            if entry.kind == .collection { entry.collection.pointee.isContested = entries.count > 1 }
+            if entry.isGone, entry.isExpired(at: announcedMilliseconds) { continue }
+            if !entry.isDrafted { table.pointee.setGone(entry, entry.address != winner?.address) }
+        }
+    }
+
+    /// Whether the key has a value besides this one. One that the draft has removed counts, because an undo restores it.
+    func hasRival(of value: Entry) -> Bool {
+        let rival = first { other in
+            guard other.address != value.address else { return false }
+            return other.hasAnythingToRemove || other.isDrafted
+                || other.kind == .collection && other.collection.pointee.isFlushed
+        }
+        return rival != nil
+    }
+}

@@ -1,0 +1,96 @@
+/// Builds the plain record of a local write from the entry that it changes: counter runs, resets and lifetime marks.
+import Base
+import CRDT
+
+extension PlainRecord {
+    /// Names what this node has seen of the increments that a clear takes away: of each replica the latest run. False
+    /// where there are more of them than a record has room for.
+    @inline(never)
+    mutating func addResets(of counter: CompactCounter) -> Bool {
+        for index in counter.runsInOrder where counter.isLatestRun(index) {
+            guard reset(counter[index].last, sum: counter[index].sum) else { return false }
+        }
+        return true
+    }
+
+    /// Adds an increment and the deadline that it leaves in force, which is `deadline` where the frame sets one.
+    @inline(__always)
+    mutating func addIncrement(
+        _ amount: Int64, setting deadline: Int64? = nil, _ entry: Entry?, _ partition: UnsafeMutablePointer<Partition>
+    ) -> Bool {
+        guard addRun(amount, entry, partition) else { return false }
+        let living = clears ? nil : entry
+        if deadline == nil {
+            guard let living, !partition.pointee.isStandalone,
+                living.hasDeadline || living.kind == .counter && living.counterHasDeadlineMarks
+            else { return true }
+        }
+        return addLifetime(setting: deadline, living, partition)
+    }
+
+    /// Adds what `LifetimeRules.change` asks of a write to this entry, of which nothing has expired. Returns false where the
+    /// general rules are needed.
+    @inline(never)
+    mutating func addLifetime(setting deadline: Int64?, _ entry: Entry?, _ partition: UnsafeMutablePointer<Partition>)
+        -> Bool
+    {
+        var (set, marks): (WinningSet?, CompactLifetime) = (nil, CompactLifetime())
+        if let entry {
+            switch entry.kind {
+            case .bytes, .integer:
+                set = WinningSet(dot: entry.stamp, deadline: entry.effectiveDeadline)
+            case .counter:
+                let counter = CompactCounter(entry)
+                (set, marks) = (counter.winner, counter.marks)
+            case .marked:
+                let value = MarkedValue(entry)
+                (set, marks) = (value.winner, value.marks)
+            case .shared, .general, .collection: return false
+            }
+        }
+        var fits = true
+        let change = marks.change(
+            setting: deadline, of: set, by: partition.pointee.replica, cut: partition.pointee.announcedCut
+        ) { if !remove($0) { fits = false } }
+        lifetime = change
+        return fits
+    }
+
+    /// Goes on with this replica's run where no member may have folded it, else begins one. False where it has grown
+    /// too large.
+    @inline(__always)
+    private mutating func addRun(_ amount: Int64, _ entry: Entry?, _ partition: UnsafeMutablePointer<Partition>) -> Bool
+    {
+        guard let entry else {
+            clears = true
+            increment(by: amount)
+            return true
+        }
+        guard entry.kind == .counter else {
+            increment(by: amount)
+            return true
+        }
+        let replica = partition.pointee.replica
+        let folded = partition.pointee.causal.foldedUpTo
+        for index in 0..<entry.counterPartCount {
+            let run = entry.counterPart(index)
+            guard !run.isReset, run.last > folded, run.last.replica == replica else { continue }
+            let (runSum, overflow) = run.sum.addingReportingOverflow(amount)
+            increment(by: amount, runStart: run.start, sum: runSum)
+            return !overflow
+        }
+        clears = !entry.counterExists
+        increment(by: amount)
+        return true
+    }
+}
+
+extension CompactCounter {
+    /// Whether this is the latest live run of its replica.
+    fileprivate func isLatestRun(_ index: Int) -> Bool {
+        !self[index].isReset && lastRun(of: self[index].last.replica)?.last == self[index].last
+    }
+
+    /// Parts by their last stamp, as the general form lists runs.
+    fileprivate var runsInOrder: [Int] { (0..<count).sorted { self[$0].last < self[$1].last } }
+}
