@@ -27,6 +27,7 @@ public struct VersionVector: Equatable, Sendable {
     /// Raises the entry of the stamp's own replica; never lowers one.
     public mutating func advance(to stamp: Stamp) {
         if stamp.isZero { return }
+        defer { assert(covers(stamp) && stamps.isAscending(by: \.replica), "a version vector out of order") }
         let replica = stamp.replica
         for index in stamps.indices {
             let present = stamps[index].replica
@@ -49,4 +50,11 @@ public struct VersionVector: Equatable, Sendable {
 
 extension VersionVector: CustomStringConvertible {
     public var description: String { "[" + stamps.map(\.description).joined(separator: " ") + "]" }
+}
+
+extension Array {
+    /// For assertions. Equal neighbours are allowed.
+    public func isAscending(by key: (Element) -> some Comparable) -> Bool {
+        indices.dropFirst().allSatisfy { key(self[$0 - 1]) <= key(self[$0]) }
+    }
 }

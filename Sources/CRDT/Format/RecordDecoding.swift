@@ -29,6 +29,18 @@ extension RecordCodec {
         return nil
     }
 
+    /// For assertions. Large frames pass unchecked, so that a debug build has the cost of a release build.
+    public static func namesEachCellOnce(_ records: ByteView) -> Bool {
+        var reader = ByteReader(records)
+        if records.count > 2048 || PlainRecord(&reader) != nil && reader.isAtEnd { return true }
+        reader = ByteReader(records)
+        var cells: Set<DatabaseKey> = []
+        while !reader.isAtEnd, let record = decode(&reader) {
+            if case .key(let cell, _) = record, !cells.insert(cell).inserted { return false }
+        }
+        return true
+    }
+
     private static func decodeDelta(_ flags: Flags, _ reader: inout ByteReader) -> Delta? {
         var delta = Delta()
         var extra: Extra = []

@@ -138,6 +138,7 @@ public struct Cell: Equatable, Sendable {
         }
         resets.insert(reset, at: resets.firstIndex { $0.dot > reset.dot } ?? resets.count)
         runs.removeAll { $0.last.replica == reset.dot.replica && $0.last <= reset.dot }
+        assert(resets.isAscending(by: \.dot), "resets out of order")
     }
 
     /// Removes what the writer of `context` had observed. Runs it had not folded come as resets as well.
@@ -151,6 +152,7 @@ public struct Cell: Equatable, Sendable {
     mutating func insert(_ base: CellBase) {
         guard !bases.contains(where: { $0.dot == base.dot }) else { return }
         bases.insert(base, at: bases.firstIndex { $0.dot > base.dot } ?? bases.count)
+        assert(bases.isAscending(by: \.dot), "bases out of order")
     }
 
     /// Takes the run as its author has it now: the same start replaces, another start is another run.
@@ -162,6 +164,7 @@ public struct Cell: Equatable, Sendable {
         }
         if let reset = reset(of: replica), run.last <= reset.dot { return }
         runs.insert(run, at: runs.firstIndex { $0.last > run.last } ?? runs.count)
+        assert(runs.isAscending(by: \.last), "runs out of order")
     }
 
     // MARK: expiry and settling

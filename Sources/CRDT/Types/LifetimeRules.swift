@@ -285,6 +285,7 @@ public struct Lifetime: LifetimeRules, Equatable, Sendable {
 
     public mutating func insert(_ mark: LifetimeMark, at index: Int) -> Bool {
         marks.insert(mark, at: index)
+        assert(marks.isAscending(by: \.dot), "lifetime marks out of order")
         return true
     }
 }

@@ -19,6 +19,9 @@ extension Cell {
         // A snapshot or a peer's state may have the patch, also within a packed one, before its frame comes.
         let next = patches[index...].first { $0.stamp.replica == patch.stamp.replica }
         if let next, next.first <= patch.stamp { return }
+        // Only the neighbours, so that a debug build has the complexity of a release build.
+        assert(index == 0 || patches[index - 1].stamp < patch.stamp, "patches out of order")
+        assert(index == patches.count || patch.stamp <= patches[index].stamp, "patches out of order")
         patches.insert(patch, at: index)
         guard patch.needsBase else { return }
         // An LSET hides its author's earlier ones for good: a clear that removes it has seen them too.

@@ -1,5 +1,6 @@
 /// Encodes a partition's draft once, as a frame, into the node's log buffer.
 import Base
+import CRDT
 import Commands
 import Engine
 import Replication
@@ -26,6 +27,9 @@ struct FrameWriter: ~Copyable {
     ) {
         if partition.pointee.draftStamp.isZero { return partition.pointee.closeEmptyDraft() }
         partition.pointee.finishRecords(&context.pointee)
+        assert(
+            partition.pointee.causal.breaksRules || RecordCodec.namesEachCellOnce(context.pointee.records.view),
+            "a frame with two records of one cell")
         write(partition, context, isGrouped)
     }
 

@@ -47,6 +47,9 @@ public struct CausalState: ~Copyable {
     @inline(__always)
     var faults: Faults { receiver.faults }
 
+    /// Whether a test has switched a rule off.
+    public var breaksRules: Bool { !faults.subtracting([.takesLargePaths, .packsEagerly, .composesAll]).isEmpty }
+
     /// Whether a test sends small keys along the paths of large ones.
     public var takesLargePaths: Bool { faults.contains(.takesLargePaths) }
 
@@ -81,6 +84,7 @@ public struct CausalState: ~Copyable {
     /// Call after the records of a frame have been merged.
     @inline(__always)
     mutating func noteMerged(_ stamp: Stamp) {
+        assert(stamp > latestStamp(of: stamp.replica), "a frame that does not raise its origin's version")
         receiver.advance(to: stamp)
         dependencyChain.noteNews()
         clock.observe(stamp)
@@ -309,6 +313,7 @@ public struct CausalState: ~Copyable {
         if joiner.raisesCut {
             cut = max(cut, joiner.head.cut)
             let settled = min(joiner.settledUpTo, joiner.head.cut)
+            assert(settled <= cut, "the settle cut would pass the cut")
             if !isWalked { announcedByAll = max(announcedByAll, settled) }
         }
         dependencyChain.noteNews()

@@ -187,6 +187,7 @@ public struct Partition: ~Copyable {
     /// Closes the draft: its frame is on its way.
     @inline(__always)
     public mutating func closeDraft() {
+        assert(draftStamp > latestOwnStamp, "a frame that does not raise this replica's version")
         causal.latestOwnStamp = draftStamp
         resurrectedKeys.noteWrite(draftStamp)
         settleTouched(draftStamp, isOwnFrame: true)

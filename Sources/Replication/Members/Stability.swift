@@ -89,11 +89,16 @@ public struct Stability: Sendable {
         guard !members.isEmpty else { return }
         var lowest = Stamp.distantFuture
         var announced = Stamp.distantFuture
+        let settledBefore = settleCut
         for member in members {
             lowest = min(lowest, self.lowest(of: member))
             announced = min(announced, member.announcedCut)
         }
         cut = max(cut, lowest)
         settleCut = max(settleCut, announced)
+        // This node announces no more than its cut. Only if it is no member do its peers alone decide.
+        assert(
+            settleCut <= max(cut, settledBefore) || members.allSatisfy { $0.announcedCut > cut },
+            "the settle cut has passed the cut")
     }
 }
