@@ -29,7 +29,7 @@ public struct ByteView {
 
     @inlinable
     public subscript(index: Int) -> UInt8 {
-        assert(index >= 0 && index < count, "byte \(index) of \(count)")
+        precondition(UInt(bitPattern: index) < UInt(bitPattern: count), "byte \(index) of \(count)")
         return start[index]
     }
 
