@@ -36,12 +36,6 @@ public struct RDBCollectionForm: Sendable {
         }
     }
 
-    private static let list: UInt8 = 1
-    private static let set: UInt8 = 2
-    public static let hash: UInt8 = 4
-    /// Only in a DUMP, which only a2 restores: a `QuotaImage`, laid out as a hash.
-    public static let quota: UInt8 = 0xA2
-    private static let sortedSet: UInt8 = 5
     private static let expiringHash: UInt8 = 24
 
     /// Of the type byte in front of a value; nil for any other type.
@@ -50,23 +44,34 @@ public struct RDBCollectionForm: Sendable {
         case 22 where isValkey: (type, layout) = (.hash, .valkeyExpiringFields)
         case Self.expiringHash where !isValkey: (type, layout) = (.hash, .expiringFields)
         case 25 where !isValkey: (type, layout) = (.hash, .packedExpiringFields)
-        case Self.list: (type, layout) = (.list, .strings)
+        case 1: (type, layout) = (.list, .strings)
         case 10: (type, layout) = (.list, .packed(.ziplist))
         case 14: (type, layout) = (.list, .ziplists)
         case 18: (type, layout) = (.list, .listpacks)
-        case Self.set: (type, layout) = (.set, .strings)
+        case 2: (type, layout) = (.set, .strings)
         case 11: (type, layout) = (.set, .packed(.integerSet))
         case 20: (type, layout) = (.set, .packed(.listpack))
         case 3: (type, layout) = (.sortedSet, .textScores)
-        case Self.sortedSet: (type, layout) = (.sortedSet, .binaryScores)
+        case 5: (type, layout) = (.sortedSet, .binaryScores)
         case 12: (type, layout) = (.sortedSet, .packed(.ziplist))
         case 17: (type, layout) = (.sortedSet, .packed(.listpack))
-        case Self.hash: (type, layout) = (.hash, .strings)
+        case 4: (type, layout) = (.hash, .strings)
         case 9: (type, layout) = (.hash, .packed(.zipmap))
         case 13: (type, layout) = (.hash, .packed(.ziplist))
         case 16: (type, layout) = (.hash, .packed(.listpack))
         case 15, 19, 21: (type, layout) = (.stream, .stream(typeByte))
         default: return nil
+        }
+    }
+
+    /// The same for a DUMP payload, which may also hold a type that only a2 has. The parts of such a type are plain strings.
+    public init?(dumpTag: UInt8) {
+        if let form = Self(dumpTag) {
+            self = form
+        } else if let own = ValueType.allCases.first(where: { $0 != .string && $0.rules.dumpTag == dumpTag }) {
+            (type, layout) = (own, .strings)
+        } else {
+            return nil
         }
     }
 
@@ -125,7 +130,7 @@ public struct RDBCollectionForm: Sendable {
             default: parts.append(part.view)
             }
             switch layout {
-            case .strings where type == .hash:
+            case .strings where type.hasPairs:
                 part.removeAll()
                 try string(&part)
                 parts.append(part.view)
@@ -217,17 +222,12 @@ public struct RDBCollectionForm: Sendable {
         _ type: ValueType, parts count: Int, version: Int = Int(DumpPayload.versionWritten),
         to output: inout ByteBuffer, _ parts: ((ByteView) -> Void) -> Void
     ) {
-        switch type {
-        case .list: output.append(list)
-        case .set, .string: output.append(set)
-        case .hash: output.append(hash)
-        case .quota: output.append(quota)
-        case .sortedSet: output.append(sortedSet)
-        case .stream:
+        if type.rules.hasStreamCells {
             var cells = NameList()
             parts { cells.append($0) }
             return RDBStreamWriter(cells: cells.view).append(version: version, to: &output)
         }
+        output.append(type.rules.dumpTag)
         RDBString.append(length: type.hasPairs ? count / 2 : count, to: &output)
         var isScore = false
         parts { part in
@@ -236,7 +236,7 @@ public struct RDBCollectionForm: Sendable {
             } else {
                 RDBString.append(part, to: &output)
             }
-            isScore = type == .sortedSet && !isScore
+            isScore = type.rules.order == .score && !isScore
         }
     }
 }

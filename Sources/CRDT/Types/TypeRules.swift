@@ -81,6 +81,7 @@ public struct TypeRules: Sendable {
     /// Whether a cell may have a deadline of its own. Readers of frames and states reject one otherwise.
     public var admitsElementDeadlines = false
     /// Cells with a deadline are indexed by it, hidden from readers once it has passed, and freed by the expiry sweep.
+    /// Readers look for such fields only in a hash so far: see `FieldDeadlines`.
     public var hasExpiringFields = false
     /// The cells are named by `StreamName`: a peer's entries get a receipt, and a remove beats concurrent reads of a group.
     public var hasStreamCells = false

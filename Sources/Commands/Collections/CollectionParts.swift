@@ -9,7 +9,7 @@ extension CollectionHandle {
 
     /// Shows the parts of all elements, as RDB files and restored values have them: a list's in order.
     public func forEachPart(_ body: (ByteView) -> Void) {
-        if type == .list {
+        if type.rules.content == .values {
             return visit(0..<count) { element in
                 element.withBytes(body)
                 return true
@@ -36,12 +36,12 @@ extension CollectionHandle {
                 }
                 return
             }
-            switch type {
-            case .string, .set: _ = add(part)
-            case .list: push(.bytes(part), .right)
-            case .hash where isSecond, .stream where isSecond: elementToChange(name).set(.bytes(part))
-            case .sortedSet where isSecond: setScore(Double(text: part) ?? 0, of: name)
-            case .hash, .sortedSet, .stream, .quota: name = part
+            switch type.rules.content {
+            case .names: _ = add(part)
+            case .values: push(.bytes(part), .right)
+            case .pairs where !isSecond: name = part
+            case .pairs where type.rules.order == .score: setScore(Double(text: part) ?? 0, of: name)
+            case .pairs: elementToChange(name).set(.bytes(part))
             }
         }
     }

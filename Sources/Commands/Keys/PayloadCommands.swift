@@ -55,9 +55,7 @@ extension DumpPayload {
             try readString(into: &value)
             return .string(value)
         }
-        guard let form = RDBCollectionForm(type == RDBCollectionForm.quota ? RDBCollectionForm.hash : type) else {
-            throw badFormat
-        }
+        guard let form = RDBCollectionForm(dumpTag: type) else { throw badFormat }
         var parts = call.boundedList()
         let isWhole = try form.read(into: &parts) { () throws(CommandError) in
             guard let length = RDBString.readLength(&reader) else { throw badFormat }
@@ -71,7 +69,7 @@ extension DumpPayload {
         if parts.hasOverflowed { throw refusal }
         guard isWhole, parts.count > 0 else { throw badFormat }
         try call.requireShortName(at: 1, writes: parts.count / form.partsPerElement)
-        if type == RDBCollectionForm.quota {
+        if form.type == .quota {
             var words: [[UInt8]] = []
             NameList.forEach(in: parts.view) { words.append($0.array) }
             guard let image = QuotaImage(parts: words) else { throw badFormat }

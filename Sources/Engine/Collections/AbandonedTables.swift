@@ -58,7 +58,7 @@ extension Partition {
     /// Frees a detached table of a collection with all its entries, now or in slices.
     mutating func abandon(_ table: UnsafeMutablePointer<Table>) {
         var item = AbandonedTables.Item(table: table)
-        if table.pointee.count > AbandonedTables.entriesFreedAtOnceMax || receiver.faults.contains(.takesLargePaths) {
+        if table.pointee.count > AbandonedTables.entriesFreedAtOnceMax || faults.contains(.takesLargePaths) {
             return collections.abandoned.append(item)
         }
         _ = item.free(bucketsMax: .max, &self)

@@ -88,7 +88,7 @@ struct CellCursor: Sendable {
                     return body(CellPlace(database: database, key: entry.key), entry)
                 }
                 if entry.collection.pointee.storage.count <= Self.smallCollectionMax,
-                    !partition.pointee.receiver.faults.contains(.takesLargePaths)
+                    !partition.pointee.faults.contains(.takesLargePaths)
                 {
                     return entry.collection.forEachCell { body($0, $1.entry) }
                 }

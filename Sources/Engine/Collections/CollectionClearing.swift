@@ -55,7 +55,7 @@ struct CollectionClear {
             }
         }
         if kept.count < collection.pointee.storage.count {
-            if collection.pointee.type == .stream, !kept.isEmpty {
+            if collection.pointee.type.rules.hasStreamCells, !kept.isEmpty {
                 partition.noteOvertaken(nil, in: collection, by: frame)
             }
             for (entry, hash) in kept { collection.pointee.storage.detach(entry, hash, &partition.arena) }
@@ -66,8 +66,8 @@ struct CollectionClear {
             for (entry, hash) in kept { collection.reinsert(entry, hash, &partition) }
         }
         // A stream is not cleared when it runs empty, and its groups need the step above.
-        let cellsMin = partition.receiver.faults.contains(.takesLargePaths) ? 1 : ClearIndex.cellsMin
-        if kept.count >= cellsMin, collection.pointee.type != .stream { collection.keepClearIndex(index) }
+        let cellsMin = partition.faults.contains(.takesLargePaths) ? 1 : ClearIndex.cellsMin
+        if kept.count >= cellsMin, !collection.pointee.type.rules.hasStreamCells { collection.keepClearIndex(index) }
         return (affected, index.plain.earliest)
     }
 
@@ -83,7 +83,7 @@ struct CollectionClear {
 
     private func hasSeenAll(_ partition: inout Partition) -> Bool {
         if collection.pointee.latest >= frame.stamp || partition.holdsAhead && partition.causal.showsMore
-            || !partition.receiver.faults.isEmpty
+            || !partition.faults.isEmpty
         {
             return false
         }

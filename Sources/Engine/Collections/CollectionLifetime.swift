@@ -190,7 +190,7 @@ struct CollectionLifetime {
     private func removeExpiredElements() {
         flagExpiredElements()
         let horizon = collection.pointee.flaggedHorizon
-        if partition.pointee.receiver.faults.contains(.keepsHiddenParts) { return }
+        if partition.pointee.faults.contains(.keepsHiddenParts) { return }
         var names: [[UInt8]] = []
         collection.forEachCell { place, slot in
             if place.part == .element, slot.entry.hasValue(before: horizon) { names.append(place.element.array) }

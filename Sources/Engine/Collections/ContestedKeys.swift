@@ -43,7 +43,7 @@ extension Partition {
 
     /// Whether the expired parts of a value must stay because the key has another value.
     func keepsExpired(of value: Entry, _ database: Int) -> Bool {
-        collections.mayBeContested && !receiver.faults.contains(.reclaimsContested)
+        collections.mayBeContested && !faults.contains(.reclaimsContested)
             && values(database, value.key, hash(of: value.key)).hasRival(of: value)
     }
 }
@@ -64,7 +64,7 @@ extension KeyHandle {
 
     /// Whether settling this state could change which type of the key shows.
     func decidesContest(_ state: KeyState) -> Bool {
-        guard hasRival, state.cell.exists, !partition.pointee.receiver.faults.contains(.settlesContested) else {
+        guard hasRival, state.cell.exists, !partition.pointee.faults.contains(.settlesContested) else {
             return false
         }
         return state.cell.writtenByClient != state.modified
@@ -81,7 +81,7 @@ extension KeyHandle {
     /// Before a client changes or creates a string: what readers do not see of the key goes.
     @inline(__always)
     func deleteLosers() {
-        if hasRival, !isCollection, !partition.pointee.receiver.faults.contains(.keepsOtherTypes) {
+        if hasRival, !isCollection, !partition.pointee.faults.contains(.keepsOtherTypes) {
             deleteCollections()
         }
     }
@@ -89,7 +89,7 @@ extension KeyHandle {
     /// Removes what another region wrote under the key's name as another type.
     @inline(never)
     func deleteValues(otherThan winner: ValueType) {
-        if partition.pointee.receiver.faults.contains(.keepsOtherTypes) { return }
+        if partition.pointee.faults.contains(.keepsOtherTypes) { return }
         values.forEachCollection { if $0.pointee.type != winner, $0.hasAnythingToRemove { partitionDraft.flush($0) } }
         if winner != .string { deleteHiddenString() }
     }

@@ -42,7 +42,7 @@ extension UnsafeMutablePointer<Collection> {
     func releaseOrder(_ partition: inout Partition) {
         guard let order = pointee.order else { return }
         partition.ownedBytes -= order.pointee.footprintBytes
-        if pointee.type == .hash { partition.collections.expiringHashes -= 1 }
+        if pointee.type.rules.hasExpiringFields { partition.collections.expiringHashes -= 1 }
         order.deinitialize(count: 1)
         order.deallocate()
         pointee.order = nil
@@ -85,7 +85,7 @@ extension UnsafeMutablePointer<Collection> {
         if order.pointee.isKnown, order.pointee.changed.isEmpty { return }
         let before = order.pointee.tree.footprintBytes
         if order.pointee.isKnown {
-            if pointee.type == .hash {
+            if pointee.type.rules.hasExpiringFields {
                 for hash in order.pointee.changed { takeInFields(hash, order) }
             } else {
                 for hash in order.pointee.changed { takeIn(hash, order) }
@@ -96,7 +96,7 @@ extension UnsafeMutablePointer<Collection> {
         order.pointee.changed.removeAll(keepingCapacity: order.pointee.changed.capacity <= 1024)
         ownedBytes += order.pointee.tree.footprintBytes - before
         assert(
-            pointee.type == .hash || order.pointee.tree.count == count,
+            pointee.type.rules.hasExpiringFields || order.pointee.tree.count == count,
             "an order that misses an element")
     }
 
@@ -124,18 +124,19 @@ extension UnsafeMutablePointer<Collection> {
     /// Whether the element of this entry has a place in the order.
     @inline(__always)
     func orders(_ entry: Entry) -> Bool {
-        pointee.type == .hash ? entry.hasDeadline && !entry.isDeletedByDraft : !entry.isGone
+        pointee.type.rules.hasExpiringFields ? entry.hasDeadline && !entry.isDeletedByDraft : !entry.isGone
     }
 
     /// As the order has the element of this entry.
     @inline(__always)
     func item(_ entry: Entry) -> OrderedItem {
         let rank =
-            switch pointee.type {
-            case .list: ListName.rank(entry.key)
-            case .stream: StreamName.rank(entry.key)
-            case .hash: UInt64(clamping: entry.deadlineMilliseconds)
-            default: entry.score.orderedBits
+            switch pointee.type.rules.order {
+            case .position: ListName.rank(entry.key)
+            case .streamID: StreamName.rank(entry.key)
+            case .score: entry.score.orderedBits
+            // Expiring fields.
+            case nil: UInt64(clamping: entry.deadlineMilliseconds)
             }
         return OrderedItem(rank: rank, entry: entry)
     }

@@ -16,7 +16,7 @@ extension UnsafeMutablePointer<Collection> {
 
     /// Marks the fields that have expired at a time, so that nothing counts or shows them.
     func hideExpiredFields(at unixMilliseconds: Int64, _ ownedBytes: inout Int) {
-        guard pointee.type == .hash, let order = pointee.order else { return }
+        guard pointee.type.rules.hasExpiringFields, let order = pointee.order else { return }
         updateOrder(&ownedBytes)
         let former = order.pointee.hiddenUpToMilliseconds
         let hidden = order.pointee.tree.countBefore(upTo: former)
@@ -82,7 +82,7 @@ extension UnsafeMutablePointer<Collection> {
 
 extension CollectionHandle {
     /// Whether a field of this hash has one.
-    public var hasFieldDeadlines: Bool { type == .hash && collection.pointee.storage.volatileCount > 0 }
+    public var hasFieldDeadlines: Bool { type.rules.hasExpiringFields && collection.pointee.storage.volatileCount > 0 }
 }
 
 extension OrderedTree {

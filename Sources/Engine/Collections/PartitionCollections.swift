@@ -171,7 +171,7 @@ extension UnsafeMutablePointer<Collection> {
             updateOrder(&partition.ownedBytes)
             order.pointee.elementsNamed = 0
             // A hash needs an order only for the deadlines of its fields.
-            if pointee.type == .hash, pointee.storage.volatileCount == 0 { releaseOrder(&partition) }
+            if pointee.type.rules.hasExpiringFields, pointee.storage.volatileCount == 0 { releaseOrder(&partition) }
         }
         let grownBytes = pointee.storage.tidy(&partition.arena, partition.pages)
         partition.ownedBytes += grownBytes

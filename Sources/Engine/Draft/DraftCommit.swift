@@ -114,7 +114,7 @@ extension PartitionDraft {
     /// where a value replaces one that has no history.
     @inline(__always)
     private func isFinal(_ key: DraftedKey) -> Bool {
-        if partition.pointee.holdsAhead || partition.pointee.receiver.faults.contains(.composesAll) { return false }
+        if partition.pointee.holdsAhead || partition.pointee.faults.contains(.composesAll) { return false }
         if let old = key.old, old.isUnsettled {
             guard old.kind == .counter, old.stamp <= partition.pointee.settleCut else { return false }
             return key.effect.contains(.sets)
@@ -254,7 +254,7 @@ extension DraftedKey {
     private func writePlainly(to handle: KeyHandle, _ position: SlotPosition?) -> Bool {
         guard effect.isSubset(of: [.clears, .sets, .adds, .deadline]), !hasExactSum, !effect.isEmpty,
             !handle.context.pointee.draftYields, mergeRule.isLatest,
-            !handle.partition.pointee.receiver.faults.contains(.composesAll)
+            !handle.partition.pointee.faults.contains(.composesAll)
         else { return false }
         var record = PlainRecord(handle.place)
         guard effect.contains(.clears) else {

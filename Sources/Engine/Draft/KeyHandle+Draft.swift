@@ -8,7 +8,7 @@ extension KeyHandle {
     /// Whether a write goes into the draft, not into a record at once.
     @inline(__always)
     var drafts: Bool {
-        context.pointee.drafts && !partition.pointee.receiver.faults.contains(.severalRecords)
+        context.pointee.drafts && !partition.pointee.faults.contains(.severalRecords)
     }
 
     @inline(__always)

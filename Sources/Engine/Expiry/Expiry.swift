@@ -33,7 +33,9 @@ extension Partition {
         guard let deadline else { return }
         table.pointee.volatileCount += 1
         earliestDeadlineMilliseconds = min(earliestDeadlineMilliseconds, deadline)
-        if let collection = collection(of: table), collection.pointee.order == nil, collection.pointee.type == .hash {
+        if let collection = collection(of: table), collection.pointee.order == nil,
+            collection.pointee.type.rules.hasExpiringFields
+        {
             collection.orderFieldDeadlines(first: hash, &self)
         }
     }

@@ -72,7 +72,7 @@ extension KeyHandle {
     func write(_ record: PlainRecord, _ position: SlotPosition?, block: CountedBlock? = nil) -> Bool {
         let stamp = partition.pointee.stampForWrite(&context.pointee)
         // What the versions do not cover has to be named.
-        if partition.pointee.holdsAhead || !partition.pointee.receiver.faults.isDisjoint(with: .lifetimeRules) {
+        if partition.pointee.holdsAhead || !partition.pointee.faults.isDisjoint(with: .lifetimeRules) {
             return false
         }
         guard apply(record, stamp, SeenAll(), position, block: block) else { return false }

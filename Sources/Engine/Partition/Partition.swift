@@ -143,7 +143,6 @@ public struct Partition: ~Copyable {
     @inline(__always) public var announcedCut: Stamp { causal.announcedCut }
     @inline(__always) public var settleCut: Stamp { causal.settleCut }
     @inline(__always) var holdsAhead: Bool { causal.holdsAhead }
-    @inline(__always) var receiver: MergeContext { _read { yield causal.receiver } }
     @inline(__always) var faults: Faults { causal.faults }
 
     #if DEBUG

@@ -79,7 +79,7 @@ public struct GroupHandle {
         for (entry, from) in found.prefix(limit) {
             offer.entries.append(entry)
             offer.progress.handedOut.insert(from...entry.id, lane: entry.lane)
-            if stream.cells.key.partition.pointee.receiver.faults.contains(.spansCoverUnseen) {
+            if stream.cells.key.partition.pointee.faults.contains(.spansCoverUnseen) {
                 stream.forEachLane { last, _ in offer.progress.handedOut.insert(from...entry.id, lane: last.lane) }
             }
         }

@@ -29,7 +29,7 @@ extension Partition {
     mutating func noteOvertaken(_ group: [UInt8]?, in stream: UnsafeMutablePointer<Collection>, by frame: FrameContext)
     {
         guard frame.origin.node != replica.node, !latestOwnStamp.isZero, !frame.covers(latestOwnStamp) else { return }
-        if receiver.faults.contains(.keepsOvertakenGroups) { return }
+        if faults.contains(.keepsOvertakenGroups) { return }
         let key = DatabaseKey(database: stream.pointee.database, key: stream.pointee.owner.key.array)
         collections.overtaken.append(OvertakenGroups(stream: key, group: group, upTo: latestOwnStamp))
     }
