@@ -122,17 +122,7 @@ final class ExpirySweep {
         partition.changeableTable(database).pointee.goneVolatileCount += newlyGone
         for entry in ended { partition.announceExpiry(database, entry.key, &context) }
         for entry in lingering { sweepLingering(&partition, entry, now) }
-        for index in 0..<count {
-            guard let address = UnsafeMutableRawPointer(bitPattern: expired[index]) else { continue }
-            let hash = partition.hash(of: Entry(address: address).key)
-            guard let position = partition.tables[database].find(hash, where: { $0.address == address }) else {
-                continue
-            }
-            context.expiredKeys &+= 1
-            hasForgotten = true
-            // A client that watched it alive sees that it is gone; one that watched it expired has missed nothing.
-            partition.forget(position, partition.changeableTable(database), hash)
-        }
+        for index in 0..<count { reclaim(expired[index], &partition, &context) }
         for collection in hashes {
             let fields = collection.reclaimFields(at: now, &partition)
             if fields.count > 0 {
@@ -153,6 +143,16 @@ final class ExpirySweep {
             database += 1
             position = 0
         }
+    }
+
+    private func reclaim(_ entryAddress: UInt, _ partition: inout Partition, _ context: inout ExecutionContext) {
+        guard let address = UnsafeMutableRawPointer(bitPattern: entryAddress) else { return }
+        let hash = partition.hash(of: Entry(address: address).key)
+        guard let position = partition.tables[database].find(hash, where: { $0.address == address }) else { return }
+        context.expiredKeys &+= 1
+        hasForgotten = true
+        // No notification is needed: WATCH detects by itself that a watched key has expired.
+        partition.forget(position, partition.changeableTable(database), hash)
     }
 
     /// The entry stays past its deadline: a part of a collection may outlive it, or its key may have another type.
