@@ -64,7 +64,7 @@ extension EndToEnd {
             let admin = try server.connect()
             let stranger = try RESPClient(port: server.port)
             let requests = Array(repeatElement(bytes("nonsense\r\n"), count: 20_000).joined())
-            let residentBefore = server.process.residentBytes
+            let residentBefore = server.process.idleResidentBytes
             let isClosed = try poll(forSeconds: 40) {
                 for _ in 0..<50 { _ = stranger.sendWithoutReading(raw: requests) }
                 let list = try admin.call("CLIENT", "LIST").string ?? ""
@@ -129,7 +129,7 @@ extension EndToEnd {
             let client = try server.connect()
             let value = [UInt8](repeating: 120, count: 15_000)
             #expect(try client.call(bytes: [bytes("SET"), bytes("k"), value]) == .ok)
-            let residentBefore = server.process.residentBytes
+            let residentBefore = server.process.idleResidentBytes
             let requests = Array(repeatElement(bytes("GET k\r\n"), count: 4096).joined())
             #expect(client.sendWithoutReading(raw: requests) == requests.count)
             let other = try server.connect()

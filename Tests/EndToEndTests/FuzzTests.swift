@@ -14,7 +14,7 @@ extension EndToEnd {
             let firstSeed = UInt64(TestEnvironment.integer("A2_FUZZ_SEED") ?? 1)
             let deadline = Deadline(seconds: seconds)
             _ = try server.connect().call("FLUSHALL")
-            let baseline = server.process.residentBytes
+            let baseline = server.process.idleResidentBytes
             var bursts = 0
             var seed = firstSeed
             while !deadline.hasPassed || bursts < 50 {

@@ -112,7 +112,7 @@ import Testing
         let head = bytes("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2000000\r\n")
         let request = head + [UInt8](repeating: 120, count: 2_000_000)
         client.enqueue(raw: request)
-        let residentBefore = server.process.residentBytes
+        let residentBefore = server.process.idleResidentBytes
         for _ in 0..<80 {
             client.enqueue(raw: [13, 10] + request)
             #expect(try client.receive() == .ok)

@@ -39,7 +39,7 @@ extension EndToEnd {
         func memoryLimit() throws {
             let server = try startSubject(.init(settings: [("maxmemory", "20mb")], threads: 1))
             let client = try server.connect()
-            let residentBefore = server.process.residentBytes
+            let residentBefore = server.process.idleResidentBytes
             try set("k", byteCount: 100 << 20, client)
             #expect(try client.receive().string?.hasPrefix("OOM command not allowed") == true)
             let growth = server.process.peakResidentBytes - residentBefore

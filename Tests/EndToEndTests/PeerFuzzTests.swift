@@ -34,7 +34,7 @@ extension EndToEnd {
             for index in 0..<200 { #expect(try first.call("SET", "kept:\(index)", "\(index)") == .ok) }
             try mesh.waitUntilEqual()
             let linked = try linkCount()
-            let baseline = try mesh.node(0).process.residentBytes
+            let baseline = try mesh.node(0).process.idleResidentBytes
             let deadline = Deadline(seconds: seconds)
             var seed = firstSeed
             while !deadline.hasPassed || seed < firstSeed + 10 {

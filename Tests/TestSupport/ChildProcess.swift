@@ -62,6 +62,17 @@ public final class ChildProcess: Sendable {
     /// Resident memory, or 0 when the process is gone.
     public var residentBytes: Int { statusKilobytes("VmRSS:") * 1024 }
 
+    /// Resident memory once all threads sleep. A server that has just started is still populating pages in the background.
+    public var idleResidentBytes: Int {
+        let tasks = "/proc/\(identifier)/task"
+        _ = poll(forSeconds: 40) {
+            ((try? FileManager.default.contentsOfDirectory(atPath: tasks)) ?? []).allSatisfy { task in
+                (try? String(contentsOfFile: "\(tasks)/\(task)/status", encoding: .utf8))?.contains("State:\tS") ?? true
+            }
+        }
+        return residentBytes
+    }
+
     /// The highest resident memory so far.
     public var peakResidentBytes: Int { statusKilobytes("VmHWM:") * 1024 }
 
