@@ -35,7 +35,7 @@ public enum Base64 {
                 guard let digit = value(digits[start + step]) else { return nil }
                 word = word << 6 | UInt32(digit)
             }
-            // One spelling for each: what the padding cuts off is zero.
+            // For a canonical encoding, the unused bits must be zero.
             guard padding == 0 || word & (padding == 1 ? 0xFF : 0xFFFF) == 0 else { return nil }
             for step in 0..<3 - padding { bytes.append(UInt8(truncatingIfNeeded: word >> UInt32(16 - 8 * step))) }
         }

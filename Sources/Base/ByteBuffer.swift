@@ -1,7 +1,7 @@
-/// An owned, growable run of bytes with a read end and a write end.
+/// An owned, growable byte buffer with a read position and a write position.
 ///
-/// The query buffer, the reply buffer and the record scratch of a connection's loop are all this type. It
-/// grows by doubling, never shrinks by itself, and hands out views that are valid until the next append.
+/// Used for query buffers, reply buffers and record scratch space. It grows by doubling and shrinks only on request.
+/// Views into it are valid until the next append.
 import CIntrinsics
 
 public struct ByteBuffer: ~Copyable {
@@ -11,7 +11,8 @@ public struct ByteBuffer: ~Copyable {
     public private(set) var head = 0
     /// Bytes from `head` to `tail` are readable.
     public private(set) var tail = 0
-    /// For a format that refers back to earlier bytes: their offset from `head`. Negative for none, and after any removal.
+    /// The offset from `head` of earlier bytes, for formats with back-references. Negative if unset, and after any
+    /// removal.
     public var bookmark = -1
 
     public init(capacity: Int = 256) {
@@ -59,7 +60,7 @@ public struct ByteBuffer: ~Copyable {
         tail = readable
     }
 
-    /// Where the next bytes go; `reserve` first, `commit` after.
+    /// The write position. Call `reserve` before writing and `commit` after.
     @inlinable
     public var writable: UnsafeMutablePointer<UInt8> { base + tail }
 
@@ -98,7 +99,7 @@ public struct ByteBuffer: ~Copyable {
         bookmark = -1
     }
 
-    /// Gives memory above `limit` back when the buffer is empty.
+    /// Releases capacity above `limit` if the buffer is empty.
     public mutating func shrink(to limit: Int) {
         guard isEmpty, capacity > limit else { return }
         base.deallocate()

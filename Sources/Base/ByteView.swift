@@ -1,8 +1,7 @@
-/// Borrowed bytes.
+/// A borrowed byte range: a pointer and a length, without ownership or reference counting.
 ///
-/// A pointer and a length, nothing owned, nothing counted: what the request path passes around instead of `Array` or
-/// `String`. A view of an argument is valid until its command returns; a view of a stored value is valid until the next
-/// write to its partition. A caller that keeps bytes longer copies them into an owner.
+/// The request path uses it instead of `Array` or `String`. A view of an argument is valid until its command returns; a
+/// view of a stored value is valid until the next write to its partition. Copy the bytes to keep them longer.
 import CIntrinsics
 
 public struct ByteView {
@@ -33,7 +32,7 @@ public struct ByteView {
         return start[index]
     }
 
-    /// The bytes from `offset` on, at most `length` of them.
+    /// The `length` bytes starting at `offset`.
     @inlinable
     public func slice(_ offset: Int, _ length: Int) -> ByteView {
         precondition(offset >= 0 && length >= 0 && offset <= count - length, "slice \(offset)+\(length) of \(count)")
@@ -78,7 +77,7 @@ extension ByteView: Equatable {
 }
 
 extension ByteView: Comparable {
-    /// Byte order, the shorter of two with a common prefix first.
+    /// Lexicographic byte order; a prefix sorts first.
     @inlinable
     public static func < (left: ByteView, right: ByteView) -> Bool {
         let order = a2_memory_compare(left.start, right.start, min(left.count, right.count))
@@ -87,7 +86,7 @@ extension ByteView: Comparable {
 }
 
 extension ByteView {
-    /// Whether the bytes spell `word` (given in lower case), whatever the case of their ASCII letters.
+    /// Whether the bytes equal `word`, ignoring ASCII case.
     @inlinable
     public func equalsIgnoringCase(_ word: StaticString) -> Bool {
         guard count == word.utf8CodeUnitCount else { return false }
@@ -112,7 +111,7 @@ public func asciiLowercased(_ byte: UInt8) -> UInt8 {
 }
 
 extension [UInt8] {
-    /// Lends the array's bytes as a view for the length of `body`.
+    /// Calls `body` with a view of the array's bytes.
     @inlinable
     public func withView<Result, Failure: Error>(
         _ body: (ByteView) throws(Failure) -> Result

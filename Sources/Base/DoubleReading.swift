@@ -1,9 +1,7 @@
-/// Doubles out of text: as Redis reads the scores, weights and coordinates that clients send, and as a2 reads back what it
-/// has spelled itself.
+/// Parses doubles: client-supplied scores, weights and coordinates as Redis parses them, and a2's own output.
 
 extension Double {
-    /// The nearest number to a decimal, as strtod finds it. Nil for what is no number, for NaN, and for what is too large or
-    /// too small to tell from infinity or zero.
+    /// Parses a decimal as strtod does. Nil for invalid input, NaN, overflow to infinity and underflow to zero.
     public init?(text: ByteView) {
         if let short = Self(short: text) {
             self = short
@@ -14,7 +12,7 @@ extension Double {
         self = value
     }
 
-    /// What has so few digits that the machine's own arithmetic gives the nearest number: nearly every score.
+    /// The fast path, for so few digits that double arithmetic rounds correctly. Covers nearly every score.
     private init?(short text: ByteView) {
         guard text.count > 0, text.count <= 17 else { return nil }
         let isNegative = text[0] == UInt8(ascii: "-")
@@ -37,12 +35,12 @@ extension Double {
         self = isNegative ? -value : value
     }
 
-    /// Those that a double has exactly.
+    /// Exactly representable as doubles.
     private static let powersOfTen: [Double] = [
         1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17,
     ]
 
-    /// A number that sorts as this one does. Zero has no sign in it.
+    /// An integer with the same sort order. Both zeros map to the same value.
     @inline(__always)
     public var orderedBits: UInt64 {
         let bits = (self + 0).bitPattern

@@ -1,13 +1,13 @@
-/// Floating point numbers as Redis 7.2 spells them: whole numbers without a point, everything else in the
-/// fewest digits that read back as the same number, an exponent only where the number would be long.
+/// Formats doubles as Redis 7.2 does: integers without a decimal point, other values with the shortest digits that
+/// round-trip, and an exponent only if the number would be long.
 ///
-/// 7.0 printed seventeen digits (0.10000000000000001); 7.2's is the spelling people type.
+/// Redis 7.0 printed seventeen digits (0.10000000000000001); the 7.2 format matches typical input.
 extension ByteBuffer {
     public mutating func append(double value: Double) {
         if value.isNaN { return append("nan") }
         if value.isInfinite { return append(value < 0 ? "-inf" : "inf") }
         if value == 0 { return append(value.sign == .minus ? "-0" : "0") }
-        // Beyond this a conversion to Int64 and back could be off.
+        // Above this, a round trip through Int64 could be inexact.
         if value.magnitude <= 4_611_686_018_427_387_904, value == Double(Int64(value)) {
             return append(decimal: Int64(value))
         }
@@ -15,7 +15,7 @@ extension ByteBuffer {
         append(ShortestDigits(value.magnitude))
     }
 
-    /// With as many digits behind the point, zeroes too.
+    /// With exactly `fractionDigits` decimals, including trailing zeros.
     public mutating func append(_ value: Double, fractionDigits: Int) {
         guard value.isFinite else { return append(value.isNaN ? "nan" : value < 0 ? "-inf" : "inf") }
         var scale: UInt64 = 1
@@ -23,7 +23,7 @@ extension ByteBuffer {
         let scaled = (value.magnitude * Double(scale)).rounded(.toNearestOrEven)
         if value < 0 { append(UInt8(ascii: "-")) }
         guard scaled < 1e18 else {
-            // So large a number has no fraction.
+            // A number this large has no fractional part.
             append(LongDouble(value.magnitude).humanText ?? [])
             append(UInt8(ascii: "."))
             return appendZeros(fractionDigits)
@@ -74,7 +74,7 @@ extension ByteBuffer {
     }
 }
 
-/// digits × 10^power, without leading or trailing zeros; taken from the standard library's spelling.
+/// digits × 10^power, without leading or trailing zeros; parsed from the standard library's description.
 private struct ShortestDigits {
     private var low: UInt64 = 0
     private(set) var count = 0

@@ -1,4 +1,4 @@
-/// A short list of stamps that allocates only when it is not short: what a frame tells of its dependencies.
+/// A list of stamps that is stored inline while it is short. Holds a frame's dependencies.
 
 public struct FewStamps: Sendable {
     private static let inlineMax = 4

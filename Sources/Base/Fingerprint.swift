@@ -1,7 +1,7 @@
-/// A keyed 128-bit fingerprint of a run of fields: SipHash-2-4 with its long output.
+/// A keyed 128-bit fingerprint of a sequence of fields: SipHash-2-4 with 128-bit output.
 ///
-/// Digests add fingerprints up, so two nodes that hold the same keys get the same sum whatever the order. An attacker
-/// without the key cannot construct two states with equal sums.
+/// Digests sum fingerprints, so two nodes with the same keys get the same sum in any order. An attacker without the key
+/// cannot construct two states with equal sums.
 public struct Fingerprint {
     private var state: (UInt64, UInt64, UInt64, UInt64)
     private var tail: UInt64 = 0
@@ -14,7 +14,7 @@ public struct Fingerprint {
         )
     }
 
-    /// The key that a name stands for: the same on every node that is given the same name.
+    /// Derives a key from a name, identically on every node.
     public static func key(named name: ByteView) -> (UInt64, UInt64) {
         var fingerprint = Fingerprint(key: (0, 0))
         fingerprint.combine(name)
@@ -22,7 +22,7 @@ public struct Fingerprint {
         return (UInt64(truncatingIfNeeded: sum), UInt64(truncatingIfNeeded: sum >> 64))
     }
 
-    /// Bytes as they are; where fields of varying length follow each other, put their lengths first.
+    /// Adds raw bytes. Prefix consecutive variable-length fields with their lengths.
     public mutating func combine(_ bytes: ByteView) {
         var at = 0
         while at + 8 <= bytes.count {

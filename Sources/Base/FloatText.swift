@@ -102,7 +102,7 @@ private struct BigDecimalDigits {
 }
 
 extension LongDouble {
-    /// What Redis stores after INCRBYFLOAT: "%.17Lf" without trailing zeros, and no "-0". Nil when not finite.
+    /// The format of INCRBYFLOAT in Redis: "%.17Lf" without trailing zeros, and no "-0". Nil when not finite.
     public var humanText: [UInt8]? {
         guard isFinite else { return nil }
         if isZero { return [48] }
@@ -134,8 +134,8 @@ extension LongDouble {
         private var integerSignificand: UInt64 { UInt64((significand * 0x1p52).magnitude) }
     #endif
 
-    /// The number these bytes spell as strtold reads it and Redis accepts it: no surrounding space, nothing
-    /// left over, no NaN, nothing that overflows or vanishes. Infinity spelled out is accepted.
+    /// Parses as strtold does, with Redis' checks: no surrounding space, trailing bytes, NaN, overflow or underflow. An
+    /// explicit infinity is accepted.
     public init?(text: ByteView) {
         guard text.count > 0, text.count < 5 * 1024 else { return nil }
         var spellsInfinity = false

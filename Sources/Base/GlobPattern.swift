@@ -1,4 +1,4 @@
-/// Redis' glob patterns, down to their oddities: `*`, `?`, `[a-z]`, `[^x]`, `\x`.
+/// Redis' glob patterns, including their quirks: `*`, `?`, `[a-z]`, `[^x]`, `\x`.
 ///
 /// Every element but `*` takes exactly one byte, so the stars divide a pattern into segments of fixed length, and the
 /// leftmost match of each segment is as good as any. A segment is first tried position by position, which allocates nothing.
@@ -6,9 +6,9 @@
 /// Shift-And algorithm (Baeza-Yates and Gonnet, 1992). A match is thus linear in both lengths, with one word operation per
 /// byte of text for every 64 elements of an inner segment. See `isTooComplex` for the bound on that factor.
 ///
-/// The oddities: a class without its `]` reaches to the pattern's end; `]` may be the end of a range, which
-/// leaves the class open; ranges compare signed bytes; a pattern with more than a thousand runs of `*`
-/// matches nothing; an empty string matches only the empty pattern and, by `matchesName`, the lone `*`.
+/// The quirks: a class without `]` extends to the end of the pattern; `]` may end a range, which leaves the class open;
+/// ranges compare signed bytes; a pattern with more than a thousand runs of `*` matches nothing; an empty string
+/// matches only the empty pattern and, in `matchesName`, a single `*`.
 public struct GlobPattern {
     private let pattern: ByteView
     private let ignoresCase: Bool
@@ -22,7 +22,7 @@ public struct GlobPattern {
         self.ignoresCase = ignoresCase
     }
 
-    /// The lone `*`, which commands do not even try.
+    /// A single `*`, for which commands skip matching.
     public var matchesEverything: Bool { pattern.count == 1 && isStar(0) }
 
     /// Whether more than `innerSegmentElementsMax` elements lie between two stars. No linear search for a sequence of
@@ -38,7 +38,7 @@ public struct GlobPattern {
         return false
     }
 
-    /// As KEYS and SCAN decide.
+    /// The rule of KEYS and SCAN.
     public func matchesName(_ name: ByteView) -> Bool { matchesEverything || matches(name) }
 
     public func matches(_ text: ByteView) -> Bool {
@@ -144,7 +144,7 @@ public struct GlobPattern {
     private enum Element {
         case literal(UInt8)
         case anyByte
-        /// Escaped members keep their case, also where the others lose it.
+        /// Escaped members are always case-sensitive.
         case byteClass(members: ByteSet, escaped: ByteSet, isNegated: Bool)
     }
 

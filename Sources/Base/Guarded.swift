@@ -1,14 +1,14 @@
-/// A value behind a mutex that ThreadSanitizer understands.
+/// A mutex-protected value that ThreadSanitizer understands.
 ///
-/// It does not see the futex inside `Synchronization.Mutex` and takes every use for a race; in its build this says
-/// by hand what the mutex does. In any other build it is that mutex and nothing more.
+/// ThreadSanitizer does not see the futex in `Synchronization.Mutex` and reports every access as a race, so its build
+/// annotates acquire and release explicitly. In other builds this is a plain mutex.
 import CIntrinsics
 import Synchronization
 
 public struct Guarded<Value: ~Copyable>: ~Copyable, Sendable {
     private let mutex: Mutex<Value>
     #if A2_THREAD_SANITIZER
-        /// An address that stays the same, for telling locks apart; never freed, as these live as long as the process.
+        /// A stable address that identifies the lock. Never freed, since locks live as long as the process.
         private nonisolated(unsafe) let token = UnsafeMutableRawPointer.allocate(byteCount: 8, alignment: 8)
     #endif
 

@@ -1,4 +1,4 @@
-/// The three hashes: CRC16 names a key's slot, a keyed 64-bit hash places it in a table, CRC32C guards bytes.
+/// The three hashes: CRC16 for key slots, a keyed 64-bit hash for tables, and CRC32C for checksums.
 import CIntrinsics
 
 @inlinable
@@ -6,8 +6,8 @@ public func crc32c(_ bytes: ByteView, continuing crc: UInt32 = 0) -> UInt32 {
     a2_crc32c(crc, bytes.start, bytes.count)
 }
 
-/// A keyed hash of short strings: multiply-and-fold over eight-byte words. The seed is secret to the node, so that no
-/// client can aim keys at one bucket; it is not a cryptographic hash and names nothing on the wire.
+/// A keyed hash for short strings: multiply-and-fold over eight-byte words. The seed is secret to the node, so clients
+/// cannot force bucket collisions. It is not cryptographic and never appears on the wire.
 @inline(__always)
 public func keyHash(_ bytes: ByteView, seed: UInt64) -> UInt64 {
     let count = bytes.count
@@ -41,13 +41,13 @@ private func fold(_ left: UInt64, _ right: UInt64) -> UInt64 {
     return product.high ^ product.low
 }
 
-/// Slots of Redis Cluster and the partitions that hold 64 consecutive ones.
+/// Redis Cluster hash slots. A partition holds 64 consecutive slots.
 public enum Slots {
     public static let count = 16384
     public static let partitionCount = 256
     public static let perPartition = 64
 
-    /// The part of the key that decides its slot: what stands in the first non-empty `{…}`, else all of it.
+    /// The hash tag: the contents of the first `{…}` if not empty, otherwise the whole key.
     @inline(__always)
     public static func tag(of key: ByteView) -> ByteView {
         guard let open = key.firstIndex(of: UInt8(ascii: "{")) else { return key }
@@ -89,7 +89,7 @@ public func crc16(_ bytes: ByteView) -> UInt16 {
     return crc
 }
 
-/// Table k holds the CRC of a byte followed by k zero bytes. Made once, never freed, never written again.
+/// Table k holds the CRC of a byte followed by k zero bytes. Immutable after initialization and never freed.
 private nonisolated(unsafe) let crc16Tables: UnsafePointer<UInt16> = {
     let tables = UnsafeMutablePointer<UInt16>.allocate(capacity: 4 * 256)
     for byte in 0..<256 {

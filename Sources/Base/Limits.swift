@@ -1,4 +1,4 @@
-/// Every bound in one place: Redis' own where Redis has one.
+/// All limits in one place. They match Redis where Redis has one.
 import Synchronization
 
 public enum Limits {
@@ -18,26 +18,26 @@ public enum Limits {
     public static let blockArgumentBytesMin = 1024 * 1024
     /// A value this large lives in a shared block outside its entry and is sent without a copy.
     public static let sharedValueBytesMin = 16 * 1024
-    /// A frame with more bytes of records is a large one: they are kept beside the backlog and sent in pieces.
+    /// The records of a larger frame are stored outside the backlog and sent in pieces.
     public static let backlogFrameBytesMax = 1024 * 1024
-    /// The latest deadline of a hash's field, in Unix milliseconds. Redis has no room for later ones.
+    /// The latest hash field deadline that Redis can represent, in Unix milliseconds.
     public static let fieldDeadlineMillisecondsMax: Int64 = (1 << 46) - 1
     /// Databases that clients select.
     public static let databasesMax = 16
-    /// Behind those stand the system databases: 16 for scripts and libraries, 17 for users, 18 for the ledgers of quotas. They replicate and persist as
-    /// the others do; SELECT, FLUSHALL and eviction do not reach them.
+    /// Includes the system databases: 16 for scripts and libraries, 17 for users, 18 for quota ledgers. They replicate
+    /// and persist like the others, but SELECT, FLUSHALL and eviction do not reach them.
     public static let storedDatabases = 19
 }
 
 extension Limits {
-    /// Whether a string of this length can be a key's value, or its name. Every node has to read what any node writes,
-    /// so all go by this one answer: commands refuse what is longer, merging leaves out what would make a value longer,
-    /// and records, states and snapshots that hold something longer are damaged.
+    /// Whether a key or value may have this length. Every node must be able to read any node's writes, so one rule
+    /// applies: commands reject longer strings, merges omit parts that would exceed it, and records, states and
+    /// snapshots that exceed it are corrupt.
     @inline(__always)
     public static func admitsValue(bytes: Int) -> Bool { bytes <= valueBytesMax }
 
     #if DEBUG
-        /// Tests make it small, so that every path meets it: in a process of their own, since it holds for all of one.
+        /// Tests lower it to reach the limit on every path. It is process-wide, so they need their own process.
         public static let valueBytesMaxForTests = Atomic<Int>(bulkBytesMax)
         public static var valueBytesMax: Int { valueBytesMaxForTests.load(ordering: .relaxed) }
     #else

@@ -1,4 +1,4 @@
-/// Keeps what may happen a thousand times a second from filling the log: one line at once, then one an interval.
+/// Rate-limits a frequent log message: the first is logged at once, then one per interval.
 
 public struct LogLimiter {
     public let intervalMilliseconds: Int64
@@ -7,7 +7,7 @@ public struct LogLimiter {
 
     public init(intervalMilliseconds: Int64) { self.intervalMilliseconds = intervalMilliseconds }
 
-    /// Notes one more; returns how many were withheld before it when it is to be logged, nil when it is not.
+    /// Records an occurrence. Returns the number suppressed before it if it should be logged, otherwise nil.
     public mutating func note(nowMilliseconds: Int64) -> Int? {
         if nowMilliseconds < nextMilliseconds {
             withheld += 1
@@ -16,7 +16,7 @@ public struct LogLimiter {
         return take(nowMilliseconds)
     }
 
-    /// How many were withheld and are due to be told, 0 for none.
+    /// The number of suppressed messages now due to be reported, or 0.
     public mutating func due(nowMilliseconds: Int64) -> Int {
         withheld > 0 && nowMilliseconds >= nextMilliseconds ? take(nowMilliseconds) : 0
     }

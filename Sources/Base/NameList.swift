@@ -1,20 +1,20 @@
-/// Names copied out of where they stand, because what comes next may move or free them.
+/// A list of copied names, for when the next operation may move or free the originals.
 
 public struct NameList: ~Copyable {
     public private(set) var count = 0
     private var bytes = ByteBuffer(capacity: 64)
 
-    /// A name was left out because of the bound.
+    /// A name was dropped because of the size limit.
     public private(set) var hasOverflowed = false
     private let bytesMax: Int
     private let overheadBytes: Int
 
-    /// `overheadBytes` is what each name will cost beyond its length once it is stored.
+    /// `overheadBytes` is the cost of storing a name, in addition to its length.
     public init(bytesMax: Int = .max, overheadBytes: Int = 0) {
         (self.bytesMax, self.overheadBytes) = (bytesMax, overheadBytes)
     }
 
-    /// Whether so many more names fit. If not, the list has overflowed.
+    /// Whether this many more names fit. If not, marks the list as overflowed.
     public mutating func hasRoom(names: Int, bytes length: Int = 0) -> Bool {
         if bytes.count + length + (count + names) * overheadBytes > bytesMax { hasOverflowed = true }
         return !hasOverflowed

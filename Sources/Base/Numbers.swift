@@ -1,4 +1,4 @@
-/// Numbers to and from their decimal spelling, as strictly as Redis reads them.
+/// Decimal formatting and parsing of integers, as strict as in Redis.
 
 /// Two digits at a time: "00" to "99".
 private let digitPairs: StaticString =
@@ -56,12 +56,12 @@ public func decimalLength(_ value: Int64) -> Int {
 }
 
 extension ByteView {
-    /// The integer these bytes spell in its one canonical form (no sign but a leading '-', no leading zero,
-    /// no space, within Int64), or nil: exactly the strings Redis treats as integers.
+    /// The value, if the bytes are a canonical Int64 (optional leading '-', no '+', leading zero or space). These are
+    /// exactly the strings that Redis treats as integers.
     @inline(__always)
     public var canonicalInteger: Int64? {
         let first = count == 0 ? 0 : start[0]
-        // Most values are not numbers; their first byte says so.
+        // The first byte rules out most values.
         guard first &- 48 < 10 || first == UInt8(ascii: "-") else { return nil }
         return parsedInteger
     }

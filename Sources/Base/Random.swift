@@ -1,4 +1,4 @@
-/// The only source of chance below the server: seeded, so that a run can be replayed from its seed.
+/// The only source of randomness below the server, seeded so that a run can be replayed.
 ///
 /// SplitMix64: one add, two multiplies; every seed gives a full-period sequence.
 public struct SeededRandom: RandomNumberGenerator, Sendable {

@@ -1,6 +1,6 @@
-/// The author of writes: node id (8 bits) and generation (2 bits).
+/// The origin of writes: node id (8 bits) and generation (2 bits).
 ///
-/// A node that cannot be sure of its own past goes on as its next generation, so that it never reuses a stamp.
+/// A node that may have lost its own writes continues as its next generation, so that it never reuses a stamp.
 public struct Replica: Hashable, Comparable, Sendable {
     /// generation × 256 + node id; node ids run from 1 to 255.
     public let rawValue: UInt16
@@ -30,9 +30,8 @@ extension Replica: CustomStringConvertible {
     public var description: String { generation == 0 ? "\(node)" : "\(node).\(generation)" }
 }
 
-/// The clock, the last-writer-wins order and the unique name of a write, in eight bytes: 42 bits of
-/// milliseconds since 2024, a 12-bit counter, the 10-bit replica stored inverted so that at a tie the lower
-/// replica is the later stamp and wins.
+/// A write's HLC timestamp and dot, which also gives the last-writer-wins order. Eight bytes: 42 bits of milliseconds
+/// since 2024, a 12-bit counter, and the 10-bit replica, inverted so that the lower replica wins a tie.
 public struct Stamp: Hashable, Comparable, Sendable {
     public let rawValue: UInt64
 
@@ -45,19 +44,19 @@ public struct Stamp: Hashable, Comparable, Sendable {
     public static let epochMilliseconds: Int64 = 1_704_067_200_000
     public static let counterBits: UInt64 = 12
     public static let replicaBits: UInt64 = 10
-    /// What the bits above the replica can say.
+    /// The largest tick that fits above the replica bits.
     public static let tickMax: UInt64 = 1 << (64 - replicaBits) - 1
 
     @inlinable
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    /// `tick` is milliseconds since 2024 shifted over the counter.
+    /// `tick` is milliseconds since 2024, followed by the counter bits.
     @inlinable
     public init(tick: UInt64, replica: Replica) {
         rawValue = tick << Self.replicaBits | UInt64(1023 - replica.rawValue)
     }
 
-    /// Milliseconds and counter together: what a later stamp must exceed.
+    /// Milliseconds and counter together. The next stamp must exceed it.
     @inlinable public var tick: UInt64 { rawValue >> Self.replicaBits }
 
     @inlinable public var replica: Replica { Replica(rawValue: 1023 - UInt16(truncatingIfNeeded: rawValue & 1023)) }
@@ -71,7 +70,7 @@ public struct Stamp: Hashable, Comparable, Sendable {
 
     @inlinable public var isZero: Bool { rawValue == 0 }
 
-    /// The last stamp of any replica at this tick: what a fence is worth as a cut.
+    /// The highest stamp of any replica at this tick. Converts a fence into a cut.
     @inlinable public var asCut: Stamp { isZero ? self : Stamp(rawValue: rawValue | 1023) }
 
     @inlinable
@@ -84,8 +83,8 @@ extension Stamp: CustomStringConvertible {
     }
 }
 
-/// The hybrid logical clock of one partition: never behind wall time, never behind any stamp seen, and when
-/// the counter of a millisecond is used up it borrows from the next one.
+/// The hybrid logical clock of one partition. It never falls behind wall time or any observed stamp. Counter overflow
+/// carries into the next millisecond.
 public struct HybridClock: Sendable {
     /// The highest tick issued or seen.
     public private(set) var tick: UInt64 = 0
@@ -99,7 +98,7 @@ public struct HybridClock: Sendable {
         return Stamp(tick: tick, replica: replica)
     }
 
-    /// Where the next stamp will at least stand.
+    /// A lower bound on the time of the next stamp.
     @inline(__always)
     public var unixMilliseconds: Int64 { Int64((tick &+ 1) >> Stamp.counterBits) + Stamp.epochMilliseconds }
 

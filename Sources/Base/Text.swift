@@ -1,7 +1,7 @@
-/// Text of this process' own making, on its way into bytes. Not for the hot path.
+/// Helpers for text that this process generates. Not for the hot path.
 
 extension String {
-    /// Lends the UTF-8 of the text for the length of `body`.
+    /// Calls `body` with the UTF-8 bytes.
     public func withBytes<Result>(_ body: (ByteView) -> Result) -> Result {
         var copy = self
         return copy.withUTF8 { utf8 in
@@ -10,7 +10,7 @@ extension String {
         }
     }
 
-    /// The shortest common way of saying a size: "1.50M", as INFO's _human fields have it.
+    /// A size such as "1.50M", as in INFO's _human fields.
     public init(humanBytes bytes: Int) {
         let units: [(Double, String)] = [
             (0x1p50, "P"), (0x1p40, "T"), (0x1p30, "G"), (0x1p20, "M"), (0x1p10, "K"),

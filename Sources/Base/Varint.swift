@@ -20,27 +20,27 @@ extension ByteBuffer {
     @inline(__always)
     public mutating func append(varint value: Int) { append(varint: UInt64(value)) }
 
-    /// A signed number, small magnitudes short.
+    /// A signed number, encoded so that small magnitudes are short.
     @inline(__always)
     public mutating func append(zigzag value: Int64) {
         append(varint: UInt64(bitPattern: value << 1 ^ value >> 63))
     }
 }
 
-/// Reads what `ByteBuffer` wrote. Every read that would pass the end, and every malformed number, fails
-/// once and for all: check `isValid` at the end instead of after each field.
+/// Reads the encodings that `ByteBuffer` writes. A read past the end or a malformed number invalidates the reader for
+/// good, so check `isValid` once at the end.
 public struct ByteReader {
     public let bytes: ByteView
     public private(set) var offset = 0
     public private(set) var isValid = true
-    /// Of all stamps read so far, wherever they stood: how far ahead of a clock the bytes speak.
+    /// The highest stamp read so far, to check how far the input is ahead of the clock.
     public private(set) var latestStamp = Stamp.zero
     /// The counterpart of `ByteBuffer.bookmark`.
     public var bookmark = -1
 
     public init(_ bytes: ByteView) { self.bytes = bytes }
 
-    /// Continues where another reader of the same bytes was.
+    /// Resumes at the position of another reader of the same bytes.
     public init(_ bytes: ByteView, offset: Int, bookmark: Int) {
         assert(bookmark < offset && offset <= bytes.count, "a reader outside its bytes")
         (self.bytes, self.offset, self.bookmark) = (bytes, offset, bookmark)
@@ -70,7 +70,7 @@ public struct ByteReader {
             let next = byte()
             guard isValid else { return 0 }
             let payload = UInt64(next & 0x7F)
-            // The tenth byte may carry one bit, and a number has one spelling: no trailing zero byte.
+            // The tenth byte may carry only one bit, and the encoding must be canonical: no trailing zero byte.
             if shift == 63, payload > 1 || next & 0x80 != 0 || payload == 0 { break }
             if shift > 0, next == 0 { break }
             value |= payload << shift
@@ -86,7 +86,7 @@ public struct ByteReader {
         return Int64(bitPattern: value >> 1) ^ -Int64(bitPattern: value & 1)
     }
 
-    /// A varint that counts something present in the input, so never more than what remains.
+    /// A varint count of items in the input, so it cannot exceed the remaining bytes.
     public mutating func count() -> Int {
         let value = varint()
         guard value <= UInt64(remaining) else {
@@ -112,7 +112,7 @@ public struct ByteReader {
         return stamp
     }
 
-    /// A fence as its tick: milliseconds and counter of a stamp, whatever its replica.
+    /// A fence, encoded as a tick: a stamp without its replica.
     public mutating func tick() -> UInt64 {
         let tick = varint()
         guard tick <= Stamp.tickMax else {
@@ -135,7 +135,7 @@ public struct ByteReader {
     /// A varint length and that many bytes.
     public mutating func lengthPrefixed() -> ByteView { view(count()) }
 
-    /// The same for a key's name, its value or an element: never longer than a node can hold.
+    /// The same for a key, value or element, which must be within the size limit.
     @inline(__always)
     public mutating func boundedString() -> ByteView {
         let string = lengthPrefixed()

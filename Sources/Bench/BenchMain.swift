@@ -1,4 +1,4 @@
-/// Where `a2 bench` begins.
+/// The entry point of `a2 bench`.
 import OS
 import Options
 
@@ -26,7 +26,7 @@ public enum BenchMain {
         }
     }
 
-    /// The verb, and what went wrong; returns how the process ends.
+    /// Runs the verb and reports any failure; returns the exit status.
     static func run(_ options: BenchOptions) -> Int32 {
         do {
             return try dispatch(options)
@@ -37,7 +37,7 @@ public enum BenchMain {
     }
 
     private static func dispatch(_ options: BenchOptions) throws(BenchFailure) -> Int32 {
-        // Comparing reads two files; a signal may end that as it ends anything.
+        // Comparing only reads two files, so it needs no signal handling.
         if options.verb == .compare { return try CompareVerb(options: options).run() }
         let interruption = Interruption()
         switch options.verb {

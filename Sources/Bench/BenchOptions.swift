@@ -1,4 +1,4 @@
-/// What the command line asks for, read and checked before anything is connected.
+/// The command line options, parsed and validated before connecting.
 import Base
 import OS
 
@@ -10,7 +10,7 @@ public struct BenchOptions: Sendable {
     public enum Output: Sendable { case text, quiet, csv }
 
     public var verb = Verb.run
-    /// What follows the verb: a command to send, or files.
+    /// The arguments after the verb: a command to send, or files.
     public var operands: [String] = []
     /// As given, for reports.
     public var given: [(name: String, value: String)] = []
@@ -46,7 +46,7 @@ public struct BenchOptions: Sendable {
     var maxErrorRate = 0.0
     var failConditions: [FailCondition] = []
     var runs = 1
-    // Verbs' own.
+    // Verb-specific options.
     var partitions: [PartitionPlan] = []
     var pollStepSeconds = 0.0002
     var drainSeconds = 60.0
@@ -77,7 +77,7 @@ public struct BenchOptions: Sendable {
         try check()
     }
 
-    /// Prints figures for people: on standard error where standard output is a report for programs.
+    /// Prints human-readable results, on standard error if standard output carries a machine-readable report.
     func show(_ text: String) {
         if jsonPath == "-" || hdrPath == "-" { Terminal.printError(text) } else { Terminal.print(text) }
     }
@@ -152,7 +152,7 @@ public struct BenchOptions: Sendable {
         plan.shape.keyCount = keyCount ?? (usesKeysByDefault ? Self.defaultMixKeys : 0)
         if let keyPrefix { plan.shape.keyPrefix = keyPrefix }
         if let rates { plan.mode = .open(rates, arrival) }
-        // What is counted by the interval is to be told by the step as well: an interval ends with its step.
+        // Steps are reported from intervals, so intervals must align with steps.
         if let rates, rates.isRamp {
             plan.intervalSeconds = rates.steps[0].seconds / (rates.steps[0].seconds / intervalSeconds).rounded(.up)
         }
@@ -160,6 +160,6 @@ public struct BenchOptions: Sendable {
         return plan
     }
 
-    /// Without -r redis-benchmark's tests use one key; what asks for a choice of keys gets some.
+    /// Without -r, redis-benchmark's tests use one key; options that need several keys get a default range.
     private var usesKeysByDefault: Bool { !mix.isEmpty || distribution != .uniform || verb != .run || verifies }
 }

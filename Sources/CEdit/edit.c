@@ -22,8 +22,8 @@ struct a2_editor {
     mbstate_t state;
 };
 
-// Between two lines libedit leaves the terminal to the system, which would show what is typed ahead and take Ctrl-D
-// for the end. This mode does neither; it is left before libedit looks, because it would take it for the user's own.
+// Between lines libedit restores canonical mode, which would echo type-ahead and treat Ctrl-D as end of input. Quiet
+// mode does neither. Leave it before libedit reads the settings, or libedit would save it as the user's mode.
 static struct termios cooked;
 static int is_quiet;
 
@@ -127,11 +127,11 @@ a2_editor *a2_editor_open(void *context, const struct a2_editor_calls *calls) {
     el_set(editor->line, EL_PROMPT_ESC, prompt, '\1');
     el_set(editor->line, EL_RPROMPT_ESC, right_prompt, '\1');
     el_set(editor->line, EL_GETCFN, read_character);
-    // A slip on the keyboard, or a byte of a paste, is not to end the console.
+    // A stray quit character, typed or pasted, must not kill the console.
     el_set(editor->line, EL_SETTY, "-d", "quit=", NULL);
     bind_keys(editor->line);
     el_source(editor->line, NULL);
-    // The editor shows its first prompt before it takes the terminal: a key typed between is not to be shown twice.
+    // libedit prints its first prompt before setting the terminal mode; a key typed in between must not echo twice.
     a2_terminal_quieten();
     return editor;
 }
@@ -145,9 +145,8 @@ void a2_editor_close(a2_editor *editor) {
 
 const char *a2_editor_read(a2_editor *editor, size_t *length) {
     int count = 0;
-    // Straight from quiet to the editor's own mode: a key that is typed while the terminal takes lines, if only for an
-    // instant, is the terminal's, and Ctrl-D or Ctrl-R would never come here. On its return the editor leaves the
-    // terminal as it found it when it was made.
+    // Switch directly from quiet mode to libedit's. In even a moment of canonical mode, the terminal would consume keys
+    // such as Ctrl-D and Ctrl-R. On return, libedit restores the mode that it saw at creation.
     is_quiet = 0;
     const char *text = el_gets(editor->line, &count);
     a2_terminal_quieten();

@@ -72,7 +72,7 @@ static struct sigaction former_fatal[FATAL_COUNT];
 static struct termios former_terminal;
 static volatile sig_atomic_t is_screen_taken;
 
-// Only calls that signal handlers may make. The signal comes again, to the former handler, once this returns.
+// Async-signal-safe calls only. The signal is raised again for the previous handler.
 static void give_back(int number) {
     tcsetattr(0, TCSANOW, &former_terminal);
     static const char screen[] = "\033[?25h\033[?1049l";
@@ -87,7 +87,7 @@ static void give_back(int number) {
 
 void a2_terminal_guard(void) {
     if (tcgetattr(0, &former_terminal) < 0) return;
-    // A stack that has run over has no room for a handler.
+    // An alternate stack, so that the handler can run after a stack overflow.
     static char stack[64 * 1024];
     stack_t alternate = {.ss_sp = stack, .ss_size = sizeof stack};
     sigaltstack(&alternate, NULL);

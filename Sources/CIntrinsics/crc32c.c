@@ -44,7 +44,7 @@ __attribute__((target("sse4.2"))) static uint32_t by_instruction(uint32_t crc, c
         at += 8;
         count -= 8;
     }
-    // Each step waits for the one before, so as few as the length allows.
+    // Each step depends on the previous one, so use as few as possible.
     uint32_t rest = (uint32_t)state;
     if (count & 4) {
         uint32_t word;

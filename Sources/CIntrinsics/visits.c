@@ -1,4 +1,4 @@
-// A count for each thread, which Swift cannot declare.
+// A thread-local counter, which Swift cannot declare.
 #include "CIntrinsics.h"
 
 size_t *a2_visits(void) {

@@ -31,10 +31,10 @@ uint64_t a2_file_home(int descriptor) {
     struct statx status;
     const unsigned wanted = STATX_INO | STATX_BTIME;
     if (statx(descriptor, "", AT_EMPTY_PATH, wanted, &status) < 0) return 0;
-    // Numbers alone are used again, and some file systems give others after every mount.
+    // Inode numbers are reused, and some file systems change them on every mount.
     if ((status.stx_mask & wanted) != wanted) return 0;
     uint64_t born = (uint64_t)status.stx_btime.tv_sec * 1000000000u + status.stx_btime.tv_nsec;
-    // Not zero, however unlikely.
+    // Never zero.
     return (status.stx_ino * 0x9E3779B97F4A7C15u ^ born) | 1;
 }
 
@@ -46,8 +46,8 @@ ssize_t a2_write_at(int descriptor, const void *bytes, size_t count, int64_t off
     return RETRY(pwrite(descriptor, bytes, count, (off_t)offset));
 }
 
-// Where the file system cannot allocate, zeros are written behind the end: what posix_fallocate does too, but that
-// touches blocks that hold something already.
+// The fallback without fallocate: appends zeros. posix_fallocate does so too, but also touches blocks that already hold
+// data.
 static int write_zeros(int descriptor, int64_t length) {
     static const char zeros[64 * 1024];
     int64_t at = a2_file_length(descriptor);
@@ -68,7 +68,7 @@ int a2_file_allocate(int descriptor, int64_t length) {
 
 int a2_file_truncate(int descriptor, int64_t length) { return RETRY(ftruncate(descriptor, (off_t)length)); }
 
-// Not repeated but for signals: after a failure Linux takes the pages for clean, and a second call would succeed.
+// Retried only on EINTR: after a failure Linux marks the pages clean, so a retry would falsely succeed.
 int a2_data_sync(int descriptor) { return RETRY(fdatasync(descriptor)); }
 
 int a2_file_lock(int descriptor, int exclusive) {

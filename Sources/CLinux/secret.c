@@ -1,4 +1,4 @@
-// A question on the terminal whose answer is not shown.
+// Reads a secret from the terminal without echo.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -9,7 +9,7 @@
 
 #include "secret.h"
 
-// A signal that comes meanwhile does what it would have done, but not to a terminal that shows nothing.
+// These signals are deferred until echo is restored.
 static const int endings[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT};
 enum { ENDING_COUNT = sizeof endings / sizeof endings[0] };
 static volatile sig_atomic_t ending;
@@ -23,7 +23,7 @@ static ssize_t read_answer(int terminal, char *answer, size_t capacity) {
         ssize_t got = ending ? -1 : read(terminal, &byte, 1);
         if (got < 0 && !ending && errno == EINTR) continue;
         if (got < 0) return ending ? -EINTR : -errno;
-        // The end of the terminal is no answer; an empty line is one.
+        // End of input is an error; an empty line is a valid answer.
         if (got == 0 && count == 0) return -EIO;
         if (got == 0 || byte == '\n' || byte == '\r') break;
         answer[count++] = byte;
@@ -46,7 +46,7 @@ int a2_ask_secret(const char *question, char *answer, size_t capacity) {
     for (int index = 0; index < ENDING_COUNT; index++) sigaction(endings[index], &action, &former[index]);
     struct termios quiet = before;
     quiet.c_lflag &= ~(tcflag_t)ECHO;
-    // First: an answer typed as soon as the question stands there is not to be shown either.
+    // Disable echo before prompting, so that an immediate answer is hidden too.
     tcsetattr(terminal, TCSAFLUSH, &quiet);
     (void)!write(terminal, question, strlen(question));
     ssize_t count = read_answer(terminal, answer, capacity);

@@ -22,7 +22,7 @@ static int set_int(int socket, int level, int option, int value) {
     return RETRY(setsockopt(socket, level, option, &value, sizeof value));
 }
 
-// The first address `name` stands for; passive ones are to listen on.
+// The first address of `name`; passive addresses are for listening.
 static int resolve(const char *name, uint16_t port, int passive, struct sockaddr_storage *address, socklen_t *length) {
     char service[8];
     snprintf(service, sizeof service, "%u", port);
@@ -93,8 +93,8 @@ int a2_connect(const char *name, uint16_t port, int timeout_milliseconds) {
     return result;
 }
 
-// The two calls of every request go to the kernel directly: the library's are points of cancellation, which costs a
-// process with threads two locked instructions a call, and a2 never cancels a thread.
+// These two per-request calls bypass libc, whose wrappers are cancellation points and cost two locked instructions each
+// in a threaded process. a2 never cancels a thread.
 ssize_t a2_receive(int socket, void *bytes, size_t count) {
     return RETRY(syscall(SYS_recvfrom, socket, bytes, count, MSG_DONTWAIT, NULL, NULL));
 }
@@ -114,7 +114,7 @@ int a2_end_output(int socket) { return RETRY(shutdown(socket, SHUT_WR)); }
 
 int a2_set_no_delay(int socket, int on) { return set_int(socket, IPPROTO_TCP, TCP_NODELAY, on); }
 
-// The kernel's oldest and simplest way; it is always there. See `Socket.expectNoCongestion`.
+// Reno is the simplest algorithm and always available. See `Socket.expectNoCongestion`.
 int a2_expect_no_congestion(int socket) {
     static const char name[] = "reno";
     return RETRY(setsockopt(socket, IPPROTO_TCP, TCP_CONGESTION, name, sizeof name - 1));

@@ -31,7 +31,7 @@ int a2_open(const char *path, int how, unsigned mode) {
     return RETRY(open(path, flags | O_CLOEXEC, (mode_t)mode));
 }
 
-// Not repeated: Linux has released the descriptor even when close was interrupted.
+// Not retried: Linux releases the descriptor even if close is interrupted.
 int a2_close(int descriptor) { return close(descriptor) < 0 ? -errno : 0; }
 
 ssize_t a2_read(int descriptor, void *bytes, size_t count) { return RETRY(read(descriptor, bytes, count)); }
@@ -76,7 +76,7 @@ int a2_epoll_change(int epoll, int descriptor, uint32_t interest, uint64_t token
 
 int a2_epoll_remove(int epoll, int descriptor) { return control(epoll, EPOLL_CTL_DEL, descriptor, 0, 0); }
 
-// Directly for the reason that `a2_receive` gives; not every architecture has the call without a signal mask.
+// Bypasses libc, like `a2_receive`. Uses epoll_pwait because some architectures lack epoll_wait.
 int a2_epoll_wait(int epoll, void *events, int count, int timeout_milliseconds) {
     int ready = (int)syscall(SYS_epoll_pwait, epoll, events, count, timeout_milliseconds, NULL, 8);
     if (ready >= 0) return ready;
@@ -135,7 +135,7 @@ int a2_signals_read(int descriptor) {
 
 int a2_thread_set_precise_timers(void) { return RETRY(prctl(PR_SET_TIMERSLACK, 1UL, 0, 0, 0)); }
 
-// Niceness is a thread's own here, whatever POSIX says; a thread for batches does not preempt when it wakes.
+// On Linux niceness is per thread, contrary to POSIX. A SCHED_BATCH thread does not preempt others when it wakes.
 int a2_thread_give_way(void) {
     struct sched_param none = {0};
     int result = RETRY(sched_setscheduler(0, SCHED_BATCH, &none));
@@ -183,7 +183,7 @@ int a2_random(void *bytes, size_t count) {
 }
 
 void *a2_map(size_t bytes, size_t alignment) {
-    // Maps more than asked for and gives back what lies before and after the aligned part.
+    // Over-allocates, then unmaps the parts before and after the aligned range.
     size_t whole = alignment > 4096 ? bytes + alignment : bytes;
     char *base = mmap(NULL, whole, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (base == MAP_FAILED) return NULL;
@@ -236,7 +236,7 @@ int64_t a2_raise_descriptor_limit(int64_t wanted) {
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) < 0) return -errno;
     if ((int64_t)limit.rlim_cur >= wanted || limit.rlim_cur == RLIM_INFINITY) return (int64_t)limit.rlim_cur;
-    // Root may raise the hard limit too; others get as far as it.
+    // Root may also raise the hard limit; other users are capped by it.
     struct rlimit higher = {.rlim_cur = (rlim_t)wanted, .rlim_max = limit.rlim_max};
     if (higher.rlim_max < higher.rlim_cur) higher.rlim_max = higher.rlim_cur;
     if (setrlimit(RLIMIT_NOFILE, &higher) == 0) return wanted;

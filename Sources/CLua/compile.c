@@ -1,9 +1,9 @@
-// Compiling under the time limit. No hook fires in the parser, and some texts cost it quadratic time, so it gets them in pieces.
+// Compiling under the time limit. No hook fires in the parser, and some inputs take quadratic time, so it gets pieces.
 #include "state.h"
 
 enum { piece_bytes = 1024 };
 
-// Places on the stack of `load`.
+// Stack indices in `load`.
 enum { at_source = 1, at_name, at_supplied };
 
 typedef struct {

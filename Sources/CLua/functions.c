@@ -1,12 +1,12 @@
-// Libraries of functions: redis.register_function, and the few globals that a library's text sees while it loads.
+// Function libraries: redis.register_function, and the restricted globals visible while a library loads.
 //
-// Functions keep the globals of the text that made them. So libraries have a closed table of their own, which shows the few
-// during a load, and the globals of scripts at all other times.
+// Functions keep the globals of the chunk that defined them. Libraries therefore have their own read-only table, which
+// exposes the restricted globals during a load and the script globals at all other times.
 #include "state.h"
 
 #include <string.h>
 
-// Places on the stack of register_function.
+// Stack indices in register_function.
 enum { at_name = 1, at_callback, at_description, at_flags, at_table };
 
 // Many times the length of all known flags together.

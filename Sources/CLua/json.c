@@ -51,7 +51,7 @@ static void write_number(lua_State *lua, const a2_lua_json_settings *settings, l
     text->count += (size_t)snprintf(place, 40, "%.*g", settings->precision, value);
 }
 
-// The highest index of a table of elements, which is 0 where there are none; -1 for any other table.
+// The highest index of an array-like table (0 if empty); -1 for any other table.
 static int64_t array_length(lua_State *lua, const a2_lua_json_settings *settings) {
     lua_Number highest = 0;
     int64_t count = 0;
@@ -116,7 +116,7 @@ static void write_table(lua_State *lua, const a2_lua_json_settings *settings, in
     a2_lua_append_byte(lua, text, ']');
 }
 
-// Of the value on top of the stack, which stays there.
+// Encodes the value on top of the stack without popping it.
 static void write_value(lua_State *lua, const a2_lua_json_settings *settings, int depth) {
     a2_lua_buffer *text = &a2_lua_state(lua)->text;
     size_t count;

@@ -23,7 +23,7 @@ static void skip_spaces(reader *json) {
     while (json->at < json->end && memchr(" \t\r\n", *json->at, 4) != NULL) json->at++;
 }
 
-// What stands here, in the words of the library that Redis has.
+// The name of the next token, as in the error texts of Redis' cjson.
 static const char *name_of_next(const reader *json) {
     if (json->at == json->end) return "T_END";
     switch (*json->at) {
@@ -78,7 +78,7 @@ static void append_code_point(lua_State *lua, int32_t code) {
     while (following-- > 0) a2_lua_append_byte(lua, text, (uint8_t)(0x80 | (code >> (6 * following) & 0x3F)));
 }
 
-// Behind "\u". False for what is no character.
+// Called after "\u". False for an invalid code point.
 static bool take_code_point(reader *json) {
     int32_t code = take_unit(json);
     if (code < 0 || (code >= 0xDC00 && code < 0xE000)) return false;
@@ -93,7 +93,7 @@ static bool take_code_point(reader *json) {
     return true;
 }
 
-// Behind the opening quote. Pushes the string; `expected` is what an error says was to come.
+// Called after the opening quote. Pushes the string; `expected` is for error texts.
 static void push_string(reader *json, const char *expected) {
     lua_State *lua = json->lua;
     a2_lua_buffer *text = &a2_lua_state(lua)->text;
@@ -128,7 +128,7 @@ static bool take_word(reader *json, const char *word) {
     return true;
 }
 
-// Whether JSON has no such number: infinity, hexadecimal digits, zeros in front.
+// Whether the number is invalid in JSON: infinity, hexadecimal, leading zeros.
 static bool is_invalid_number(const char *at) {
     if (*at == '+') return true;
     if (*at == '-') at++;

@@ -38,7 +38,7 @@ static size_t write_number(char *place, size_t capacity, lua_Number value) {
     return (size_t)snprintf(place, capacity, "%.17g", value);
 }
 
-// Copies the arguments on the stack into the call. Nil, or why they make none.
+// Copies the arguments on the stack into the call. Returns null or an error message.
 static const char *gather(lua_State *lua, a2_script_call *call) {
     a2_script_state *state = a2_lua_state(lua);
     int count = lua_gettop(lua);
@@ -64,7 +64,7 @@ static const char *gather(lua_State *lua, a2_script_call *call) {
         if (state->call_bytes.count > INT32_MAX) return "the arguments of a command take more than 2 GB";
         places[index - 1] = (a2_script_argument){(int32_t)offset, -1, (int64_t)length};
     }
-    // A call of empty texts has bytes to point to, too.
+    // The pointer must be non-null even if all arguments are empty.
     *call = (a2_script_call){a2_lua_reserve(lua, &state->call_bytes, 1), places, (size_t)count, state->protocol};
     call->bytes = state->call_bytes.start;
     return NULL;
@@ -76,7 +76,7 @@ static int run_command(lua_State *lua, bool raises) {
     if (state->outcome == a2_script_ended) return a2_lua_end(lua);
     a2_script_call call;
     const char *failure = gather(lua, &call);
-    // Gone before the reply comes, which needs their room on the stack.
+    // Pop the arguments to make room for the reply.
     lua_settop(lua, 0);
     if (failure != NULL) {
         a2_lua_push_error(lua, failure);
@@ -147,7 +147,7 @@ static int choose_protocol(lua_State *lua) {
     return 0;
 }
 
-// MARK: the rest
+// MARK: other functions
 
 static int hash(lua_State *lua) {
     a2_lua_check_limits(lua);
@@ -184,7 +184,7 @@ static int write_log(lua_State *lua) {
     return 0;
 }
 
-// What a script writes replicates by its effects, and always.
+// Scripts always replicate by their effects.
 static int replicate_commands(lua_State *lua) {
     lua_pushboolean(lua, true);
     return 1;
@@ -199,7 +199,7 @@ static int choose_replication(lua_State *lua) {
     return 0;
 }
 
-// There is no debugger to stop in, as redis.breakpoint says outside of one.
+// There is no debugger. Redis also returns false outside a debugging session.
 static int stop_in_debugger(lua_State *lua) {
     lua_pushboolean(lua, false);
     return 1;

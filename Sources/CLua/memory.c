@@ -1,4 +1,4 @@
-// The memory of a state: counted, and refused above the limit, so that a script fails and not the server.
+// Memory accounting for a state. Allocations above the limit fail, so that the script fails and not the server.
 #include "state.h"
 
 #include <stdlib.h>
@@ -11,7 +11,7 @@ void *a2_lua_allocate(void *context, void *old, size_t old_count, size_t count) 
     if (count == 0) {
         free(old);
     } else if ((bytes = realloc(old, count)) == NULL) {
-        // Lua relies on getting less whenever it asks for less.
+        // Lua assumes that shrinking never fails.
         if (count > old_count) return NULL;
         bytes = old;
     }

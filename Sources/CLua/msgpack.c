@@ -6,7 +6,7 @@
 
 // MARK: packing
 
-// Deeper tables are packed as nil, which also ends those that hold themselves.
+// Deeper tables are packed as nil, which also terminates cycles.
 enum { depth_max = 16 };
 
 static void write_big_endian(lua_State *lua, uint8_t type, uint64_t value, int count) {
@@ -113,7 +113,7 @@ static void pack_table(lua_State *lua, int depth) {
     }
 }
 
-// Takes the value off the stack.
+// Pops the value.
 static void pack_value(lua_State *lua, int depth) {
     a2_lua_step(lua);
     luaL_checkstack(lua, 5, "too many levels");
@@ -156,7 +156,7 @@ typedef struct {
     int depth;
 } reader;
 
-// Far more than anybody packs, and few enough for the thread's stack.
+// Ample for real data, and safe for the thread's stack.
 enum { unpacked_depth_max = 1000 };
 
 static int bad_format(lua_State *lua) { return luaL_error(lua, "Bad data format in input."); }
@@ -182,7 +182,7 @@ static void unpack_string(lua_State *lua, reader *input, uint64_t count) {
     lua_pushlstring(lua, (const char *)take(lua, input, count), count);
 }
 
-// Every element takes a byte at least: a count that lies reserves nothing.
+// Every element takes at least one byte, so a false count cannot cause a large allocation.
 static int room(reader *input, uint64_t count) { return (int)(count < input->left ? count : input->left); }
 
 static void unpack_array(lua_State *lua, reader *input, uint64_t count) {
@@ -260,7 +260,7 @@ static void unpack_value(lua_State *lua, reader *input) {
     input->depth--;
 }
 
-// At most `limit` values from `offset` on, all of them where it is 0; before them the offset of the next, or -1.
+// Returns the next offset (or -1), then at most `limit` values from `offset`; 0 means all.
 static int unpack_some(lua_State *lua, lua_Integer limit, lua_Integer offset, bool tells_offset) {
     size_t count;
     const char *bytes = luaL_checklstring(lua, 1, &count);

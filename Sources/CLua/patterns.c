@@ -1,13 +1,13 @@
-// string.find, match, gmatch and gsub, which count their steps.
+// string.find, match, gmatch and gsub, with step counting.
 //
-// A pattern can backtrack for years, and no hook fires inside a function of C. These ask the host as they go.
+// A pattern can backtrack almost forever and no hook fires in a C function, so these check the time limit themselves.
 #include "state.h"
 
 #include <ctype.h>
 #include <string.h>
 
 enum { captures_max = 32, depth_max = 200, steps_between_looks = 65536 };
-// In the place of an offset, or of a capture's end.
+// Special values of an offset or a capture's end.
 enum { no_match = -1, still_open = -2, position_only = -3 };
 
 typedef struct {
@@ -26,9 +26,9 @@ static void spend(search *in, long steps) {
     a2_lua_check_limits(in->lua);
 }
 
-// MARK: one byte
+// MARK: single-byte items
 
-// `letter` stands behind a percent sign.
+// `letter` follows a percent sign.
 static bool is_of_class(int byte, int letter) {
     static const char letters[] = "acdglpsuwx";
     static int (*const tests[])(int) = {isalpha, iscntrl, isdigit, isgraph, islower,
@@ -39,7 +39,7 @@ static bool is_of_class(int byte, int letter) {
     return (tests[known - letters](byte) != 0) == (letter >= 'a');
 }
 
-// Where the item ends that stands for one byte: a literal, a class, or a set in brackets.
+// The end of a single-byte item: a literal, a class, or a set in brackets.
 static long item_end(search *in, long item) {
     if (in->pattern[item] == '%') {
         if (item + 1 == in->pattern_count) luaL_error(in->lua, "malformed pattern (ends with '%%')");
@@ -90,7 +90,7 @@ static long match_capture(search *in, long at, long item, int depth) {
     return end;
 }
 
-// %b, %f and %1 to %9. Moves `item` behind it.
+// %b, %f and %1 to %9. Advances `item` past it.
 static long match_escape(search *in, long at, long *item) {
     int letter = in->pattern[*item + 1];
     long rest = *item += 2;
@@ -118,7 +118,7 @@ static long match_escape(search *in, long at, long *item) {
     return memcmp(in->text + in->captures[number].from, in->text + at, (size_t)count) == 0 ? at + count : no_match;
 }
 
-// Where the match ends that begins at `at` with the pattern from `item` on. Lua keeps a zero behind both strings.
+// The end of the match of the pattern from `item` at text offset `at`. Lua NUL-terminates both strings.
 static long match_from(search *in, long at, long item, int depth) {
     if (depth > depth_max) luaL_error(in->lua, "pattern too complex");
     while (at != no_match && item < in->pattern_count) {
@@ -221,7 +221,7 @@ static int find(lua_State *lua) { return find_or_match(lua, true); }
 
 static int match(lua_State *lua) { return find_or_match(lua, false); }
 
-// Its upvalues are text, pattern and place.
+// Its upvalues are text, pattern and position.
 static int next_match(lua_State *lua) {
     search in;
     begin(&in, lua, lua_upvalueindex(1), lua_upvalueindex(2));

@@ -1,22 +1,22 @@
-// The life of a state: opened once, it compiles texts and runs them, and stays usable after any error.
+// The lifecycle of a state: it is opened once, compiles and runs scripts, and stays usable after any error.
 //
-// Whatever may fail for want of memory runs under lua_pcall. The functions for that stand at the bottom of the stack for good,
-// so that calling them needs no memory either.
+// Anything that can run out of memory runs under lua_pcall. Those functions stay at the bottom of the stack, so calling
+// them allocates nothing.
 #include "state.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-// Places at the bottom of the stack.
+// Indices at the bottom of the stack.
 enum { on_error = 1, on_run, on_failure, on_compile, on_load, bottom = on_load };
 
-// Above this, what a run has taken for its texts goes back.
+// Larger buffers are freed after a run.
 enum { buffer_kept = 65536 };
 
 // MARK: errors
 
-// The error as a table, with the line of the script that it came from. The first frame is the function that raised it; where
-// that is one of C, or one that the sandbox has wrapped in another, its caller is meant.
+// Converts the error to a table with its script line. The first frame is the function that raised it; for a C function
+// or a sandbox wrapper, the caller is reported instead.
 static int place_error(lua_State *lua) {
     if (a2_lua_state(lua)->outcome == a2_script_ended) return 1;
     lua_settop(lua, 1);
@@ -98,7 +98,7 @@ static void push_texts(lua_State *lua, const a2_script_bytes *texts, size_t coun
     }
 }
 
-// Takes two values off the stack.
+// Pops two values.
 static void set_global_arguments(lua_State *lua) {
     for (int name = 3; name >= 2; name--) {
         lua_pushvalue(lua, lua_upvalueindex(name));
@@ -171,7 +171,7 @@ a2_script_outcome a2_script_execute(a2_script_state *state, const a2_script_run 
     }
     lua_settop(lua, bottom);
     state->run = NULL;
-    // Lua collects when its memory has doubled, which the limit would not allow any more.
+    // Lua collects when its memory has doubled, which would exceed the limit.
     if (state->memory > state->memory_max / 2) collect(state);
     if (reply->start == NULL) {
         reply->start = state->reply.start;
@@ -228,7 +228,7 @@ static int open_state(lua_State *lua) {
     lua_pushvalue(lua, LUA_GLOBALSINDEX);
     lua_pushcfunction(lua, a2_lua_open_libraries);
     lua_call(lua, 0, 0);
-    // What stays at the bottom, in its order.
+    // The functions at the bottom of the stack, in index order.
     lua_pushcfunction(lua, place_error);
     lua_pushvalue(lua, 1);
     lua_pushliteral(lua, "KEYS");

@@ -1,7 +1,7 @@
-// The globals of a script: Redis' libraries and no others, none of which a script can change for the next one.
+// A script's globals: only Redis' libraries, protected so that no script can change them for the next.
 //
-// LuaJIT has no read-only tables. So a script gets empty ones, whose metatables show what is behind them, refuse new fields, and
-// cannot be had. What changes a table past its metatable is replaced here by functions that refuse those.
+// LuaJIT has no read-only tables. Scripts get empty proxy tables, whose protected metatables forward reads and reject
+// writes. Functions that bypass metatables are replaced by versions that reject these proxies.
 #include "state.h"
 
 #include <math.h>
@@ -16,9 +16,9 @@ static int refuse_unknown(lua_State *lua) {
     return luaL_error(lua, "Script attempted to access nonexistent global variable '%s'", name);
 }
 
-// MARK: closed tables
+// MARK: read-only tables
 
-// What getmetatable shows of a closed table: empty, and closed as well.
+// The result of getmetatable on a read-only table: empty and also read-only.
 static void push_closed(lua_State *lua) { lua_getfield(lua, LUA_REGISTRYINDEX, "closed"); }
 
 static void make_closed(lua_State *lua) {
@@ -67,7 +67,7 @@ static void check_open(lua_State *lua) {
     if (is_closed(lua, 1)) refuse_change(lua);
 }
 
-// MARK: functions that would reach behind a metatable
+// MARK: functions that bypass metatables
 
 static int set_metatable(lua_State *lua) {
     check_open(lua);
@@ -122,7 +122,7 @@ static int ask_and_call(lua_State *lua) {
     return call_wrapped(lua);
 }
 
-// Where the argument is a function of C, each call of it asks the host first.
+// If the argument is a C function, wraps it to check the limits on each call.
 static void watch_callback(lua_State *lua, int index) {
     if (!lua_iscfunction(lua, index)) return;
     lua_pushvalue(lua, index);
@@ -145,7 +145,7 @@ static int is_less(lua_State *lua) {
     return 1;
 }
 
-// Comparing two long texts takes milliseconds, and a bad order takes the square of the count.
+// Comparing two long strings takes milliseconds, and a bad input order takes quadratic time.
 static int sort(lua_State *lua) {
     check_open(lua);
     if (lua_isnoneornil(lua, 2)) {
@@ -155,7 +155,7 @@ static int sort(lua_State *lua) {
     return visit(lua);
 }
 
-// LuaJIT's own jumps to __tostring, which may be tostring again.
+// LuaJIT's version tail-calls __tostring, which may be tostring again.
 static int to_text(lua_State *lua) {
     if (!lua_isstring(lua, 1)) return call_wrapped(lua);
     lua_settop(lua, 1);
@@ -163,7 +163,7 @@ static int to_text(lua_State *lua) {
     return 1;
 }
 
-// The function that coroutine.wrap returns resumes on the thread's stack. A chain of them runs no instruction in between.
+// A coroutine.wrap function resumes on the thread's stack, and a chain of them runs no instruction for the hook.
 static int wrap_coroutine(lua_State *lua) {
     luaL_checktype(lua, 1, LUA_TFUNCTION);
     call_wrapped(lua);
@@ -177,7 +177,7 @@ static int resume_coroutine(lua_State *lua) {
     return call_wrapped(lua);
 }
 
-// What redis.call raises is a table; pcall shows its text, as it did before Redis 7.
+// redis.call raises a table; pcall returns its text, as it did before Redis 7.
 static int protected_call(lua_State *lua) {
     a2_lua_step(lua);
     a2_lua_check_stack(lua);
@@ -199,7 +199,7 @@ static int protected_call(lua_State *lua) {
     return lua_gettop(lua);
 }
 
-// The handler runs after the stack has unwound. Called where the hook raised the error, it would run with hooks off, for ever.
+// The handler runs after unwinding. If called where the hook raised the error, it could run forever with hooks off.
 static int protected_call_with_handler(lua_State *lua) {
     a2_lua_step(lua);
     a2_lua_check_stack(lua);
@@ -254,7 +254,7 @@ static int read_clock(lua_State *lua) {
     return 1;
 }
 
-// MARK: chance
+// MARK: random numbers
 
 static uint64_t next_random(a2_script_state *state) {
     uint64_t mixed = state->random += 0x9E3779B97F4A7C15u;
@@ -374,7 +374,7 @@ int a2_lua_open_libraries(lua_State *lua) {
     // Valkey's name for it.
     lua_getglobal(lua, "redis");
     lua_setglobal(lua, "server");
-    // Of all strings: the methods in it are the ones behind `string`.
+    // The string metatable, which holds the real `string` table.
     lua_pushliteral(lua, "");
     lua_getmetatable(lua, -1);
     push_closed(lua);

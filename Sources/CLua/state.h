@@ -1,4 +1,4 @@
-// What the files of this module share: the state, its buffers, and what each file adds to it.
+// Internal declarations: the state, its buffers, and each file's functions.
 #pragma once
 
 #include "CLua.h"
@@ -13,7 +13,7 @@ typedef struct {
     size_t capacity;
 } a2_lua_buffer;
 
-// What cjson's functions of the same names set.
+// Set by the cjson functions of the same names.
 typedef struct {
     bool sparse_converts;
     int sparse_ratio;
@@ -37,42 +37,42 @@ struct a2_script_state {
     int large_blocks[a2_lua_size_class_count];
     // One bit for each size class that has a block.
     uint32_t size_classes_used;
-    // Between two checks of the time, and until the next one by a loop in C. The hook counts instructions separately.
+    // Steps between time checks, and steps left for loops in C. The hook counts instructions separately.
     int interval_steps;
     int steps_left;
-    // What getmetatable shows of a table that scripts cannot change.
+    // The result of getmetatable on a read-only table.
     const void *closed;
-    // Nil between two runs.
+    // Null between runs.
     const a2_script_run *run;
-    // The text of a library runs.
+    // A library's source is running.
     bool is_loading;
-    // Where the thread's stack stood when the run began.
+    // The thread's stack position when the run began.
     uintptr_t stack_start;
-    // KEYS and ARGV of the last script still stand among the globals.
+    // KEYS and ARGV of the last script are still in the globals.
     bool has_global_arguments;
     a2_script_outcome outcome;
-    // What redis.setresp chose.
+    // Set by redis.setresp.
     int protocol;
     uint64_t random;
     // The settings of `cjson`; those that cjson.new makes have their own.
     a2_lua_json_settings *json;
-    // Of the run, for the client.
+    // The run's reply to the client.
     a2_lua_buffer reply;
-    // Of a call: the arguments' bytes, and where each lies.
+    // The current call's argument bytes and ranges.
     a2_lua_buffer call_bytes;
     a2_lua_buffer call_arguments;
-    // Where a codec puts a text together. None of them calls Lua meanwhile.
+    // Scratch space for the codecs, which never call Lua while using it.
     a2_lua_buffer text;
 };
 
-// The state is what Lua's allocator is called with.
+// The state is the context of Lua's allocator.
 static inline a2_script_state *a2_lua_state(lua_State *lua) {
     void *context;
     lua_getallocf(lua, &context);
     return context;
 }
 
-// memory.c: buffers count as the state's memory; where there is none left they raise Lua's error.
+// memory.c: buffers count towards the state's memory, and raise a Lua error at the limit.
 void *a2_lua_allocate(void *context, void *old, size_t old_count, size_t count);
 void a2_lua_grow(lua_State *lua, a2_lua_buffer *buffer, size_t more);
 void a2_lua_shrink(a2_script_state *state, a2_lua_buffer *buffer, size_t kept);
@@ -115,9 +115,9 @@ uint32_t a2_lua_check_bits(lua_State *lua, int index);
 
 // values.c: replies of commands as values, and values as replies.
 void a2_lua_push_reply(lua_State *lua, a2_script_bytes reply);
-// Takes the value off the stack.
+// Pops the value.
 void a2_lua_write_reply(lua_State *lua);
-// Line ends become spaces: nothing in the text can end the line.
+// Replaces CR and LF with spaces, so that the text cannot end the line.
 void a2_lua_write_line(lua_State *lua, char type, const char *text, size_t count);
 
 // library.c, json.c, msgpack.c, struct.c: each pushes one table of functions.
@@ -127,15 +127,15 @@ void a2_lua_push_msgpack(lua_State *lua);
 void a2_lua_push_struct(lua_State *lua);
 // json_decode.c
 int a2_lua_decode_json(lua_State *lua);
-// Settings that a script has made end with it.
+// Resets the settings that a script changed.
 void a2_lua_reset_json(a2_script_state *state);
 
 // Pushes an error as redis.call raises it; `text` is without its code.
 void a2_lua_push_error(lua_State *lua, const char *text);
 
-// sandbox.c: a C function that opens all libraries and closes them off.
+// sandbox.c: a C function that opens all libraries and makes them read-only.
 int a2_lua_open_libraries(lua_State *lua);
-// Puts an empty table that shows it in the place of the one on top of the stack.
+// Replaces the table on top of the stack with a read-only proxy.
 void a2_lua_close_table(lua_State *lua);
 // Makes it an error to read a field that the table on top of the stack lacks.
 void a2_lua_refuse_unknown(lua_State *lua);

@@ -1,4 +1,4 @@
-// struct: values in C's binary layouts, by a format as in Redis' library of that name.
+// struct: packs values in C binary layouts, with the formats of Redis' struct library.
 #include "state.h"
 
 #include <limits.h>
@@ -10,7 +10,7 @@ typedef struct {
     const char *rest;
     bool is_little;
     size_t alignment;
-    // Of bytes written or read.
+    // Bytes written or read so far.
     size_t position;
 } format;
 
@@ -29,7 +29,7 @@ static size_t take_size(lua_State *lua, format *wanted, size_t size_default) {
     return size;
 }
 
-// An option that only says how the others are meant. False for what is none.
+// Applies an endianness, alignment or blank option. False for any other.
 static bool obey(lua_State *lua, format *wanted, char option) {
     switch (option) {
     case ' ': return true;
@@ -64,7 +64,7 @@ static size_t size_of(lua_State *lua, format *wanted, char option) {
     }
 }
 
-// The next item that stands for bytes, and how many come before it so that it is aligned. False at the end.
+// The next data item, and the padding that aligns it. False at the end.
 static bool next(lua_State *lua, format *wanted, item *found, size_t *padding) {
     while (*wanted->rest != '\0') {
         a2_lua_step(lua);
@@ -153,7 +153,7 @@ static int pack(lua_State *lua) {
 
 static lua_Number unpack_integer(const uint8_t *bytes, size_t count, bool is_little, bool is_signed) {
     uint64_t bits = 0;
-    // Of wider ones the low 8 bytes.
+    // Wider integers keep their low 8 bytes.
     for (size_t index = count < 8 ? count : 8; index > 0; index--) {
         bits = bits << 8 | bytes[is_little ? index - 1 : count - index];
     }
@@ -170,7 +170,7 @@ static void check_length(lua_State *lua, size_t position, size_t size, size_t le
     luaL_argcheck(lua, size <= length && position <= length - size, 2, "data string too short");
 }
 
-// Pushes the item's value; `found` values stand on the stack before it.
+// Pushes the item's value, after the `found` values already on the stack.
 static void unpack_item(lua_State *lua, format *wanted, item *read, const uint8_t *data, size_t length, int found) {
     const uint8_t *bytes = data + wanted->position;
     const uint8_t *end;

@@ -1,4 +1,4 @@
-// What a command replies as values of Lua, and what a script returns as a reply: Redis' two tables of conversions.
+// Converts command replies to Lua values and script results to replies, by Redis' two conversion tables.
 #include "state.h"
 
 #include <stdio.h>
@@ -114,7 +114,7 @@ static void push_failure(lua_State *lua, reader *reply) {
     lua_createtable(lua, 0, 2);
     push_text(lua, take_line(reply));
     lua_setfield(lua, -2, "err");
-    // The command has been counted as failed where it ran.
+    // The command's failure has already been counted.
     lua_pushboolean(lua, true);
     lua_setfield(lua, -2, "ignore_error_stats_update");
 }
@@ -150,7 +150,7 @@ static void push_value(lua_State *lua, reader *reply) {
         wrap(lua, "big_number");
         break;
     case '|':
-        // Scripts are not shown what only describes the reply.
+        // Scripts do not see attributes.
         for (count = take_number(reply) * 2; count > 0; count--) {
             push_value(lua, reply);
             lua_pop(lua, 1);
@@ -170,7 +170,7 @@ void a2_lua_push_reply(lua_State *lua, a2_script_bytes reply) {
 
 // MARK: values as replies
 
-// Deeper tables hold themselves, or might as well.
+// Deeper tables are treated as cyclic.
 enum { depth_max = 1000 };
 
 static void write_header(lua_State *lua, char type, int64_t count) {
@@ -232,12 +232,12 @@ static void write_boolean(lua_State *lua, int protocol, bool value) {
     }
 }
 
-// What does not fit becomes the lowest number, as in a Redis on x86.
+// Out-of-range values become INT64_MIN, as in Redis on x86.
 static int64_t truncated(lua_Number value) { return value >= -0x1p63 && value < 0x1p63 ? (int64_t)value : INT64_MIN; }
 
 static void write_value(lua_State *lua, int protocol, int depth);
 
-// The field of the table on top of the stack, left there where it has the type.
+// Pushes a field of the table on top of the stack, if it has the given type.
 static bool take_field(lua_State *lua, const char *name, int type) {
     lua_pushstring(lua, name);
     lua_rawget(lua, -2);
@@ -309,7 +309,7 @@ static void write_big_number(lua_State *lua, int protocol, const char *text, siz
     a2_lua_append(lua, reply, "\r\n", 2);
 }
 
-// A table with one field of a name of its own stands for what Lua has no type for. What is left on the stack the caller takes off.
+// A table with a special field name represents a type that Lua lacks. The caller pops any values left on the stack.
 static bool write_special(lua_State *lua, int protocol, int depth) {
     size_t count;
     if (write_error(lua, depth)) return true;
@@ -386,7 +386,7 @@ static void write_table(lua_State *lua, int protocol, int depth) {
     }
 }
 
-// Takes the value off the stack. Metatables have no say in it.
+// Pops the value. Metatables are ignored.
 static void write_value(lua_State *lua, int protocol, int depth) {
     a2_lua_step(lua);
     if (depth > depth_max || !lua_checkstack(lua, 8)) {

@@ -1,4 +1,4 @@
-/// What can go wrong between a tool and a server, in words for a person and a status for a script.
+/// Errors between a tool and a server, each with a message and an exit status.
 import OS
 import Options
 
@@ -7,7 +7,7 @@ import Options
 #endif
 
 public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// An address or argument that makes no sense.
+    /// An invalid address or argument.
     case usage(String)
     case connect(String)
     case timeout(String)
@@ -15,9 +15,9 @@ public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
     case closed(String)
     /// Wrong password, or none where one is needed.
     case authentication(String)
-    /// The server refused what a connection needs to begin.
+    /// The server rejected the connection setup.
     case refused(String)
-    /// Bytes that are no RESP.
+    /// Invalid RESP.
     case malformedReply(String)
     /// The user has interrupted the wait for a reply.
     case interrupted
@@ -43,8 +43,7 @@ public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 extension SystemError {
-    /// For a file that the user has named: a missing or forbidden file is a wrong argument, and a failure of the
-    /// machine is an answer.
+    /// For a user-supplied path: a missing or forbidden file is a usage error; any other failure is a negative result.
     public var exitStatus: Int32 { Self.exitStatus(ofErrno: errno) }
 
     public static func exitStatus(ofErrno errno: Int32) -> Int32 {

@@ -1,6 +1,6 @@
-/// What --tls and its flags say. They hold for every connection of the process, also to nodes that a tool only hears of: so no
-/// password that was meant for TLS leaves without it. The exception is a command line that has both redis:// and rediss:// URIs
-/// and no --tls: there the scheme of each URI decides.
+/// The settings of --tls and related flags. They apply to every connection of the process, including discovered nodes,
+/// so a password meant for TLS is never sent in plaintext. The exception is a command line with both redis:// and
+/// rediss:// URIs and no --tls: there the scheme of each URI decides.
 import Base
 import Options
 import TLS
@@ -46,7 +46,7 @@ public enum ClientSecurity {
         }
     }
 
-    /// For a socket that has connected; nil where it is to stay plain.
+    /// Wraps a connected socket; nil if it should stay plaintext.
     public static func stream(over socket: Int32, to endpoint: Endpoint) throws(ClientError) -> TLSStream? {
         let known = state.withLock { $0 }
         guard endpoint.socketPath == nil, known.encryptsAll || endpoint.scheme == .encrypted else { return nil }

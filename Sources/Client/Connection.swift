@@ -1,8 +1,8 @@
-/// A connection to a server that speaks RESP, for the tools: console, bench, snapshot, inspect.
+/// A RESP client connection for the tools: console, bench, snapshot and inspect.
 ///
-/// One socket, never blocking by itself: `call` waits within a time limit, `send`, `flush` and `receive` do what can be
-/// done at once, for the caller's own poll loop (`descriptor`, `wantsWrite`). What the server says unasked, pushes,
-/// messages, lines of MONITOR, is kept apart from the replies (`takePushes`). Not for several threads.
+/// The socket is non-blocking. `call` waits with a timeout; `send`, `flush` and `receive` never wait and suit the
+/// caller's own poll loop (`descriptor`, `wantsWrite`). Pushes, pub/sub messages and MONITOR lines are kept apart from
+/// replies (`takePushes`). Not thread-safe.
 import Base
 import OS
 import RESP
@@ -12,12 +12,12 @@ public final class Connection {
     public enum ProtocolVersion: Sendable, Equatable {
         case two
         case three
-        /// Three with a server that speaks it, else two.
+        /// RESP3 if the server supports it, else RESP2.
         case preferThree
     }
 
     public let endpoint: Endpoint
-    /// 2 or 3: what HELLO agreed on.
+    /// 2 or 3, as negotiated by HELLO.
     public internal(set) var protocolVersion = 2
     /// The server wants a password and was given none; only with `mayBeUnauthenticated`.
     public internal(set) var needsAuthentication = false
@@ -26,11 +26,11 @@ public final class Connection {
     private let transport: Transport
     private var sorter = ReplySorter()
     private var pushes: [ReplyValue] = []
-    /// Looked at while a call waits, which then ends early.
+    /// Polled during a wait, to cancel it.
     private let isGivenUp: () -> Bool
 
-    /// Connects, introduces itself and selects the database. With `mayBeUnauthenticated` a server that wants a
-    /// password is no failure as long as none was given: the user may send AUTH.
+    /// Connects, performs the handshake and selects the database. With `mayBeUnauthenticated`, a missing password is
+    /// not an error, since the user may send AUTH later.
     public init(
         _ endpoint: Endpoint, protocolVersion: ProtocolVersion = .preferThree, timeoutMilliseconds: Int = 5000,
         clientName: String? = nil, mayBeUnauthenticated: Bool = false, replyBytesMax: Int = Limits.bulkBytesMax,
@@ -69,10 +69,10 @@ public final class Connection {
         return !parts.lexicographicallyPrecedes([major, minor])
     }
 
-    // MARK: Calls that wait
+    // MARK: Blocking calls
 
-    /// Sends a command and waits for its reply; a server's error is a reply. SUBSCRIBE and its like return the last
-    /// of their confirmations. Without a limit it waits as long as the server lives.
+    /// Sends a command and waits for its reply; error replies are returned, not thrown. Subscribe commands return their
+    /// last confirmation. A nil timeout waits indefinitely.
     public func call(_ arguments: [[UInt8]], timeoutMilliseconds: Int? = 5000) throws(ClientError) -> ReplyValue {
         try send(arguments)
         let deadline = timeoutMilliseconds.map { SystemClock.monotonicMilliseconds + Int64($0) }
@@ -94,7 +94,7 @@ public final class Connection {
         }
     }
 
-    /// Several commands in one go, and their replies in order.
+    /// Pipelines the commands and returns their replies in order.
     public func pipeline(
         _ commands: [[[UInt8]]], timeoutMilliseconds: Int? = 5000
     ) throws(ClientError) -> [ReplyValue] {
@@ -107,19 +107,19 @@ public final class Connection {
         return replies
     }
 
-    /// Until something can be read, or written if something waits to be.
+    /// Waits until the socket is readable, or writable if output is pending.
     private func wait(until deadline: Int64?, timeout: @autoclosure () -> String) throws(ClientError) {
         if isGivenUp() {
             close()
             throw .interrupted
         }
         let left = deadline.map { max($0 - SystemClock.monotonicMilliseconds, 0) }
-        // A signal between the look at `isGivenUp` and the wait does not end the wait.
+        // The timeout is capped because a signal just after the `isGivenUp` check would not end the wait.
         var interests = [transport.interest]
         let outcome = Readiness.wait(
             &interests, timeoutMilliseconds: Int(min(left ?? .max, Self.attentionMilliseconds)))
         if outcome == .timedOut, let left, left == 0 {
-            // The reply may still come and would answer the next command: this connection is of no more use.
+            // A late reply would be matched to the next command, so the connection is unusable.
             close()
             throw .timeout(timeout())
         }
@@ -127,16 +127,16 @@ public final class Connection {
 
     private static let attentionMilliseconds: Int64 = 200
 
-    // MARK: Calls that do not wait
+    // MARK: Non-blocking calls
 
-    /// AUTH has been sent as a command, and was accepted.
+    /// Call after an explicit AUTH succeeded.
     public func hasAuthenticated() { needsAuthentication = false }
 
-    /// For poll: readable is worth a `receive`.
+    /// For poll: call `receive` when it is readable.
     public var descriptor: Int32 { transport.socket }
-    /// Something waits to be sent: poll for writing, then `flush`.
+    /// Output is pending: poll for writing, then `flush`.
     public var wantsWrite: Bool { isOpen && bytesWaiting > 0 }
-    /// Commands sent whose answer has not come, or not to its end.
+    /// Commands whose reply is not yet complete.
     public var repliesAwaited: Int { sorter.awaited }
     public var isSubscribed: Bool { sorter.isSubscribed }
     public var subscriptionCount: Int { sorter.subscriptionCount }
@@ -150,19 +150,19 @@ public final class Connection {
         try flush()
     }
 
-    /// Notes a command to be sent with the next `send` or `flush`.
+    /// Queues a command for the next `send` or `flush`.
     public func append(_ arguments: [[UInt8]]) {
         sorter.sent(arguments)
         transport.append(arguments)
     }
 
-    /// Bytes that are requests already, and how many replies they will bring.
+    /// Queues encoded requests that will produce `replies` replies.
     public func append(raw bytes: [UInt8], expecting replies: Int) {
         sorter.expect(replies)
         transport.append(raw: bytes)
     }
 
-    /// Sends what waits, as much as the system takes. Returns whether all has gone.
+    /// Sends as much pending output as possible. Returns whether all was sent.
     @discardableResult
     public func flush() throws(ClientError) -> Bool {
         try requireOpen()
@@ -170,10 +170,10 @@ public final class Connection {
         return bytesWaiting == 0
     }
 
-    /// The next reply that has arrived whole; nil when none has.
+    /// The next complete reply, or nil.
     public func receive() throws(ClientError) -> ReplyValue? {
         if let reply = try parsed() { return reply }
-        // Bounded, so that a reply without end leaves the caller's loop its turns.
+        // Bounded, so that an endless reply cannot starve the caller's loop.
         for _ in 0..<16 {
             try requireOpen()
             guard try translating(transport.fill) else { return nil }
@@ -182,7 +182,7 @@ public final class Connection {
         return nil
     }
 
-    /// What came unasked since the last time, oldest first.
+    /// Unsolicited messages since the last call, oldest first.
     public func takePushes() -> [ReplyValue] {
         defer { pushes.removeAll(keepingCapacity: true) }
         return pushes

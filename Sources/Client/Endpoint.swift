@@ -14,15 +14,15 @@ public struct Endpoint: Sendable, Equatable {
 
     public var host: String
     public var port: UInt16
-    /// A socket in the file system; host and port are not looked at then.
+    /// A Unix socket path; overrides host and port.
     public var socketPath: String?
     public var user: String?
     public var password: String?
     public var database: Int
     public var scheme = Scheme.unstated
-    /// Which addresses of a name are tried first.
+    /// The address family to try first.
     public var family = Family.any
-    /// What the operator calls this node; nil when it has no name.
+    /// The operator's name for this node, if any.
     public var name: String?
 
     public init(
@@ -68,7 +68,7 @@ public struct Endpoint: Sendable, Equatable {
         if !rest.isEmpty { try readAddress(rest) }
     }
 
-    /// unix:///run/a2.sock, optionally with user:password@ in front and ?db=N behind.
+    /// unix:///run/a2.sock, with an optional user:password@ prefix and ?db=N suffix.
     private mutating func readSocket(_ text: Substring) throws(ClientError) {
         var rest = text
         if let question = rest.firstIndex(of: "?") {
@@ -89,7 +89,7 @@ public struct Endpoint: Sendable, Equatable {
         guard let at = rest.lastIndex(of: "@") else { return }
         let parts = rest[..<at].split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
         rest = rest[rest.index(after: at)...]
-        // As redis-cli reads it: a word alone is a password.
+        // As in redis-cli, a single word is a password.
         if parts.count == 1 {
             password = try Self.decoded(parts[0])
         } else {
@@ -136,7 +136,7 @@ public struct Endpoint: Sendable, Equatable {
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    /// A URI without what stands before its '@'.
+    /// The URI without its credentials.
     private static func redacted(_ uri: String) -> String {
         guard let scheme = uri.firstRange(of: "://"), let at = uri.lastIndex(of: "@"), at >= scheme.upperBound else {
             return uri
@@ -149,12 +149,12 @@ extension Endpoint: CustomStringConvertible {
     /// "host:port" or the path of the socket: never a secret.
     public var description: String { socketPath ?? (host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)") }
 
-    /// Its name where it has one.
+    /// The name, or else the address.
     public var label: String { name ?? description }
 }
 
 extension String {
-    /// The standard library has this only in Foundation's company.
+    /// Avoids a dependency on Foundation.
     fileprivate func firstRange(of word: String) -> Range<String.Index>? {
         var at = startIndex
         while at < endIndex {

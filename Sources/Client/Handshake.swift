@@ -1,4 +1,4 @@
-/// The first words on a connection: which protocol, who one is, which database, what the client calls itself.
+/// Connection setup: protocol version, authentication, database and client name.
 import Options
 import RESP
 
@@ -29,7 +29,7 @@ struct Handshake {
         try failOnPassword(error, endpoint)
         if error.hasPrefix("NOAUTH") {
             guard endpoint.password == nil else { throw .authentication("\(endpoint): \(error)") }
-            // AUTH, sent later, says the same to RESP2: the two differ only in how replies look.
+            // Fall back to RESP2: a later AUTH works the same, and only the reply format differs.
             return false
         }
         if error.hasPrefix("NOPROTO") || error.lowercased().contains("unknown command") {
@@ -42,7 +42,7 @@ struct Handshake {
     private func authenticate(_ connection: Connection) throws(ClientError) {
         let endpoint = connection.endpoint
         guard let command = endpoint.authCommand else {
-            // Asked only to learn whether it is allowed to ask.
+            // Probes whether authentication is required.
             let answer = try reply(connection, ["PING"])
             guard let error = answer.errorText else { return }
             if error.hasPrefix("NOAUTH") {
@@ -59,8 +59,8 @@ struct Handshake {
         throw .authentication("\(endpoint): \(error)")
     }
 
-    /// "Client sent AUTH, but no password is set" is a warning to redis-cli, but a script that believes it is known
-    /// to the server had better learn that it is not.
+    /// redis-cli only warns on "Client sent AUTH, but no password is set". Here it fails, so that a script does not
+    /// assume it is authenticated.
     private func failOnPassword(_ error: String, _ endpoint: Endpoint) throws(ClientError) {
         if error.hasPrefix("WRONGPASS") || error.hasPrefix("NOPERM") || error.contains("AUTH") && error.hasPrefix("ERR")
         {
@@ -68,7 +68,7 @@ struct Handshake {
         }
     }
 
-    /// The database, which must be there, and the library, which a server need not want to know.
+    /// Selects the database, which must succeed, and reports the client library, which may fail.
     private func introduce(_ connection: Connection) throws(ClientError) {
         let database = connection.endpoint.database
         if database != 0 {

@@ -1,4 +1,4 @@
-/// The reply of INFO, read: sections of fields.
+/// A parsed INFO reply: sections of fields.
 
 public struct InfoText: Sendable, Equatable {
     public struct Field: Sendable, Equatable {
@@ -40,7 +40,7 @@ public struct InfoText: Sendable, Equatable {
         sections.first { $0.name.lowercased() == name.lowercased() }
     }
 
-    /// "keys=1,expires=0" as pairs: what keyspace and commandstats lines hold.
+    /// Splits "keys=1,expires=0", the format of keyspace and commandstats lines.
     public static func parts(of value: String) -> [Field] {
         value.split(separator: ",").compactMap { part in
             let sides = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)

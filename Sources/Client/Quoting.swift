@@ -1,4 +1,4 @@
-/// Words of a line, and bytes as a line can hold them: the quotes of redis-cli.
+/// Splitting and quoting of command lines, compatible with redis-cli.
 import RESP
 
 public enum Quoting {
@@ -28,7 +28,7 @@ public enum Quoting {
         return String(decoding: result, as: UTF8.self)
     }
 
-    /// As it stands where that reads back as the same word and can be seen, else quoted.
+    /// Unquoted if it is printable and parses back as the same word, else quoted.
     public static func word(_ bytes: [UInt8]) -> String {
         guard !bytes.isEmpty, let text = String(validating: bytes, as: UTF8.self) else { return quoted(bytes) }
         let isPlain = text.unicodeScalars.allSatisfy { scalar in

@@ -1,18 +1,18 @@
-/// Tells replies from what a server says unasked: pushes, messages of channels, lines of MONITOR.
+/// Separates replies from unsolicited output: pushes, pub/sub messages and MONITOR lines.
 ///
-/// Each command sent leaves an expectation; a value that arrives answers the oldest one, unless it is plainly
-/// something else. RESP2 has no type of its own for messages, and RESP3 confirms SUBSCRIBE by pushes only.
+/// Each command sent queues an expectation. An incoming value answers the oldest one unless it is clearly unsolicited.
+/// RESP2 has no distinct type for messages, and RESP3 confirms SUBSCRIBE only with pushes.
 import Base
 import RESP
 
 struct ReplySorter {
     private enum Expectation: Equatable {
         case reply
-        /// OK, and lines from then on.
+        /// OK, followed by monitor lines.
         case monitor
-        /// What RESET ends: subscriptions, MONITOR.
+        /// RESET ends subscriptions and MONITOR.
         case reset
-        /// One for each channel named; without names, one for each that is subscribed, or one.
+        /// One per named channel; without names, one per subscription, but at least one.
         case confirmations(Int)
     }
 
@@ -34,7 +34,7 @@ struct ReplySorter {
 
     var isSubscribed: Bool { subscriptionCount > 0 }
     var subscriptionCount: Int { channels.count + patterns.count + shardChannels.count }
-    /// Commands without their whole answer.
+    /// Commands whose reply is incomplete.
     var awaited: Int { expected.count - first }
 
     mutating func sent(_ arguments: [[UInt8]]) {
@@ -65,7 +65,7 @@ struct ReplySorter {
         }
     }
 
-    /// `count` more plain replies: for what was sent as bytes.
+    /// Expects `count` more plain replies, for requests sent as raw bytes.
     mutating func expect(_ count: Int) {
         for _ in 0..<count { expected.append(.reply) }
     }
@@ -126,7 +126,7 @@ struct ReplySorter {
         "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe",
     ]
 
-    /// The first word of what may be a message.
+    /// The first word of a possible message.
     private func messageKind(_ value: ReplyValue) -> String? {
         switch value {
         case .push(let elements): return elements.first?.text

@@ -1,4 +1,4 @@
-/// Reading replies without caring which protocol brought them.
+/// Protocol-independent accessors for replies.
 import Base
 import RESP
 
@@ -9,7 +9,7 @@ extension ReplyValue {
         return self
     }
 
-    /// The bytes of a string of any kind, an error, or a number's spelling; nil for aggregates and nulls.
+    /// The bytes of any string or error, or a number as text; nil for aggregates and nulls.
     public var bytes: [UInt8]? {
         switch self {
         case .simple(let bytes), .error(let bytes), .bulk(let bytes), .bigNumber(let bytes): bytes
@@ -37,7 +37,7 @@ extension ReplyValue {
         }
     }
 
-    /// A double, or anything that spells one.
+    /// A double, or any value that parses as one.
     public var double: Double? {
         if case .double(let number) = plain { return number }
         return text.flatMap { Double($0) }

@@ -136,7 +136,7 @@ public final class Transport {
 
     /// Reads once, and returns false if no bytes were available. The transport must be open.
     public func fill() throws(Failure) -> Bool {
-        // A long reply is worth a long read.
+        // Use larger reads for a long reply.
         incoming.reserve(incoming.isEmpty ? 16 * 1024 : 128 * 1024)
         let room = incoming.writableCount
         let count =

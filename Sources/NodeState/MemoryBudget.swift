@@ -9,7 +9,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     private let peak = Atomic<Int>(0)
     /// Memory of clients: incomplete requests, queued commands and replies.
     public let clientBytes = Atomic<Int>(0)
-    /// Writes of clients that were refused because memory is full.
+    /// Client writes refused because memory is full.
     public let writesRefused = Atomic<UInt64>(0)
     /// DEBUG SET-ACTIVE-EXPIRE 0 stops the sweep; reads still hide expired keys.
     public let sweepsExpired = Atomic<Bool>(true)
@@ -37,13 +37,13 @@ public struct MemoryBudget: ~Copyable, Sendable {
         return (used, max(peak.max(used, ordering: .relaxed).newValue, used))
     }
 
-    /// The caller holds the partition.
+    /// The caller holds the partition's lock.
     public func report(_ partition: UnsafeMutablePointer<Partition>) {
         let change = partition.pointee.takeUnreportedBytes()
         if change != 0 { data.add(change, ordering: .relaxed) }
     }
 
-    /// No node is so empty that it takes less.
+    /// The minimum memory use of an empty node.
     private static let ownBytes = 1024
 
     /// Whether data and clients together take more than maxmemory.
@@ -52,18 +52,17 @@ public struct MemoryBudget: ~Copyable, Sendable {
         return limit > 0 && dataBytes + clientBytes.load(ordering: .relaxed) + Self.ownBytes > limit
     }
 
-    /// Clients can have at most this much of the data evicted: what one of them queues or leaves unread goes by itself,
-    /// and an evicted key is gone on every node.
+    /// The most data that client memory pressure may evict. Client buffers are temporary, whereas an evicted key is
+    /// lost on every node.
     public var evictableBytes: Int { dataBytes - limitBytes / 2 }
 
-    /// Whether a client may send a larger argument. Where keys are evicted, the command makes room for itself.
+    /// Whether a client may send a large argument. With an eviction policy, the command makes its own room.
     public var hasRoomForArguments: Bool {
         if evictionPolicy == .noEviction { return !isOverLimit }
         let limit = limitBytes
         return limit == 0 || clientBytes.load(ordering: .relaxed) <= limit / 2
     }
 
-    /// A write was refused because memory is full.
     public func countRefusedWrite() { writesRefused.add(1, ordering: .relaxed) }
 
     // MARK: Settings
@@ -89,7 +88,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
         }
     }
 
-    /// What a loop must know of the settings, brought up to date: called once a tick.
+    /// Updates an event loop's copy of the eviction settings. Called once per tick.
     public func refresh(_ access: inout AccessClock) {
         access.countsFrequency = evictionPolicy.countsFrequency
         access.logFactor = frequencyLogFactor.load(ordering: .relaxed)

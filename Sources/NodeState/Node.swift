@@ -8,7 +8,7 @@ import Synchronization
 
 public final class Node: Sendable {
     private let replicaNumber: Atomic<UInt16>
-    /// What every node has, because any may write to any of them.
+    /// The same on every node, because any node may write to any database.
     public let databaseCount: Int
     public let partitions: PartitionArray
     public let backlog: Backlog
@@ -25,10 +25,10 @@ public final class Node: Sendable {
     public let cluster = ClusterStatus()
 
     private let gates = Guarded(WriteGates())
-    /// What the log and the snapshots last said of themselves.
+    /// The latest status of the write-ahead log and the snapshots.
     public let persistence = Guarded<PersistenceReport>(PersistenceReport())
     private let loading = Atomic<Bool>(false)
-    /// Which commands are looked at before they run: `Care`.
+    /// Which commands need admission checks before they run; a `Care` value.
     private let care = Atomic<UInt8>(0)
 
     public init(
@@ -54,7 +54,7 @@ public final class Node: Sendable {
     /// Without the system databases.
     public var clientDatabaseCount: Int { min(databaseCount, Limits.databasesMax) }
 
-    /// Why the node is no member of a cluster yet; nil for a member.
+    /// Why the node has not joined a cluster yet; nil for a member.
     public var waitingText: String? {
         guard isLoading else { return nil }
         return cluster.withLock { $0.obstacle.isEmpty ? nil : "LOADING this node is not ready: \($0.obstacle)" }
@@ -69,7 +69,7 @@ public final class Node: Sendable {
     /// The replica that this node writes as.
     public var replica: Replica { Replica(rawValue: replicaNumber.load(ordering: .relaxed)) }
 
-    /// The node could not be sure of its past. Every partition has been told, and nothing has been written since.
+    /// Adopts a new replica id when the node is unsure of its history. All partitions have already switched.
     public func goOn(as replica: Replica) { replicaNumber.store(replica.rawValue, ordering: .relaxed) }
 
     /// The error for writes that one reason causes; nil while the reason does not hold.
@@ -93,8 +93,7 @@ public final class Node: Sendable {
         return log.durablePosition >= position
     }
 
-    /// The node came back with nothing, and its peers have not told it yet what there is: clients that ask for a
-    /// key get LOADING.
+    /// The node started without data and has not received its peers' state yet. Key commands get LOADING.
     public var isLoading: Bool {
         get { loading.load(ordering: .relaxed) }
         set {
@@ -105,7 +104,7 @@ public final class Node: Sendable {
 
     private enum Care {
         static let none: UInt8 = 0
-        /// Memory is limited, or a gate is shut.
+        /// Memory is limited, or a write gate is closed.
         static let ofWrites: UInt8 = 1
         static let ofAll: UInt8 = 2
     }
@@ -118,7 +117,7 @@ public final class Node: Sendable {
                 ? Care.ofAll : isShut || isLimited ? Care.ofWrites : Care.none, ordering: .relaxed)
     }
 
-    /// Whether a command may run without being looked at.
+    /// Whether a command may run without admission checks.
     @inline(__always)
     public func admitsPlainly(_ flags: CommandFlags) -> Bool {
         let care = care.load(ordering: .relaxed)
@@ -147,11 +146,11 @@ public final class Node: Sendable {
 
     public var settings: Settings { configuration.settings }
 
-    /// CONFIG SET: all changes or none.
+    /// CONFIG SET: applies all changes or none.
     public func change(_ changes: [(name: String, value: String)]) throws(ChangeError) {
         _ = try configuration.update(process, adopt: adopt) { (settings) throws(ChangeError) in
             var result = try settings.changed(changes)
-            // The same path again means that the file has changed.
+            // Setting a path to the same value requests a reload of the file.
             let files = changes.compactMap { OptionTable.row(named: $0.name) }.filter { $0.kind == .path }.map(\.option)
             result.options += files.filter { !result.options.contains($0) }
             return result

@@ -15,7 +15,7 @@ public struct NodeConfiguration: ~Copyable, Sendable {
 
     var settings: Settings { current.withLock { $0 } }
 
-    /// Whether a client may use the commands that can hurt.
+    /// Whether a client may use protected commands such as DEBUG.
     public func allowsDebugging(_ session: borrowing Session) -> Bool {
         switch current.withLock({ $0.text(.enableDebugCommand) }) {
         case "yes": true

@@ -1,7 +1,7 @@
-/// How much memory one request may take, for its reply and for the values that it writes.
+/// Limits the memory that one request may use for its reply and for the values it writes.
 ///
-/// The check of `maxmemory` before a command knows only what earlier commands took, and a request of a few bytes can ask
-/// for gigabytes. Replies, transactions, scripts and the commands that expand their arguments all get their bound here.
+/// The `maxmemory` check before a command only accounts for earlier commands, and a tiny request can demand gigabytes.
+/// Replies, transactions, scripts and commands that expand their arguments all take their limit from here.
 import Base
 import Engine
 import RESP
@@ -28,19 +28,19 @@ public struct RequestMemory {
         evicts = node.memory.evictionPolicy != .noEviction
     }
 
-    /// For memory that is given back after the request. A full node has to answer reads, so this comes on top of the data,
-    /// and all clients share it.
+    /// The limit for memory that is freed after the request. A full node must still answer reads, so this is in
+    /// addition to the data, and shared by all clients.
     public var temporaryBytesMax: Int {
         max(limitBytes > 0 ? max(limitBytes, dataBytes) - clientBytes : bytesMaxWithoutLimit, Self.bytesMin)
     }
 
-    /// For memory that stays. Where keys are evicted, the next writes make up for it.
+    /// The limit for stored values. With an eviction policy, later writes evict the excess.
     public var valueBytesMax: Int {
         let free = max(limitBytes - dataBytes - clientBytes, evicts ? limitBytes / 2 : 0)
         return max(limitBytes > 0 ? free : bytesMaxWithoutLimit, Self.bytesMin)
     }
 
-    /// A quarter of the free memory, because a buffer that grows exists twice for a moment.
+    /// A quarter of the free memory, because a growing buffer briefly exists twice.
     private var bytesMaxWithoutLimit: Int {
         min(Self.defaultBytes + dataBytes, (machineBytes - dataBytes - clientBytes) / 4)
     }

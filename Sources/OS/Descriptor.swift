@@ -1,9 +1,9 @@
-/// An open file descriptor with one owner, closed when the owner goes.
+/// An owned file descriptor, closed when it is destroyed.
 import Base
 import CLinux
 
 public struct Descriptor: ~Copyable {
-    /// Lent to system calls; the owner alone closes it.
+    /// For system calls. Only the owner closes it.
     public let number: Int32
 
     /// Takes ownership of an open descriptor.
@@ -14,7 +14,7 @@ public struct Descriptor: ~Copyable {
 
     deinit { _ = a2_close(number) }
 
-    /// Gives the descriptor up without closing it.
+    /// Releases ownership without closing the descriptor.
     public consuming func release() -> Int32 {
         let number = number
         discard self
@@ -38,7 +38,7 @@ public enum Files {
         }
     }
 
-    /// Opens for writing, made with `permissions` if it does not exist.
+    /// Opens for writing, creating the file with `permissions` if needed.
     public static func open(
         _ path: String, for mode: Mode, permissions: UInt32 = 0o644
     ) throws(SystemError) -> Descriptor {
@@ -58,14 +58,14 @@ public enum Files {
         }
     }
 
-    /// The permission bits of a file, nil when it cannot be looked at.
+    /// The permission bits of a file; nil if stat fails.
     public static func permissions(_ path: String) -> UInt32? {
         let present = a2_file_permissions(path)
         return present < 0 ? nil : UInt32(present)
     }
 
-    /// Writes beside the file, syncs, and renames into its place: a reader sees the old text or the new one.
-    /// A file that exists keeps its permissions.
+    /// Replaces a file atomically: writes a temporary file, syncs it and renames it. An existing file keeps its
+    /// permissions.
     public static func replace(
         _ path: String, with contents: [UInt8], permissions: UInt32 = 0o644
     ) throws(SystemError) {
@@ -77,7 +77,7 @@ public enum Files {
         try check(a2_rename(beside, path), "rename \(beside) to \(path)")
     }
 
-    /// All of `contents`, however many calls it takes.
+    /// Writes all of `contents`, retrying after short writes.
     public static func write(_ contents: [UInt8], to descriptor: Int32, named name: String) throws(SystemError) {
         var written = 0
         while written < contents.count {

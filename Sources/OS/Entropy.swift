@@ -1,8 +1,8 @@
-/// Chance from the kernel: seeds, incarnations, challenges. Everything else is seeded from here.
+/// Kernel randomness for seeds, incarnations and challenges. All other generators are seeded from it.
 import CLinux
 
 public enum Entropy {
-    /// A failure here has no remedy: a predictable seed or identity would be worse than stopping.
+    /// Traps on failure, because a predictable seed or identity would be worse.
     public static func bytes(_ count: Int) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
             if let base = buffer.baseAddress {

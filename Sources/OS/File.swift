@@ -1,7 +1,7 @@
-/// Files as Storage needs them: opened by intent, written at an offset, allocated ahead, locked, synced.
+/// File operations for Storage: open, positional I/O, preallocation, locking and sync.
 ///
-/// Every function takes and gives plain descriptors: the caller that opens one closes it. Results below zero are
-/// negated errnos, which Storage turns into errors that name the file.
+/// All use raw descriptors, which the caller must close. Negative results are negated errnos; Storage turns them into
+/// errors that name the file.
 import Base
 import CLinux
 
@@ -12,7 +12,7 @@ public enum RawFile {
         case writing = 1
         /// It must not exist.
         case creating = 2
-        /// What it held is gone.
+        /// Truncates an existing file.
         case replacing = 3
         case writingOrCreating = 4
     }
@@ -25,7 +25,7 @@ public enum RawFile {
 
     public static func length(_ file: Int32) -> Int { Int(a2_file_length(file)) }
 
-    /// Which file of its file system it is, and since when: a copy has another. 0 where that cannot be told.
+    /// Identifies the file by inode and creation time, so a copy differs. 0 if unknown.
     public static func home(_ file: Int32) -> UInt64 { a2_file_home(file) }
 
     /// Bytes read, 0 at the end of the file.
@@ -40,14 +40,14 @@ public enum RawFile {
         a2_write_at(file, bytes.start, bytes.count, Int64(offset))
     }
 
-    /// Gives the first `length` bytes room on the disk; new ones read as zero.
+    /// Allocates disk space for the first `length` bytes; new bytes read as zero.
     public static func allocate(_ file: Int32, length: Int) -> Int32 { a2_file_allocate(file, Int64(length)) }
 
     public static func truncate(_ file: Int32, to length: Int) -> Int32 { a2_file_truncate(file, Int64(length)) }
 
     public static func sync(_ file: Int32) -> Int32 { a2_data_sync(file) }
 
-    /// Does not wait: EWOULDBLOCK when another holds it.
+    /// Non-blocking: EWOULDBLOCK if the lock is held.
     public static func lock(_ file: Int32, exclusively: Bool) -> Int32 { a2_file_lock(file, exclusively ? 1 : 0) }
 
     public static func rename(_ old: String, to new: String) -> Int32 { a2_rename(old, new) }
@@ -89,12 +89,12 @@ public enum RawFile {
         _ = a2_unmap(UnsafeMutableRawPointer(mutating: base), length)
     }
 
-    /// The system's words for an error number: "No space left on device".
+    /// The strerror text: "No space left on device".
     public static func reason(_ errno: Int32) -> String { SystemError(operation: "", errno: errno).reason }
 }
 
 extension Files {
-    /// A file that must not exist yet, and the directories above it.
+    /// Creates a file, which must not exist, and its parent directories.
     public static func create(_ path: String, _ contents: [UInt8], permissions: UInt32) throws(SystemError) {
         for slash in path.indices where path[slash] == "/" {
             _ = RawFile.makeDirectory(String(path[..<slash]), permissions: 0o755)

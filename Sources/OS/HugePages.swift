@@ -1,20 +1,19 @@
-/// Spans of memory for tables and slabs, from chunks the kernel backs with huge pages.
+/// A span allocator for tables and slabs, backed by huge pages.
 ///
-/// A lookup in a large table on 4 KB pages misses the TLB before it misses the cache; on 2 MB pages it does
-/// not. Memory comes from the system in 64 MB chunks, marked for huge pages, and is handed out in spans whose
-/// sizes grow by a quarter or less (above 16 KB a span wastes a fifth at most). A freed span merges with its free
-/// neighbours. What is free above a bound goes back to the system.
+/// With 4 KB pages, a lookup in a large table also misses the TLB; with 2 MB pages it does not. Memory is mapped in 64
+/// MB chunks advised for huge pages, and allocated in size classes at most a quarter apart (above 16 KB, a span wastes
+/// at most a fifth). Freed spans coalesce with their neighbours. Free memory above a limit is returned to the system.
 ///
-/// Free spans are of two kinds that never merge with each other: *used* ones, still resident, preferred when
-/// allocating, and *clean* ones, which the system backs with zeros on the next touch.
+/// There are two kinds of free span, which never coalesce with each other: *used* spans are still resident and are
+/// allocated first; *clean* spans are zero-filled by the kernel on the next access.
 import CLinux
 import Synchronization
 
 public final class HugePages: @unchecked Sendable {
     public struct Statistics: Sendable, Equatable {
-        /// Address space held, resident or not.
+        /// Mapped address space, resident or not.
         public internal(set) var reservedBytes = 0
-        /// Handed out, rounded up to span sizes.
+        /// Allocated, rounded up to span sizes.
         public internal(set) var inUseBytes = 0
         /// Free and probably resident.
         public internal(set) var freeBytes = 0
@@ -23,7 +22,7 @@ public final class HugePages: @unchecked Sendable {
     public static let pageBytes = 4096
     /// Larger spans have mappings of their own.
     public static let spanBytesMax = 32 << 20
-    /// Smaller spans are not worth a system call and the tearing of a huge page.
+    /// Smaller spans are not worth a system call and splitting a huge page.
     private static let purgeBytesMin = 64 << 10
     static let chunkBytes = 64 << 20
     private static let hugePageBytes = 2 << 20
@@ -35,7 +34,7 @@ public final class HugePages: @unchecked Sendable {
     private var chunks = ChunkTable()
     private var counts = Statistics()
     private var frontier = Frontier()
-    /// Free resident memory is kept up to this and an eighth of what is in use.
+    /// Free resident memory is kept up to this plus an eighth of the memory in use.
     private let keptBytesMin: Int
 
     public init(keepingBytes: Int = 64 << 20) { keptBytesMin = keepingBytes }
@@ -44,19 +43,19 @@ public final class HugePages: @unchecked Sendable {
 
     public var statistics: Statistics { lock.withLock { counts } }
 
-    /// The size a request of `bytes` really takes: to fill, not to waste, it.
+    /// The size actually allocated for `bytes`, so that callers can use all of it.
     public static func spanBytes(for bytes: Int) -> Int {
         if bytes > spanBytesMax { return roundUp(bytes, to: hugePageBytes) }
         return SpanSize.pages(SpanSize.index(pagesNeeded(bytes))) * pageBytes
     }
 
-    /// Memory of `bytes` or more, 4 KB aligned, its contents undefined; `release` takes the same `bytes`.
-    /// Ends the process when the system has none left, as malloc's callers here do.
+    /// Returns at least `bytes` of uninitialized memory, 4 KB aligned; pass the same `bytes` to `release`. Running out
+    /// of memory is fatal, as for other allocations.
     public func allocate(_ bytes: Int) -> UnsafeMutableRawPointer {
         take(bytes).base
     }
 
-    /// The same, all zero. Memory never used before is not touched to make it so.
+    /// The same, zeroed. Clean memory is not touched.
     public func allocateZeroed(_ bytes: Int) -> UnsafeMutableRawPointer {
         let (base, isClean) = take(bytes)
         if !isClean { base.initializeMemory(as: UInt8.self, repeating: 0, count: bytes) }
@@ -114,9 +113,8 @@ public final class HugePages: @unchecked Sendable {
         return (base, true)
     }
 
-    /// Makes memory resident that will be handed out next, one huge page at a time: the kernel clears two
-    /// megabytes at the first touch, which takes milliseconds that no loop has. Returns whether there was
-    /// anything to do. For a thread of its own, which is to look again when `isBehind`.
+    /// Prefaults the next huge page to be allocated. The kernel takes milliseconds to clear 2 MB on first access, too
+    /// long for an event loop. Returns whether it did any work. A background thread calls it again when `isBehind`.
     public func populateAhead() -> Bool {
         lock.lock()
         let next = frontier.nextToPopulate()
@@ -125,10 +123,10 @@ public final class HugePages: @unchecked Sendable {
         return a2_populate(base, Self.hugePageBytes) == 0
     }
 
-    /// Whether `populateAhead` has something to do: once every two megabytes, not at every span.
+    /// Whether `populateAhead` has work. Becomes true once per 2 MB, not for every span.
     public var isBehind: Bool { lock.withLock { frontier.isBehind } }
 
-    /// The same for memory already handed out.
+    /// Prefaults memory that is already allocated.
     public static func populate(_ base: UnsafeMutableRawPointer, _ bytes: Int) {
         var done = 0
         while done < bytes, a2_populate(base + done, min(hugePageBytes, bytes - done)) == 0 { done += hugePageBytes }
@@ -141,7 +139,7 @@ public final class HugePages: @unchecked Sendable {
 
     private static func map(_ bytes: Int, alignment: Int) -> UnsafeMutableRawPointer {
         guard let base = a2_map(bytes, alignment) else { fatalError("out of memory: cannot map \(bytes) bytes") }
-        // Refused where the kernel has no huge pages: slower, not wrong.
+        // Fails on kernels without huge pages, which only costs speed.
         _ = a2_advise_huge(base, bytes)
         return base
     }
@@ -151,7 +149,7 @@ public final class HugePages: @unchecked Sendable {
     private static func roundUp(_ bytes: Int, to unit: Int) -> Int { (bytes + unit - 1) & ~(unit - 1) }
 }
 
-/// How far into a chunk memory has been handed out, and how far beyond that it is resident.
+/// The end of the allocated part of a chunk, and of the prefaulted part after it.
 private struct Frontier {
     private var used: UInt = 0
     private var resident: UInt = 0

@@ -1,8 +1,8 @@
-/// Mutual exclusion for short sections: a word and a futex.
+/// A futex-based mutex for short critical sections.
 ///
-/// `Synchronization.Mutex` would do but for three things: it spins for its own time before sleeping, it cannot
-/// be held across functions, and ThreadSanitizer does not see it. A build for ThreadSanitizer (the environment
-/// variable A2_THREAD_SANITIZER) makes this a pthread mutex.
+/// `Synchronization.Mutex` is unsuitable for three reasons: its spin time is fixed, it cannot be held across functions,
+/// and ThreadSanitizer does not see it. In a ThreadSanitizer build (environment variable A2_THREAD_SANITIZER) this is a
+/// pthread mutex.
 ///
 /// It may live in a class, a struct, or memory initialised in place; once used it must not move.
 import CLinux
@@ -41,7 +41,7 @@ import Synchronization
         /// About 2 µs: longer than most commands hold a partition, shorter than a sleep and a wake.
         private static let spinsMax = 60
 
-        /// Guards whatever its owner says it guards; acquire to lock, release to unlock.
+        /// Locking uses acquire ordering, unlocking release ordering.
         private let word = Atomic<UInt32>(Self.free)
 
         @inline(__always)

@@ -1,8 +1,8 @@
-/// What the machine grants a process: room on a disk, open files.
+/// System resources available to the process: disk space and open files.
 import Glibc
 
 public enum MachineFacts {
-    /// Of the file system that `path` is on, as far as this user may use it; nil where it cannot be looked at.
+    /// The space available to this user on the file system of `path`; nil if statvfs fails.
     public static func diskSpace(_ path: String) -> (freeBytes: Int, totalBytes: Int)? {
         var facts = statvfs()
         guard statvfs(path, &facts) == 0 else { return nil }
@@ -28,6 +28,6 @@ public enum MachineFacts {
         return Int(clamping: limits.rlim_cur)
     }
 
-    /// For tools that look again and again; nothing that serves clients sleeps.
+    /// For tools that poll. Code that serves clients never sleeps.
     public static func pause(milliseconds: UInt32) { usleep(milliseconds * 1000) }
 }

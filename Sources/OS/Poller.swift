@@ -1,6 +1,6 @@
-/// Readiness of many descriptors: epoll, edge-triggered, its event array made once.
+/// An edge-triggered epoll instance with a preallocated event array.
 ///
-/// One thread waits; any thread may add, change and remove. A descriptor leaves when it is closed.
+/// One thread waits; any thread may add, change and remove descriptors. Closing a descriptor removes it.
 import CLinux
 
 /// One ready descriptor: the token it was added with and what it is ready for.
@@ -14,7 +14,7 @@ public struct PollEvent {
         self.flags = flags
     }
 
-    /// Something to read: bytes, a connection, the end of the stream or an error, which a read reports.
+    /// Data, a new connection, end of stream or an error; the next read shows which.
     @inlinable
     public var isReadable: Bool { flags & Poller.readableMask != 0 }
 
@@ -54,7 +54,7 @@ public struct Poller: ~Copyable {
 
     deinit { events.deallocate() }
 
-    /// Reports each change to readiness once: read or write until `Errno.wouldBlock`.
+    /// Edge-triggered: the caller must read or write until `Errno.wouldBlock`.
     public func add(
         _ descriptor: Int32, token: UInt64, for interest: Interest = [.read, .write]
     ) throws(SystemError) {
@@ -62,7 +62,7 @@ public struct Poller: ~Copyable {
         try check(a2_epoll_add(epoll.number, descriptor, flags, token), "poll descriptor \(descriptor)")
     }
 
-    /// Reports for as long as there is something to read: for listeners, which may leave connections waiting.
+    /// Level-triggered, for listeners, which may leave connections unaccepted.
     public func addLevelTriggered(_ descriptor: Int32, token: UInt64) throws(SystemError) {
         let flags = Interest.read.rawValue
         try check(a2_epoll_add(epoll.number, descriptor, flags, token), "poll descriptor \(descriptor)")
@@ -75,8 +75,8 @@ public struct Poller: ~Copyable {
 
     public func remove(_ descriptor: Int32) { _ = a2_epoll_remove(epoll.number, descriptor) }
 
-    /// Waits until something is ready or the time has passed (0: not at all, −1: for ever), and returns how
-    /// many events there are; the next wait overwrites them. A failure is a bug: the epoll is ours.
+    /// Waits for events or the timeout (0 polls, −1 never expires) and returns the number of events. The next wait
+    /// overwrites them. A failure is a bug, since we own the epoll instance.
     @inline(__always)
     public func wait(timeoutMilliseconds: Int) -> Int {
         let count = a2_epoll_wait(
@@ -85,7 +85,7 @@ public struct Poller: ~Copyable {
         return Int(count)
     }
 
-    /// The same with a time that is kept to the microsecond, if the thread asked for `Thread.keepTimersPrecise`.
+    /// The same with microsecond precision, if the thread has called `Thread.keepTimersPrecise`.
     @inline(__always)
     public func wait(timeoutNanoseconds: Int64) -> Int {
         let count = a2_epoll_wait_precisely(

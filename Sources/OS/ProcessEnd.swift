@@ -1,4 +1,4 @@
-/// Ending the process without anything further: no destructors, no buffers, no other thread's last word.
+/// Exits immediately, without running destructors, flushing buffers or waiting for other threads.
 import Glibc
 
 public enum ProcessEnd {

@@ -1,4 +1,4 @@
-/// What a process can learn about itself and its machine: INFO's memory, cpu and server sections.
+/// Process and machine information for INFO's memory, cpu and server sections.
 import CLinux
 import Glibc
 
@@ -71,11 +71,11 @@ public enum ProcessFacts {
         }
     }
 
-    /// The words of the command line, the program's name first. Swift's own runtime looks for them in front of the
-    /// environment, and finds none where a library under LD_PRELOAD has moved that.
+    /// The command line, starting with the program name. The Swift runtime looks for it just before the environment,
+    /// and fails if an LD_PRELOAD library has moved that.
     public static var arguments: [String] {
         guard let bytes = try? Files.read("/proc/self/cmdline"), !bytes.isEmpty else { return CommandLine.arguments }
-        // Each word ends with a zero.
+        // Each argument is NUL-terminated.
         return bytes.dropLast().split(separator: 0, omittingEmptySubsequences: false).map {
             String(decoding: $0, as: UTF8.self)
         }
@@ -86,7 +86,7 @@ public enum ProcessFacts {
 }
 
 public enum Environment {
-    /// Every variable; of one named twice the first, as getenv has it.
+    /// All variables. For a duplicate name the first wins, as with getenv.
     public static var all: [String: String] {
         var variables: [String: String] = [:]
         var entry = environ

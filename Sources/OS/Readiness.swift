@@ -1,16 +1,16 @@
-/// Waiting for a handful of descriptors with poll(2): for the tools, which have no loop of their own.
+/// Waits for a few descriptors with poll(2), for tools that have no event loop.
 import CLinux
 
 #if canImport(Glibc)
     import Glibc
 #endif
 
-/// One descriptor and what it is waited for; after the wait, what it is ready for.
+/// A descriptor with its requested events and, after the wait, its ready events.
 public struct Readiness: Sendable {
     public let descriptor: Int32
     public var wantsRead: Bool
     public var wantsWrite: Bool
-    /// Bytes, the end of the stream or an error, which a read reports.
+    /// Data, end of stream or an error; the next read shows which.
     public fileprivate(set) var isReadable = false
     public fileprivate(set) var isWritable = false
 
@@ -23,11 +23,11 @@ public struct Readiness: Sendable {
     public enum Outcome: Equatable, Sendable {
         case ready
         case timedOut
-        /// A signal came; its handler has run.
+        /// A signal arrived and its handler has run.
         case interrupted
     }
 
-    /// Waits until one is ready, the time has passed (−1: for ever) or a signal has come.
+    /// Waits for a ready descriptor, the timeout (−1 for none) or a signal.
     public static func wait(_ all: inout [Readiness], timeoutMilliseconds: Int) -> Outcome {
         var list = all.map { each in
             pollfd(

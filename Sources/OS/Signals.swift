@@ -1,6 +1,6 @@
-/// The signals a server answers to, read like any other event of a loop.
+/// The server's signals, read from a signalfd like any other event.
 ///
-/// Made first thing in `main`, before any thread: threads inherit what is blocked.
+/// Create it in `main` before starting any thread, because threads inherit the signal mask.
 import CLinux
 
 public struct Signals: ~Copyable {
@@ -21,12 +21,12 @@ public struct Signals: ~Copyable {
     /// To poll for reading.
     public var descriptor: Int32 { source.number }
 
-    /// The next signal waiting, nil when there is none.
+    /// The next pending signal, or nil.
     public func next() -> Signal? { Self.read(descriptor) }
 
-    /// The same from a descriptor that was taken.
+    /// The same after `takeDescriptor`.
     public static func read(_ descriptor: Int32) -> Signal? { Signal(rawValue: a2_signals_read(descriptor)) }
 
-    /// For a process that keeps them to its end; the caller owns the descriptor.
+    /// Transfers the descriptor to a caller that keeps it until exit.
     public consuming func takeDescriptor() -> Int32 { source.release() }
 }

@@ -1,7 +1,7 @@
-/// TCP sockets: how they are made, and the raw calls a loop makes on them.
+/// TCP socket setup, and the raw calls of the event loops.
 ///
-/// Everything here is non-blocking and close-on-exec. The calls of the hot path take descriptor numbers and
-/// return a count or a negated errno (see `Errno`); what happens once per listener throws.
+/// All sockets are non-blocking and close-on-exec. Hot-path calls take raw descriptors and return a count or a negated
+/// errno (see `Errno`); setup calls throw.
 import Base
 import CLinux
 
@@ -20,8 +20,8 @@ public enum Socket {
         return Descriptor(owning: try check(listener, "listen on \(name):\(port)"))
     }
 
-    /// The same for an address as the bind option has it: one after a '-' may be missing on this machine, which
-    /// gives nil. The caller owns the descriptor.
+    /// The same for an address of the bind option. With a leading '-' it is optional, and the result is nil if it is
+    /// unavailable. The caller owns the descriptor.
     public static func listen(
         binding address: String, port: UInt16, backlog: Int
     ) throws(SystemError) -> Int32? {
@@ -30,7 +30,7 @@ public enum Socket {
             let name = isOptional ? String(address.dropFirst()) : address
             return try listen(address: name, port: port, backlog: backlog).release()
         } catch {
-            // EADDRNOTAVAIL, EAFNOSUPPORT, EPROTONOSUPPORT, ENOPROTOOPT: as Redis forgives them.
+            // EADDRNOTAVAIL, EAFNOSUPPORT, EPROTONOSUPPORT, ENOPROTOOPT: Redis ignores these too.
             if isOptional, [99, 97, 93, 92].contains(error.errno) { return nil }
             throw error
         }
@@ -44,12 +44,12 @@ public enum Socket {
         return Descriptor(owning: try check(socket, "connect to \(address):\(port)"))
     }
 
-    /// Connects to a socket in the file system.
+    /// Connects to a Unix socket.
     public static func connect(path: String) throws(SystemError) -> Descriptor {
         Descriptor(owning: try check(a2_connect_unix(path), "connect to \(path)"))
     }
 
-    /// The port a listener got.
+    /// The port that the socket is bound to.
     public static func localPort(_ socket: Int32) -> UInt16 {
         let address = localAddress(socket)
         guard let colon = address.lastIndex(of: ":") else { return 0 }
@@ -66,7 +66,7 @@ public enum Socket {
         a2_receive(socket, bytes, count)
     }
 
-    /// Bytes taken by the system, or a negated errno; never a signal.
+    /// Bytes sent, or a negated errno. Never raises SIGPIPE.
     @inline(__always)
     public static func send(_ socket: Int32, _ bytes: UnsafeRawPointer, count: Int) -> Int {
         a2_send(socket, bytes, count)
@@ -77,7 +77,7 @@ public enum Socket {
         a2_send(socket, bytes.start, bytes.count)
     }
 
-    /// Several runs of bytes in one call.
+    /// A vectored send.
     @inline(__always)
     public static func send(_ socket: Int32, parts: UnsafePointer<iovec>, count: Int) -> Int {
         a2_send_vector(socket, parts, Int32(truncatingIfNeeded: count))
@@ -86,34 +86,33 @@ public enum Socket {
     @inline(__always)
     public static func close(_ socket: Int32) { _ = a2_close(socket) }
 
-    /// Ends both directions, so that a thread that polls the socket wakes; the owner still closes it.
+    /// Shuts down both directions, which wakes a polling thread. The owner must still close it.
     public static func shutdown(_ socket: Int32) { _ = a2_shutdown(socket) }
 
-    /// Ends one direction: the other end reads what was sent, then the end of the stream.
+    /// Half-closes the socket: the peer reads the pending data, then end of stream.
     public static func endOutput(_ socket: Int32) { _ = a2_end_output(socket) }
 
     @discardableResult
     public static func setNoDelay(_ socket: Int32, _ on: Bool = true) -> Int32 { a2_set_no_delay(socket, on ? 1 : 0) }
 
-    /// For connections of this machine with itself, which have one speed and lose nothing: what the system does by default
-    /// about congestion may model the path and pace what is sent with timers, at a cost to every request. Where the
-    /// system refuses, it stays as it was.
+    /// Selects Reno for loopback connections, which have constant speed and no loss. The default congestion control may
+    /// pace packets with timers, which slows every request. On failure nothing changes.
     @discardableResult
     public static func expectNoCongestion(_ socket: Int32) -> Int32 { a2_expect_no_congestion(socket) }
 
-    /// Probes an idle peer after `seconds` and gives it up after three more at a third of that; 0 turns it off.
+    /// Probes an idle peer after `seconds`, and drops it after three more probes a third of that apart. 0 disables.
     @discardableResult
     public static func setKeepAlive(_ socket: Int32, seconds: Int) -> Int32 {
         a2_set_keep_alive(socket, Int32(clamping: seconds))
     }
 
-    /// Gives the connection up when the other end has acknowledged nothing for so long.
+    /// Drops the connection if sent data stays unacknowledged this long.
     @discardableResult
     public static func setUserTimeout(_ socket: Int32, milliseconds: Int) -> Int32 {
         a2_set_user_timeout(socket, Int32(clamping: milliseconds))
     }
 
-    /// Takes no more to send while so much has not left this machine yet: the sender decides late what goes first.
+    /// Limits the unsent data in the kernel, so that the sender can prioritize messages late.
     @discardableResult
     public static func setUnsentLimit(_ socket: Int32, bytes: Int) -> Int32 {
         a2_set_unsent_limit(socket, Int32(clamping: bytes))
@@ -127,7 +126,7 @@ public enum Socket {
 
     public static func localAddress(_ socket: Int32) -> String { addressText { a2_local_address(socket, $0, $1) } }
 
-    /// Whether the other end is on this machine: what protected mode lets in.
+    /// Whether the peer is on this machine, as protected mode requires.
     public static func peerIsLoopback(_ socket: Int32) -> Bool { a2_peer_is_loopback(socket) != 0 }
 
     private static func addressText(_ fill: (UnsafeMutablePointer<CChar>, Int) -> Int32) -> String {

@@ -1,4 +1,4 @@
-/// Where a name leads, and connecting there without waiting.
+/// Name resolution and non-blocking connect.
 import CLinux
 
 public struct SocketAddress: Sendable, CustomStringConvertible {
@@ -6,8 +6,8 @@ public struct SocketAddress: Sendable, CustomStringConvertible {
 
     private static let countMax = 8
 
-    /// All addresses of a name or number, in the order in which they are to be tried. With `numbersOnly` a name is
-    /// refused at once; without it this may take as long as name servers like.
+    /// All addresses of a host, in the order to try them. With `numbersOnly`, names are rejected at once; otherwise
+    /// this may block on DNS indefinitely.
     public static func resolve(
         _ host: String, port: UInt16, numbersOnly: Bool = false
     ) throws(SystemError) -> [SocketAddress] {
@@ -21,7 +21,6 @@ public struct SocketAddress: Sendable, CustomStringConvertible {
 
     private init(address: a2_address) { self.address = address }
 
-    /// Whether it leads back to this machine.
     public var isLoopback: Bool { withUnsafePointer(to: address) { a2_address_is_loopback($0) != 0 } }
 
     public var isIPv6: Bool { withUnsafePointer(to: address) { a2_address_is_ipv6($0) != 0 } }
@@ -36,13 +35,13 @@ public struct SocketAddress: Sendable, CustomStringConvertible {
         }
     }
 
-    /// A socket that has begun to connect; it becomes writable when that has ended one way or the other, which
-    /// `Socket.pendingError` tells. The caller owns it.
+    /// Starts a non-blocking connect. The socket becomes writable on success or failure; check `Socket.pendingError`.
+    /// The caller owns it.
     public func beginConnecting() throws(SystemError) -> Int32 {
         try check(withUnsafePointer(to: address) { a2_connect_begin($0) }, "connect to \(self)")
     }
 
-    /// The number of an interface of this machine that others can reach, nil when there is none.
+    /// The IP address of a non-loopback interface, or nil.
     public static var outside: String? {
         withUnsafeTemporaryAllocation(of: CChar.self, capacity: 64) { text in
             guard let start = text.baseAddress, a2_outside_address(start, text.count) > 0 else { return nil }

@@ -71,7 +71,7 @@ struct ChunkTable {
         return bases[page / Self.pagesPerChunk] + page % Self.pagesPerChunk * HugePages.pageBytes
     }
 
-    /// The span at an address handed out before. Its chunk's number is in the chunk's entry 0, never free.
+    /// The span at an allocated address. The chunk number is stored in the chunk's entry 0, which is never free.
     func span(at base: UnsafeMutableRawPointer, pages: Int) -> Span {
         let offset = Int(bitPattern: base) & (HugePages.chunkBytes - 1)
         let chunk = (base - offset).assumingMemoryBound(to: PageEntry.self).pointee.next
@@ -80,7 +80,7 @@ struct ChunkTable {
         return Span(first: chunk * UInt32(Self.pagesPerChunk) + UInt32(offset / HugePages.pageBytes), pages: pages)
     }
 
-    /// Takes in a fresh, zeroed chunk and returns all of it that can be handed out.
+    /// Adds a new, zeroed chunk and returns its allocatable span.
     mutating func add(_ base: UnsafeMutableRawPointer) -> Span {
         precondition(bases.count < Self.chunksMax, "more than 16 TB")
         let number = UInt32(bases.count)

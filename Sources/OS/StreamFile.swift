@@ -1,4 +1,4 @@
-/// Files and pipes read and written from front to back, for tools: what goes through them may be larger than memory.
+/// Sequential I/O on files and pipes, for tools whose data may be larger than memory.
 import Base
 import CLinux
 
@@ -16,7 +16,7 @@ public enum StreamFile {
         return got
     }
 
-    /// All of `bytes`, however many calls it takes.
+    /// Writes all of `bytes`, retrying after short writes.
     public static func write(_ bytes: ByteView, to descriptor: Int32, named name: String) throws(SystemError) {
         var written = 0
         while written < bytes.count {

@@ -1,10 +1,10 @@
-/// How a refused system call reaches the rest: as a typed error that says what was tried.
+/// A failed system call, as a typed error that names the operation.
 ///
-/// The wrappers of CLinux return the negated errno, so that nothing can overwrite it on the way here.
+/// The CLinux wrappers return the negated errno, so that it cannot be overwritten before it is read.
 import CLinux
 
 public struct SystemError: Error, Equatable {
-    /// What was tried, as words that follow "cannot": "listen on 127.0.0.1:6379".
+    /// The operation, worded to follow "cannot": "listen on 127.0.0.1:6379".
     public let operation: String
     public let errno: Int32
 
@@ -17,7 +17,7 @@ public struct SystemError: Error, Equatable {
 extension SystemError: CustomStringConvertible {
     public var description: String { "cannot \(operation): \(reason)" }
 
-    /// The system's own words: "Address already in use".
+    /// The system's message: "Address already in use".
     public var reason: String {
         if -errno <= Int32(A2_RESOLVE_FAILED) + 100 { return String(cString: a2_resolve_error_text(-errno)) }
         return withUnsafeTemporaryAllocation(of: CChar.self, capacity: 256) { text in
@@ -28,7 +28,7 @@ extension SystemError: CustomStringConvertible {
     }
 }
 
-/// The result of a CLinux call, or its failure thrown.
+/// Returns the result of a CLinux call, or throws its error.
 @discardableResult
 func check(_ result: Int32, _ operation: @autoclosure () -> String) throws(SystemError) -> Int32 {
     if result < 0 { throw SystemError(operation: operation(), errno: -result) }

@@ -1,4 +1,4 @@
-/// The time, read here and handed down as an argument: below this layer no code looks at a clock.
+/// The system clocks. Lower layers never read a clock; they receive the time as an argument.
 import CLinux
 
 public enum SystemClock {
@@ -21,12 +21,12 @@ public enum SystemClock {
     public static var ticks: UInt64 { a2_ticks() }
 }
 
-/// How long a tick is: measured once, copied to each thread that converts.
+/// The duration of a tick, measured once and copied to each thread that needs it.
 public struct TickScale: Sendable {
     /// Nanoseconds per tick as a fixed-point number with 32 fraction bits.
     private let nanosecondsPerTick: UInt64
 
-    /// Compares both clocks for `milliseconds`, busy: 5 ms give an error below 0.01%.
+    /// Calibrates by spinning for `milliseconds`; 5 ms gives an error below 0.01%.
     public init(measuringForMilliseconds milliseconds: Int64 = 5) {
         let firstTime = a2_monotonic_nanoseconds()
         let firstTick = a2_ticks()

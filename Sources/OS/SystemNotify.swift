@@ -1,4 +1,4 @@
-/// What systemd is told: one datagram per change to the socket it names. Silent elsewhere.
+/// The sd_notify protocol: one datagram per state change. Does nothing without systemd.
 import CLinux
 
 public struct SystemNotify: Sendable {
@@ -22,7 +22,7 @@ public struct SystemNotify: Sendable {
     }
 
     private let path: String?
-    /// How often systemd wants to hear `watchdog`, nil when it does not: half of what would be too late.
+    /// How often to send `watchdog`: half of systemd's timeout. Nil without a watchdog.
     public let watchdogIntervalMilliseconds: Int?
 
     /// From NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID.

@@ -1,18 +1,18 @@
-/// Standard output and error, and what stands behind a descriptor.
+/// Standard output and error, and terminal detection.
 import Base
 import CLinux
 
 public enum Terminal {
     public static func isTerminal(_ descriptor: Int32) -> Bool { a2_is_terminal(descriptor) != 0 }
 
-    /// Whether the descriptor is the stream to systemd's journal that JOURNAL_STREAM ("device:inode") names; it
-    /// is inherited by children whose own streams lead elsewhere.
+    /// Whether the descriptor is the journal stream named by JOURNAL_STREAM ("device:inode"). Children inherit the
+    /// variable even if their streams are redirected.
     public static func isJournal(_ descriptor: Int32, stream: String?) -> Bool {
         let parts = (stream ?? "").split(separator: ":").compactMap { UInt64($0) }
         return parts.count == 2 && a2_is_file(descriptor, parts[0], parts[1]) != 0
     }
 
-    /// In one write where the system takes all of it; a failure is ignored.
+    /// Uses a single write if possible. Errors are ignored.
     public static func write(_ bytes: [UInt8], to descriptor: Int32) {
         bytes.withView { view in
             var written = 0
@@ -36,7 +36,7 @@ public enum Terminal {
 }
 
 extension Terminal {
-    /// The line that the user types on the controlling terminal, which does not show it; nil where there is none.
+    /// Reads a line from the controlling terminal without echo; nil if there is no terminal.
     public static func askSecret(_ question: String) -> String? {
         var answer = [CChar](repeating: 0, count: 1024)
         let count = answer.withUnsafeMutableBufferPointer { buffer -> Int32 in

@@ -1,4 +1,4 @@
-/// A thread of the system with a name, and if asked a core of its own.
+/// A named OS thread, optionally pinned to a core.
 import CLinux
 import Glibc
 import Synchronization
@@ -9,7 +9,7 @@ public final class Thread: Sendable {
 
     private init(handle: pthread_t) { self.handle = handle }
 
-    /// What the new thread takes over from the one that starts it.
+    /// The arguments passed to the new thread.
     private final class Start {
         let name: String
         let core: Int?
@@ -22,8 +22,8 @@ public final class Thread: Sendable {
         }
     }
 
-    /// Starts `body` on a new thread. The system shows the first 15 bytes of `name`. A core that cannot be
-    /// had is not an error: affinity is advice.
+    /// Starts `body` on a new thread. The system shows the first 15 bytes of `name`. Affinity is best effort: an
+    /// unavailable core is not an error.
     public static func start(
         name: String, core: Int? = nil, stackBytes: Int = 1 << 20, _ body: @escaping @Sendable () -> Void
     ) throws(SystemError) -> Thread {
@@ -48,7 +48,7 @@ public final class Thread: Sendable {
         return nil
     }
 
-    /// Waits until the thread has ended. Once.
+    /// Waits for the thread to end. Call it only once.
     public func join() {
         precondition(!joined.exchange(true, ordering: .acquiringAndReleasing), "a thread joined twice")
         pthread_join(handle, nil)
@@ -56,15 +56,13 @@ public final class Thread: Sendable {
 
     public static func nameCurrent(_ name: String) { _ = a2_thread_set_name(name) }
 
-    /// Waits of the calling thread end when they should, not up to 50 µs later when it suits the kernel.
+    /// Minimizes the calling thread's timer slack, which is 50 µs by default.
     public static func keepTimersPrecise() { _ = a2_thread_set_precise_timers() }
 
-    /// The calling thread leaves the cores to the others: its work may take longer, theirs may not. Where the system
-    /// refuses, they share as before.
+    /// Lowers the calling thread's priority, so that background work does not delay other threads. Best effort.
     public static func giveWay() { _ = a2_thread_give_way() }
 
-    /// A thread that waits for the calling thread's core goes first. Called before it takes a lock that others want, it
-    /// is not likely to lose the core with the lock in its hands.
+    /// Yields the core. Calling this before taking a contended lock makes preemption while holding it less likely.
     public static func yield() { _ = a2_thread_yield() }
 
     /// The cores this process may run on.

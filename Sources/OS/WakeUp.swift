@@ -1,7 +1,7 @@
-/// Wakes a loop that may be asleep in its poller: an eventfd written at most once per sleep.
+/// Wakes an event loop from its poller, using an eventfd that is written at most once per sleep.
 ///
-/// The order that loses no message: the sender puts its message where it is to be found, then signals; the
-/// loop clears the wake-up, then looks for messages.
+/// To avoid lost wake-ups, the sender enqueues its message and then signals; the loop clears the wake-up and then
+/// checks for messages.
 import CLinux
 import Synchronization
 
@@ -24,11 +24,11 @@ public final class WakeUp: Sendable {
         _ = a2_eventfd_signal(descriptor)
     }
 
-    /// Whether a signal waits: lets a busy loop look without a system call.
+    /// Whether a signal is pending. A busy loop can check this without a system call.
     @inline(__always)
     public var isPending: Bool { pending.load(ordering: .acquiring) }
 
-    /// For a loop that wants to know of nothing else. Leaves the signal for `clear`.
+    /// Waits for this signal only, and leaves it for `clear`.
     public func wait(timeoutMilliseconds: Int) {
         _ = a2_eventfd_await(descriptor, Int32(clamping: timeoutMilliseconds))
     }

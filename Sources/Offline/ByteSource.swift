@@ -1,5 +1,5 @@
-/// A file, a pipe or bytes in memory, read from front to back with a small buffer: a dump of many gigabytes passes
-/// through without ever being here whole, and a length that lies allocates no more than there are bytes.
+/// A sequential reader of a file, a pipe or memory, with a small buffer. A dump of many gigabytes is never held whole,
+/// and a false length allocates no more than the input has.
 import Base
 import OS
 import RDB
@@ -7,7 +7,7 @@ import RDB
 final class ByteSource {
     /// For messages.
     let name: String
-    /// Nil for bytes that are here already.
+    /// Nil for in-memory input.
     private let descriptor: Int32?
     private let ownsDescriptor: Bool
     private var buffer: ByteBuffer
@@ -37,7 +37,7 @@ final class ByteSource {
         } catch { throw .system(error) }
     }
 
-    /// Bytes that are here already.
+    /// In-memory input.
     init(_ bytes: ByteView, name: String) {
         self.name = name
         descriptor = nil
@@ -52,7 +52,7 @@ final class ByteSource {
         if ownsDescriptor, let descriptor { Terminal.close(descriptor) }
     }
 
-    /// Sees to it that `count` bytes are buffered, at most a chunk; false where the input ends before.
+    /// Buffers `count` bytes, at most a chunk; false if the input ends first.
     private func fill(_ count: Int) throws(ToolFailure) -> Bool {
         while buffer.count < count {
             guard !isAtEndOfInput, let descriptor else { return false }
@@ -77,7 +77,6 @@ final class ByteSource {
         .corrupt("\(name) is truncated: it ends unexpectedly at byte \(offset + buffer.count)")
     }
 
-    /// Whether nothing is left.
     func isAtEnd() throws(ToolFailure) -> Bool { try !fill(1) }
 
     func byte() throws(ToolFailure) -> UInt8 {
@@ -102,7 +101,7 @@ final class ByteSource {
         return buffer.view.slice(0, min(count, buffer.count)).array
     }
 
-    /// Lends the rest of what is buffered, or more where nothing is; empty at the end. `consume` what was used.
+    /// Calls `body` with the buffered bytes, refilling if there are none; empty at the end. Call `consume` afterwards.
     func withBuffered<Result>(_ body: (ByteView) -> Result) throws(ToolFailure) -> Result {
         _ = try fill(1)
         return body(buffer.view)

@@ -1,4 +1,4 @@
-/// Where a tool writes its result: standard output, or a file that appears under its name only when it is whole.
+/// A tool's output: standard output, or a file that gets its final name only when complete.
 import Base
 import OS
 import RDB
@@ -67,7 +67,7 @@ final class ByteTarget {
         buffer.removeAll()
     }
 
-    /// On the disk, and then under its name.
+    /// Syncs the file, then renames it.
     func finish() throws(ToolFailure) {
         try flush()
         isFinished = true

@@ -1,4 +1,4 @@
-/// `a2 certificates`: an authority, and what it signs for nodes and users.
+/// `a2 certificates`: creates a CA and signs node and user certificates.
 import Base
 import OS
 import Options

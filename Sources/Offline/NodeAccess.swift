@@ -1,4 +1,4 @@
-/// Running nodes: who they are, how one gets in, and what they say of themselves.
+/// Addresses, credentials and queries for running nodes.
 import Base
 import Client
 import OS
@@ -7,7 +7,7 @@ import RESP
 import Storage
 
 enum NodeAccess {
-    /// The endpoint `text` names, with the password that flags, variables or a file give where it has none itself.
+    /// Parses an endpoint. A missing password comes from flags, variables or a file.
     static func endpoint(_ text: String, _ arguments: Arguments) throws -> Endpoint {
         var endpoint = try Endpoint(uri: text)
         if let user = arguments.value("user"), endpoint.user == nil { endpoint.user = user }
@@ -15,7 +15,7 @@ enum NodeAccess {
         return endpoint
     }
 
-    /// Whether `text` is a node where a file may stand as well: redis://…, or HOST:PORT unless that is a file.
+    /// Whether an operand names a node rather than a file: redis://…, or HOST:PORT unless such a file exists.
     static func isNode(_ text: String) -> Bool {
         if text.contains("://") { return true }
         guard let colon = text.lastIndex(of: ":"), UInt16(text[text.index(after: colon)...]) != nil else {
@@ -55,7 +55,7 @@ enum NodeAccess {
 }
 
 extension Connection {
-    /// A reply that is no error.
+    /// Throws on an error reply.
     func ask(_ words: String..., timeoutMilliseconds: Int? = 30_000) throws -> ReplyValue {
         try ask(words.map { Array($0.utf8) }, timeoutMilliseconds: timeoutMilliseconds)
     }
@@ -77,7 +77,7 @@ extension Connection {
     func setting(_ name: String) throws -> String? { try ask("CONFIG", "GET", name)[name]?.text }
 }
 
-/// Asks on the terminal, without showing what is typed.
+/// Prompts on the terminal, without echo.
 enum PasswordPrompt {
     static func ask() throws(ToolFailure) -> String {
         guard let password = Terminal.askSecret("Password: ") else {

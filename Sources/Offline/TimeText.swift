@@ -20,7 +20,7 @@ enum TimeText {
     /// The value of a flag as Unix milliseconds, not later than `now`.
     static func past(_ text: String, flag: String, now: Int64) throws(UsageError) -> Int64 {
         guard let time = Int64(text) ?? age(text).map({ now - $0 }) ?? clock(text, now: now) else {
-            // A guess at the zone would be hours off, and look right.
+            // A guessed time zone could be hours off and still look right.
             if clock(text + "Z", now: now) != nil {
                 throw UsageError(
                     "--\(flag) \(text) needs a time zone, as \(text)Z for UTC or \(text)+01:00; now is \(utc(now))")
@@ -42,7 +42,7 @@ enum TimeText {
         return Int64(count) * unit
     }
 
-    /// [DATE T] TIME ZONE. Without a date, the last time that the clock showed this.
+    /// [DATE T] TIME ZONE. Without a date, the most recent such time.
     private static func clock(_ text: String, now: Int64) -> Int64? {
         let parts = text.split(maxSplits: 1) { $0 == "T" || $0 == " " }
         guard let last = parts.last, let mark = last.firstIndex(where: "Z+-".contains),
@@ -71,7 +71,7 @@ enum TimeText {
         let leapDays = year / 4 - year / 100 + year / 400
         let dayOfYear = (153 * month + 2) / 5 + fields[2] - 1
         let time = (year * 365 + leapDays + dayOfYear - 719_468) * dayMilliseconds
-        // The 31st of February comes back as another day.
+        // An invalid date such as February 31 does not round-trip.
         return utc(time).hasPrefix(date + "T") ? time : nil
     }
 

@@ -1,4 +1,4 @@
-/// What every verb has at hand: its arguments, where results go, and whether a user watches.
+/// The context of every verb: its arguments and output settings.
 import Base
 import Client
 import OS
@@ -10,7 +10,7 @@ struct Tool {
     let isJSON: Bool
     let isQuiet: Bool
 
-    /// What `--json` prints, of every verb.
+    /// The schema version of every verb's `--json` output.
     static let schemaVersion = 1
 
     init(_ arguments: Arguments) {
@@ -40,7 +40,7 @@ struct Tool {
 
     func print(_ text: String) { Terminal.print(text + "\n") }
 
-    /// Names and values, the values below each other.
+    /// Names and values in aligned columns.
     func print(_ rows: [(String, String)]) {
         let width = rows.map { $0.0.count }.max() ?? 0
         Terminal.print(rows.map { $0.0.padded(to: width) + "  " + $0.1 + "\n" }.joined())
@@ -51,7 +51,7 @@ struct Tool {
 
     func warn(_ text: String) { Terminal.printError("a2: \(text)\n") }
 
-    /// Runs a verb; its failure becomes words on standard error and an exit status.
+    /// Runs a verb, turning a failure into a message on standard error and an exit status.
     static func run(_ arguments: Arguments, _ body: (Tool) throws -> Int32) -> Int32 {
         let tool = Tool(arguments)
         do {
@@ -89,7 +89,7 @@ extension String {
     func padded(to width: Int) -> String { self + String(repeating: " ", count: max(width - count, 0)) }
 }
 
-/// A count on standard error while a user watches a terminal and waits longer than two seconds.
+/// A progress indicator on standard error, shown on a terminal after two seconds.
 final class Progress {
     private let label: String
     private let isShown: Bool

@@ -1,4 +1,4 @@
-/// How a tool ends when it cannot go on: what to say on standard error, and the status to exit with.
+/// A fatal tool error: a message for standard error and an exit status.
 import Client
 import OS
 import Options
@@ -13,7 +13,6 @@ public struct ToolFailure: Error, Equatable, CustomStringConvertible {
     }
 
     static func usage(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.usage, text) }
-    /// The data is not what it should be.
     static func corrupt(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.corruptData, text) }
     /// Refused by a server, or a check that did not pass.
     static func refused(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.negative, text) }

@@ -1,5 +1,5 @@
-/// CRC-64 as Redis guards its dump payloads and RDB files with: Jones' polynomial, reflected, starting from
-/// zero, eight bytes a step.
+/// The CRC-64 of Redis dump payloads and RDB files: Jones polynomial, reflected, initial value zero, eight bytes per
+/// step.
 import Base
 
 @inlinable
@@ -24,7 +24,7 @@ public func crc64(_ bytes: ByteView, continuing crc: UInt64 = 0) -> UInt64 {
     return crc
 }
 
-/// Table k holds the CRC of a byte followed by k zero bytes. Made once, never freed, never written again.
+/// Table k holds the CRC of a byte followed by k zero bytes. Immutable after initialization and never freed.
 @usableFromInline
 nonisolated(unsafe) let crc64Tables: UnsafePointer<UInt64> = {
     let reflectedPolynomial: UInt64 = 0x95AC_9329_AC4B_C9B5

@@ -5,9 +5,9 @@ import Base
 
 public enum DumpPayload {
     public static let typeString: UInt8 = 0
-    /// What is written: Redis 7.0 and everything later reads it.
+    /// Readable by Redis 7.0 and later.
     public static let versionWritten: UInt16 = 10
-    /// Of a hash whose fields have deadlines.
+    /// The version written for a hash with field deadlines.
     public static let versionOfFieldDeadlines: UInt16 = 12
     public static let versionMax: UInt16 = 12
     public static let footerBytes = 10
@@ -20,13 +20,13 @@ public enum DumpPayload {
         return payload
     }
 
-    /// Of a type byte and a value.
+    /// Appends the footer to a type byte and a value.
     public static func finish(_ payload: inout ByteBuffer, version: UInt16 = versionWritten) {
         payload.append(littleEndian: version)
         payload.append(littleEndian: crc64(payload.view))
     }
 
-    /// What stands before the footer, or nil where the footer does not fit it.
+    /// The payload without its footer; nil if the version or checksum is invalid.
     public static func body(of payload: ByteView) -> ByteView? {
         guard payload.count >= footerBytes else { return nil }
         let bodyBytes = payload.count - footerBytes

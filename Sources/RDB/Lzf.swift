@@ -1,24 +1,24 @@
-/// The LZF format, in which Redis compresses strings inside dump payloads and RDB files.
+/// The LZF format, in which Redis compresses strings in dump payloads and RDB files.
 ///
-/// A control byte below 32 is followed by that many literal bytes and one more. Any other begins a copy from
-/// what has been written: three bits of length (7: a byte with the rest follows) and thirteen bits of
-/// distance. Input comes from outside, so every read and every copy is checked.
+/// A control byte n below 32 is followed by n + 1 literal bytes. Any other starts a back-reference: three bits of
+/// length (7 means that a byte with the rest follows) and thirteen bits of distance. Input is untrusted, so every read
+/// and copy is checked.
 import Base
 import CIntrinsics
 
 public enum Lzf {
-    /// The longest copy takes three bytes for 264.
+    /// The longest back-reference encodes 264 bytes in three.
     private static let copyLengthMax = 264
     private static let distanceMax = 8192
     private static let literalsMax = 32
     private static let hashBits = 13
 
-    /// Whether `compressed` bytes could ever make `count`: what to check before making room for them.
+    /// Whether `compressed` bytes can expand to `count`. Check this before allocating.
     public static func couldExpand(_ compressed: Int, to count: Int) -> Bool {
         count <= (compressed / 3 + 1) * copyLengthMax
     }
 
-    /// Appends the `count` bytes that `input` stands for, or nothing and false where it stands for something else.
+    /// Appends the decompressed `input`. Returns false and appends nothing unless it is exactly `count` bytes.
     public static func expand(_ input: ByteView, count: Int, into output: inout ByteBuffer) -> Bool {
         guard count > 0, couldExpand(input.count, to: count) else { return count == 0 && input.isEmpty }
         output.reserve(count)
@@ -52,7 +52,7 @@ public enum Lzf {
             at += 1
             length += 2
             guard distance <= written, length <= count - written else { return false }
-            // A copy may reach into what it writes: byte by byte, forwards.
+            // Source and destination may overlap, so copy forwards byte by byte.
             for step in 0..<length { place[written + step] = place[written + step - distance] }
             written += length
         }
@@ -87,7 +87,7 @@ public enum Lzf {
             let distance = at - candidate
             guard distance > 0, distance <= distanceMax, matches(input.start + candidate, input.start + at) else {
                 at += 1
-                // What does not compress is noticed after a part of it.
+                // Give up early on incompressible input.
                 if output.count - start + (at - literalStart) > bytesMax { return false }
                 continue
             }
@@ -98,7 +98,7 @@ public enum Lzf {
             appendCopy(length: length, distance: distance, to: &output)
             let end = at + length
             at += 1
-            // Remembering a few places inside the copy finds most repetitions that begin there.
+            // Indexing a few positions inside the match finds most repetitions that start there.
             while at < end, at + 3 <= input.count {
                 places[hash(input.start + at)] = UInt32(at)
                 at += length > 32 ? 8 : 1

@@ -1,7 +1,7 @@
-/// Reads the blobs in which Redis keeps small collections: listpack, ziplist, intset and zipmap.
+/// Decodes Redis' compact collection encodings: listpack, ziplist, intset and zipmap.
 ///
-/// A blob comes from a dump, a RESTORE or another server, so nothing in it is believed before its own bytes bear it out.
-/// Counts in headers are not read at all: Redis itself leaves them wrong for long lists.
+/// The input comes from a dump, RESTORE or another server and is untrusted: every length is checked against the
+/// available bytes. Header counts are ignored, because Redis leaves them wrong for long lists.
 ///
 ///     listpack   total bytes u32, count u16, then (encoding, data, length backwards)…, 0xFF
 ///     ziplist    total bytes u32, tail u32, count u16, then (length before, encoding, data)…, 0xFF
@@ -20,12 +20,12 @@ public struct PackedReader {
 
     private let format: Format
     private var reader: ByteReader
-    /// Of an intset.
+    /// The integer width of an intset.
     private var integerBytes = 0
-    /// Of a zipmap: a value comes next.
+    /// In a zipmap: whether a value comes next.
     private var isValueNext = false
 
-    /// Nil where the header does not fit the blob.
+    /// Nil if the header does not match the blob.
     public init?(_ blob: ByteView, _ format: Format) {
         self.format = format
         reader = ByteReader(blob)
@@ -69,7 +69,7 @@ public struct PackedReader {
         return .element
     }
 
-    /// An integer of so many bytes, the lowest first.
+    /// Reads a signed little-endian integer of the given width.
     private mutating func integer(_ bytes: Int) -> Int64 {
         var bits: UInt64 = 0
         for index in 0..<bytes { bits |= UInt64(reader.byte()) << UInt64(8 * index) }
@@ -86,7 +86,7 @@ public struct PackedReader {
 
     // MARK: listpack
 
-    /// Of the length that stands behind an element.
+    /// The size of the back-length that follows an element.
     static func backwardBytes(_ length: Int) -> Int {
         length < 128 ? 1 : length < 16383 ? 2 : length < 2_097_151 ? 3 : length < 268_435_455 ? 4 : 5
     }

@@ -1,7 +1,6 @@
-/// Collections as Redis' RDB format writes them: one string for each part, or many of them packed into a blob.
+/// The RDB encodings of collections: one string per part, or many parts packed into a blob.
 ///
-/// DUMP, RESTORE and the import of dump files read and write them here. What comes from outside is believed only as far as its own
-/// bytes bear it out.
+/// Used by DUMP, RESTORE and RDB import. Input is untrusted: every length is checked against the available bytes.
 import Base
 import CRDT
 
@@ -9,17 +8,17 @@ public struct RDBCollectionForm: Sendable {
     private enum Layout {
         /// Each part is a string of its own.
         case strings
-        /// Of a sorted set: the scores behind the members are text, or eight bytes.
+        /// A sorted set; each member is followed by its score, as text or as eight bytes.
         case textScores, binaryScores
         case packed(PackedReader.Format)
-        /// Of a hash whose fields have deadlines: a number in front of each field says how much later than the earliest. Or all
-        /// in a blob, deadlines behind the values.
+        /// A hash with field deadlines. Either each field is preceded by its offset from the earliest deadline, or
+        /// everything is in one blob with each deadline after its value.
         case expiringFields, packedExpiringFields
-        /// The same as Valkey has it: eight bytes behind each value.
+        /// Valkey's form: an eight-byte deadline after each value.
         case valkeyExpiringFields
-        /// Of a list: blobs in a row.
+        /// A list as a sequence of blobs.
         case ziplists
-        /// The same; a number says of each whether it is a blob or a long element.
+        /// The same, with a tag that marks each node as a blob or as one long element.
         case listpacks
         /// With its type byte.
         case stream(UInt8)
@@ -38,7 +37,7 @@ public struct RDBCollectionForm: Sendable {
 
     private static let expiringHash: UInt8 = 24
 
-    /// Of the type byte in front of a value; nil for any other type.
+    /// The form for an RDB type byte; nil if it is not a collection type.
     public init?(_ typeByte: UInt8, isValkey: Bool = false) {
         switch typeByte {
         case 22 where isValkey: (type, layout) = (.hash, .valkeyExpiringFields)
@@ -75,8 +74,8 @@ public struct RDBCollectionForm: Sendable {
         }
     }
 
-    /// Appends elements, or the parts of each in turns, to `parts`: the deadline of a field is the third, "0" for none. `length`,
-    /// `string` and `bytes` read the next of each from the input. False where it is damaged.
+    /// Appends the parts of each element to `parts`; a field's deadline is its third part, "0" for none. `length`,
+    /// `string` and `bytes` read from the input. Returns false if the input is corrupt.
     public func read<Failure: Error>(
         into parts: inout NameList, length: () throws(Failure) -> Int,
         string: (inout ByteBuffer) throws(Failure) -> Void,
@@ -113,7 +112,7 @@ public struct RDBCollectionForm: Sendable {
             try string(&part)
             return unpack(part.view, .listpack, into: &parts)
         }
-        // The count comes from outside: each round reads at least a byte, so the input's end bounds it.
+        // The count is untrusted, but each iteration reads at least one byte, so the input size bounds the loop.
         let count = try length()
         for _ in 0..<count {
             if case .expiringFields = layout {
@@ -169,14 +168,14 @@ public struct RDBCollectionForm: Sendable {
         return true
     }
 
-    /// Valkey has later deadlines than HEXPIRE takes, and no record can hold the largest integer as one.
+    /// Clamped, because Valkey allows later deadlines than HEXPIRE, and a record cannot hold `Int64.max` as one.
     private func append(deadline: Int64, to parts: inout NameList, _ text: inout ByteBuffer) {
         text.removeAll()
         text.append(decimal: min(max(deadline, 0), Limits.fieldDeadlineMillisecondsMax))
         parts.append(text.view)
     }
 
-    /// Nil for what is no number.
+    /// Nil if the score is not a number.
     private func score<Failure: Error>(
         _ part: inout ByteBuffer, _ bytes: (Int, inout ByteBuffer) throws(Failure) -> Void
     ) throws(Failure) -> Double? {
@@ -216,8 +215,8 @@ public struct RDBCollectionForm: Sendable {
         }
     }
 
-    /// Appends the type byte and the value. `parts`: how many there are, and a walk over them, the second half of each pair behind
-    /// the first.
+    /// Appends the type byte and the value. `count` is the number of parts, and `parts` iterates over them, with the
+    /// two halves of each pair adjacent.
     public static func append(
         _ type: ValueType, parts count: Int, version: Int = Int(DumpPayload.versionWritten),
         to output: inout ByteBuffer, _ parts: ((ByteView) -> Void) -> Void

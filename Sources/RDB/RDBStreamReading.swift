@@ -1,4 +1,4 @@
-/// A stream of Redis' RDB format (types 15, 19 and 21) as cells. Its entries go into lane 0, which is no replica's.
+/// Converts an RDB stream (types 15, 19 and 21) to cells. Its entries go into lane 0, which belongs to no replica.
 ///
 ///     stream   = nodes (first id, listpack)…, length, top, [first id, highest deleted, added], groups…
 ///     listpack = living, deleted, fields…, 0, then (flags, id less the first, [count, fields and] values, length)…
@@ -24,8 +24,8 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
         readBytes = bytes
     }
 
-    /// Appends names and values in turns. False where the input is damaged. Counts come from outside: each round reads at least
-    /// a byte, so the input's end bounds them.
+    /// Appends alternating cell names and values. Returns false if the input is corrupt. Counts are untrusted, but each
+    /// iteration reads at least one byte, so the input size bounds the loops.
     mutating func read(into cells: inout NameList) throws(Failure) -> Bool {
         for _ in 0..<(try number()) {
             let (first, packed) = (try string(), try string())
@@ -146,7 +146,7 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
 
     private mutating func id() throws(Failure) -> StreamID { StreamID(try number(), try number()) }
 
-    /// A length with all its 64 bits.
+    /// Reads an RDB length as a full 64-bit number.
     private mutating func number() throws(Failure) -> UInt64 {
         let first = try bytes(1)[0]
         if first < 0x40 { return UInt64(first) }

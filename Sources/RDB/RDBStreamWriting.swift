@@ -1,4 +1,4 @@
-/// The cells of a stream in Redis' RDB format, which `RDBStreamReading` describes.
+/// Writes a stream's cells in the RDB format, which `RDBStreamReader` describes.
 import Base
 import CRDT
 
@@ -11,7 +11,7 @@ struct RDBStreamWriter {
 
     private static let nodeEntriesMax = 100
 
-    /// Names and values in turns, as a `NameList` holds them; they have to outlive the writer.
+    /// `cells` has alternating names and values in `NameList` format, and must outlive the writer.
     init(cells: ByteView) {
         var reader = ByteReader(cells)
         while !reader.isAtEnd {
@@ -32,10 +32,10 @@ struct RDBStreamWriter {
         others.filter { $0.name.starts(with: prefix) }.map { (Array($0.name.dropFirst(prefix.count)), Value($0.value)) }
     }
 
-    /// With the type byte. Before version 10 a stream has no counters.
+    /// Appends the type byte and the stream. RDB versions before 10 have no stream counters.
     func append(version: Int, to output: inout ByteBuffer) {
         output.append(UInt8(version >= 10 ? 19 : 15))
-        // No two nodes may begin with the same id.
+        // No two listpack nodes may begin with the same id.
         let starts = stride(from: 0, to: entries.count, by: Self.nodeEntriesMax).filter {
             $0 == 0 || entries[$0].id != entries[$0 - 1].id
         }
@@ -61,7 +61,7 @@ struct RDBStreamWriter {
         }
     }
 
-    /// Redis knows one position. It stands before the first entry that no consumer has got: some may come twice, none is lost.
+    /// Redis has one position per group. It goes before the first undelivered entry: some may repeat, none is lost.
     private func position(of group: [UInt8], _ start: GroupStart) -> (StreamID, entriesRead: UInt64) {
         var progress = GroupProgress(epoch: start.epoch)
         for (_, known) in values(GroupProgress.self, under: StreamName.progress.prefix(group)) {
@@ -126,7 +126,7 @@ struct RDBStreamWriter {
     }
 }
 
-/// The other side of `PackedReader`.
+/// Writes listpacks; the inverse of `PackedReader`.
 private struct ListpackWriter: ~Copyable {
     private var bytes = ByteBuffer(capacity: 4096)
     private var count = 0

@@ -1,8 +1,7 @@
-/// Strings as Redis' RDB format writes them: raw behind their length, small integers in binary, and longer
-/// ones compressed where that pays.
+/// The RDB string encoding: length-prefixed bytes, small integers in binary, or compressed if that saves space.
 ///
-/// A length takes one byte (two bits 00), two (01), five (0x80, big-endian) or nine (0x81); two bits 11 begin
-/// an encoding instead of a length.
+/// A length takes one byte (top bits 00), two (01), five (0x80, big-endian) or nine (0x81). Top bits 11 introduce a
+/// special encoding instead.
 import Base
 
 public enum RDBString {
@@ -10,7 +9,7 @@ public enum RDBString {
     private static let encodingInteger16: UInt8 = 0xC1
     private static let encodingInteger32: UInt8 = 0xC2
     private static let encodingCompressed: UInt8 = 0xC3
-    /// Redis does not try to compress shorter ones, and keeps what does not save this much.
+    /// As in Redis, shorter strings are not compressed, nor are those that would save less than this.
     private static let compressedBytesMin = 21
     private static let savedBytesMin = 4
 
@@ -67,8 +66,8 @@ public enum RDBString {
 
     // MARK: Reading
 
-    /// Reads one string and appends its bytes to `output`. False where the input is no string; what it claims
-    /// about lengths is believed only as far as its own bytes can bear it out.
+    /// Reads one string and appends it to `output`. Returns false if the input is invalid. Lengths are untrusted and
+    /// checked against the available bytes.
     public static func read(_ reader: inout ByteReader, into output: inout ByteBuffer) -> Bool {
         let first = reader.byte()
         guard reader.isValid else { return false }
@@ -84,7 +83,7 @@ public enum RDBString {
         return reader.isValid
     }
 
-    /// The length of the next string where it is compressed; 0 for any other.
+    /// The uncompressed length of the next string if it is compressed, otherwise 0.
     public static func expandedLength(at start: ByteReader) -> Int {
         var reader = start
         guard reader.byte() == encodingCompressed, let compressedCount = readLength(&reader),
@@ -103,7 +102,7 @@ public enum RDBString {
         return Lzf.expand(compressed, count: count, into: &output)
     }
 
-    /// A length that stands by itself; nil where the input has none.
+    /// Reads a bare length; nil if the input is invalid.
     public static func readLength(_ reader: inout ByteReader) -> Int? { readLength(&reader, reader.byte()) }
 
     private static func readLength(_ reader: inout ByteReader, _ first: UInt8) -> Int? {

@@ -1,10 +1,10 @@
-/// Where the arguments of parsed requests are: ranges, never copies.
+/// The arguments of parsed requests, as ranges rather than copies.
 ///
-/// One list serves a connection for life. A whole pipeline is parsed into it before anything executes, so it
-/// must cost no allocation per command: a flat block of 16-byte ranges that is reused from batch to batch.
+/// Each connection has one list. A whole pipeline is parsed before anything executes, so there must be no allocation
+/// per command: the list is a flat array of 16-byte ranges, reused across batches.
 import Base
 
-/// One argument: where its bytes live and how many there are.
+/// The location and length of one argument.
 public struct ArgumentRange: Equatable, Sendable {
     /// The bytes are in the connection's query buffer, `offset` counted from the start of the readable bytes.
     public static let inBuffer: Int32 = -1
@@ -12,7 +12,7 @@ public struct ArgumentRange: Equatable, Sendable {
     public static let inSideBuffer: Int32 = -2
 
     public var offset: Int32
-    /// `inBuffer`, `inSideBuffer`, or (0 and up) the connection's name for a block that holds exactly this argument.
+    /// `inBuffer`, `inSideBuffer`, or (from 0) the connection's id of a block that holds only this argument.
     public var block: Int32
     public var count: Int
 
@@ -30,7 +30,7 @@ public struct ArgumentList: ~Copyable {
     public internal(set) var count = 0
     var side = ByteBuffer(capacity: 16)
 
-    /// What an idle connection keeps: a full batch of ordinary commands.
+    /// An idle connection keeps room for a full batch of ordinary commands.
     private static let capacityKept = 256
 
     public init(capacity: Int = 128) {
@@ -43,7 +43,7 @@ public struct ArgumentList: ~Copyable {
     @inlinable
     public var isEmpty: Bool { count == 0 }
 
-    /// What the list itself occupies, for the accounting of client memory.
+    /// The list's own size, for client memory accounting.
     public var memoryBytes: Int { capacity * MemoryLayout<ArgumentRange>.stride + side.capacity }
 
     @inlinable
@@ -99,7 +99,7 @@ public struct ArgumentList: ~Copyable {
         side.truncate(to: last.map { Int(base[$0].offset) + base[$0].count } ?? 0)
     }
 
-    /// Drops the first `length` ranges and counts the offsets of the others from `distance` bytes further on.
+    /// Drops the first `length` ranges and moves the origin of the others forward by `distance` bytes.
     @inline(__always)
     mutating func removeFirst(_ length: Int, movingOriginBy distance: Int) {
         if count == length {
@@ -121,7 +121,7 @@ public struct ArgumentList: ~Copyable {
         }
     }
 
-    /// Drops the side bytes of dropped ranges. Ranges and their side bytes stand in the same order.
+    /// Drops the side bytes of dropped ranges. Both are stored in the same order.
     @inline(never)
     private mutating func trimSide() {
         var dropped = side.count
@@ -146,6 +146,6 @@ extension ArgumentList {
     @inlinable
     public func pointer(at index: Int) -> UnsafePointer<ArgumentRange> { UnsafePointer(base + index) }
 
-    /// Where arguments that had to be unescaped lie.
+    /// The start of the unescaped arguments.
     public var sideStart: UnsafePointer<UInt8> { side.view.start }
 }

@@ -1,8 +1,8 @@
-/// Inline commands: one line of words, as a person types them into telnet.
+/// Inline commands: one line of words, as typed into telnet.
 ///
-/// Redis' rules. Words are separated by white space. Double quotes take \xHH, \n, \r, \t, \b, \a and any other
-/// character for itself after a backslash; single quotes take only \'. A closing quote must end its word. What
-/// needs no unescaping stays where it is; the rest is written to the list's side buffer.
+/// The rules are Redis'. White space separates words. Double quotes allow \xHH, \n, \r, \t, \b and \a, and a backslash
+/// before any other character yields that character; single quotes allow only \'. A closing quote must end its word.
+/// Words that need unescaping go to the list's side buffer; the others stay in place.
 import Base
 
 extension ArgumentList {
@@ -109,7 +109,7 @@ extension ArgumentList {
 /// C's isspace.
 private func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || byte &- 9 < 5 }
 
-/// Vertical tab and form feed separate words but do not end one: Redis has it so.
+/// As in Redis, vertical tab and form feed are skipped between words but do not end a word.
 private func endsPlainWord(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 || byte == 0x0A || byte == 0x0D }
 
 private func isQuote(_ byte: UInt8) -> Bool { byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "'") }

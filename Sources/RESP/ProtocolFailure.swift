@@ -1,5 +1,5 @@
-/// Why a request cannot be parsed, in Redis' words. After one the connection replies, then closes: where the
-/// next request would begin is unknown.
+/// A request parse error, with Redis' text. The connection replies and then closes, because the start of the next
+/// request is unknown.
 import Base
 
 public enum ProtocolFailure: Equatable, Sendable {
@@ -13,7 +13,7 @@ public enum ProtocolFailure: Equatable, Sendable {
     case unauthenticatedBulkLength
     case expectedBulk(got: UInt8)
 
-    /// What follows "ERR Protocol error: ", except for `expectedBulk`, which goes on with the byte.
+    /// The text after "ERR Protocol error: ". For `expectedBulk`, the offending byte follows.
     var text: StaticString {
         switch self {
         case .inlineTooLong: "too big inline request"

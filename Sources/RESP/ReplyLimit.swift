@@ -20,7 +20,7 @@ struct HeldBlocks {
     private(set) var bytes = 0
     private var tokens: Set<UInt> = []
 
-    /// Up to here a block that comes twice counts twice, which spares the usual reply the set.
+    /// Up to this size duplicates count twice, so that typical replies need no set.
     private static var untrackedBytesMax: Int { 1 << 20 }
 
     mutating func add(bytes count: Int, token: UInt) {
@@ -48,7 +48,7 @@ extension ReplyWriter {
         return requestGrowth(ownBytes: 0, outputBytes: count)
     }
 
-    /// For output that another writer should have provided, and that overflowed there.
+    /// Propagates an overflow from another writer whose output this one needs.
     public mutating func markOverflowed() { hasOverflowed = true }
 
     mutating func requestGrowth(ownBytes: Int, outputBytes addedBytes: Int) -> Bool {

@@ -1,8 +1,8 @@
-/// What a connection still has to send: the reply buffer with shared values spliced into it.
+/// A connection's pending output: the reply buffer with shared values spliced in.
 ///
-/// A segment is a value block that the engine keeps alive for the token's sake. Positions count buffer bytes
-/// from the connection's first, so neither sending nor compaction touches them. Everything here is
-/// arithmetic: the connection asks for pieces, writes them, and reports how many bytes went out.
+/// A segment is a value block that the engine keeps alive until its token is released. Positions count buffer bytes
+/// since the connection began, so sending and compaction do not change them. There is no I/O here: the connection asks
+/// for pieces, writes them and reports how many bytes were sent.
 import Base
 
 public struct OutputSegment: Equatable, Sendable {
@@ -11,7 +11,7 @@ public struct OutputSegment: Equatable, Sendable {
     /// The address of the first byte: an integer, so that a segment may be handed between threads.
     let address: UInt
     public let count: Int
-    /// What the owner needs to let the block go.
+    /// The owner uses it to release the block.
     public let token: UInt
 
     public var start: UnsafeRawPointer? { UnsafeRawPointer(bitPattern: address) }
@@ -29,13 +29,13 @@ public struct OutputPiece: Equatable {
 }
 
 extension ReplyWriter {
-    /// A place in the output to come back to.
+    /// A position in the output, for `truncate` and `take`.
     public struct Mark: Equatable, Sendable {
         let position: Int
         let segmentOrdinal: Int
     }
 
-    /// An aggregate whose length is still to be said.
+    /// An aggregate whose length is not yet known.
     public struct DeferredLength: Sendable {
         let start: Mark
         let kind: Aggregate
@@ -46,11 +46,11 @@ extension ReplyWriter {
         Mark(position: bufferBytesSent + buffer.count, segmentOrdinal: segmentsForgotten + segments.count)
     }
 
-    /// Before everything that has not been sent.
+    /// The start of the unsent output.
     public var start: Mark { Mark(position: bufferBytesSent, segmentOrdinal: segmentsForgotten) }
 
-    /// Takes back everything written since `mark`, none of which may have been sent; `release` gets the tokens
-    /// of the segments among it.
+    /// Discards everything written since `mark`, none of which may have been sent. `release` gets the tokens of the
+    /// discarded segments.
     @inline(__always)
     public mutating func truncate(to mark: Mark, release: (UInt) -> Void) {
         buffer.truncate(to: mark.position - bufferBytesSent)
@@ -62,8 +62,8 @@ extension ReplyWriter {
         }
     }
 
-    /// Takes back what was written since `mark` and returns it as plain bytes, the segments' among them. Returns none
-    /// where the writer has overflowed, or does so because the copy of the segments is too large.
+    /// Removes the output since `mark` and returns it as plain bytes, including segments. Returns nothing if the writer
+    /// has overflowed, or overflows when copying the segments.
     public mutating func take(from mark: Mark, release: (UInt) -> Void) -> [UInt8] {
         defer { truncate(to: mark, release: release) }
         let copiedBytes = segments[(mark.segmentOrdinal - segmentsForgotten)...].reduce(0) { $0 + $1.count }
@@ -85,15 +85,15 @@ extension ReplyWriter {
 
     public mutating func beginDeferredArray() -> DeferredLength { beginDeferred(.array) }
 
-    /// Room for one digit; most replies of unknown length are short, and longer ones move once.
+    /// Reserves one digit. Most such replies are short; longer ones are moved once.
     public mutating func beginDeferred(_ kind: Aggregate) -> DeferredLength {
         let start = mark
         aggregate(kind, 0)
         return DeferredLength(start: start, kind: kind)
     }
 
-    /// Says the length: elements, or pairs of a map. Nested ones end innermost first, and nothing after the
-    /// beginning may have been sent.
+    /// Sets the length: elements, or pairs for a map. End nested aggregates innermost first. No part of the aggregate
+    /// may have been sent.
     public mutating func endDeferred(_ deferred: DeferredLength, count: Int) {
         // The header may be missing.
         if hasOverflowed { return }
@@ -127,8 +127,8 @@ extension ReplyWriter {
         return true
     }
 
-    /// Bytes of a reply already spelled out, sent from where they are; then `consume` releases `token`.
-    /// The limit applies only where the caller asks `reserve(blockBytes:token:)` first.
+    /// Sends encoded reply bytes without copying; `consume` then releases `token`. The limit applies only if the caller
+    /// first calls `reserve(blockBytes:token:)`.
     public mutating func splice(_ start: UnsafeRawPointer, count: Int, token: UInt) {
         segmentBytes += count
         segments.append(

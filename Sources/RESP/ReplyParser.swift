@@ -1,15 +1,14 @@
-/// Reads replies of either protocol into trees, as their bytes arrive.
+/// An incremental parser of RESP2 and RESP3 replies into trees.
 ///
-/// What has been read is consumed from the buffer at once and kept in a stack of open aggregates, so nothing is
-/// read twice. The bytes may come from anywhere: lengths are believed only as far as bytes follow them, depth
-/// is bounded, and the first malformed byte ends the conversation.
+/// Parsed input is consumed at once and kept in a stack of open aggregates, so nothing is read twice. Input is
+/// untrusted: declared lengths reserve no memory, depth is bounded, and the first malformed byte is fatal.
 import Base
 
 public struct ReplyParser {
     public enum Outcome: Equatable, Sendable {
         case reply(ReplyValue)
         case incomplete
-        /// Every later call says the same.
+        /// Every later call returns the same failure.
         case failure(ReplyFailure)
     }
 
@@ -49,8 +48,7 @@ public struct ReplyParser {
         }
     }
 
-    /// Hands a finished value to the aggregate it belongs to, and that one on if it was the last; returns what
-    /// stands outside of all.
+    /// Appends a value to its aggregate, closing aggregates that become complete. Returns a complete top-level reply.
     private mutating func close(_ value: ReplyValue) -> ReplyValue? {
         var value = value
         while let depth = open.indices.last {
@@ -186,7 +184,7 @@ private func isType(_ byte: UInt8) -> Bool {
     }
 }
 
-/// RESP3 lets a plus sign stand before an integer.
+/// RESP3 allows a plus sign before an integer.
 private func signedInteger(_ line: ByteView) -> Int64? {
     if line.count > 1, line[0] == UInt8(ascii: "+"), line[1] != UInt8(ascii: "-") {
         return line.dropFirst(1).canonicalInteger
@@ -205,7 +203,7 @@ private func double(_ line: ByteView) -> Double? {
     if line.equalsIgnoringCase("inf") || line.equalsIgnoringCase("+inf") { return .infinity }
     if line.equalsIgnoringCase("-inf") { return -.infinity }
     if line.equalsIgnoringCase("nan") || line.equalsIgnoringCase("-nan") { return .nan }
-    // No spelling that survives this reaches `Double.init` as hexadecimal or as a word.
+    // Keeps `Double.init` from accepting hexadecimal numbers or words.
     guard !line.isEmpty, line.count <= 512 else { return nil }
     for index in 0..<line.count {
         switch line[index] {

@@ -1,8 +1,8 @@
 /// Writes replies in RESP2 or RESP3 into one contiguous buffer per connection.
 ///
-/// What both protocols share is a reserve and a copy. A large stored value is not copied: it is spliced in as a segment
-/// (see ReplyOutput). A reply whose length is known only at its end is begun deferred, and a reply that the client has
-/// switched off (CLIENT REPLY) is taken back with `mark` and `truncate`.
+/// The common case is a reserve and a copy. A large stored value is spliced in as an `OutputSegment` instead of being
+/// copied. A reply of unknown length uses `beginDeferred`. A reply suppressed by CLIENT REPLY is discarded with `mark`
+/// and `truncate`.
 import Base
 
 public struct ReplyWriter: ~Copyable {
@@ -11,12 +11,12 @@ public struct ReplyWriter: ~Copyable {
     public var protocolVersion: UInt8 = 2
 
     var segments: [OutputSegment] = []
-    /// Of `segments`, how many have been sent, and how much of the next one.
+    /// The number of fully sent `segments`, and the bytes sent of the next one.
     var segmentsSent = 0
     var segmentBytesSent = 0
-    /// Of all segments that have not been sent whole.
+    /// The total size of segments not yet fully sent.
     var segmentBytes = 0
-    /// Segments of the past that are no longer in `segments`.
+    /// The number of segments already removed from `segments`.
     var segmentsForgotten = 0
     /// Buffer bytes sent since the connection began: the position of the buffer's first readable byte.
     var bufferBytesSent = 0
@@ -30,7 +30,7 @@ public struct ReplyWriter: ~Copyable {
 
     // MARK: Lines
 
-    /// "+OK\r\n": the bytes of the constants below stand in memory order, the first one lowest.
+    /// "+OK\r\n". The constants below are little-endian: the first byte is lowest.
     @inline(__always)
     public mutating func ok() { short(0x0A_0D4B_4F2B, 5) }
 
@@ -75,7 +75,7 @@ public struct ReplyWriter: ~Copyable {
         return start
     }
 
-    /// Trims line ends off the text's end and turns those inside into spaces: nothing in it can end the reply.
+    /// Trims trailing CR and LF and replaces inner ones with spaces, so that the text cannot end the reply.
     public mutating func endError(_ start: Mark) {
         let first = start.position - bufferBytesSent + 1
         let text = buffer.base + buffer.head
@@ -196,13 +196,13 @@ public struct ReplyWriter: ~Copyable {
         lineEnd()
     }
 
-    /// A number that has been spelled already.
+    /// An already formatted number.
     public mutating func double(text: ByteView) {
         guard protocolVersion >= 3 else { return bulk(text) }
         line(UInt8(ascii: ","), text)
     }
 
-    /// Bytes that are in the protocol's form already.
+    /// Already encoded RESP.
     public mutating func append(encoded bytes: ByteView) {
         if reserve(bytes.count) { buffer.append(bytes) }
     }
@@ -223,7 +223,7 @@ public struct ReplyWriter: ~Copyable {
     @inline(__always)
     public mutating func push(_ count: Int) { aggregate(.push, count) }
 
-    /// `count` pairs that describe the reply that follows. RESP2 cannot say them: the caller leaves them out.
+    /// `count` pairs that describe the next reply. RESP2 has no attributes, so the caller must omit them.
     public mutating func attribute(_ count: Int) {
         precondition(protocolVersion >= 3, "attributes need RESP3")
         number(UInt8(ascii: "|"), Int64(count))
@@ -275,7 +275,7 @@ public struct ReplyWriter: ~Copyable {
 }
 
 extension ReplyWriter {
-    /// The aggregates whose spelling depends on the protocol; the raw value is RESP3's type byte.
+    /// Aggregates whose encoding depends on the protocol; the raw value is the RESP3 type byte.
     public enum Aggregate: UInt8, Sendable {
         case array = 0x2A
         case map = 0x25

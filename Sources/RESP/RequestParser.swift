@@ -1,29 +1,27 @@
-/// Finds the arguments of requests in a connection's query buffer, copying nothing.
+/// Finds the arguments of requests in a connection's query buffer, without copying.
 ///
-/// The parser never owns bytes. Each call of `next` gets a view of all readable bytes of the connection; every
-/// offset, the parser's own position included, counts from the start of that view, so the buffer may grow, move
-/// or compact between calls. Offsets change meaning in one place only: `finishBatch` says how many bytes are
-/// done with, moves the origin there and rebases what an unfinished command has collected. That happens at
-/// most once per command, so a million arguments arriving in small pieces cost a million steps, not their square.
+/// The parser owns no bytes. Each call of `next` gets a view of all readable bytes, and every offset is relative to the
+/// start of that view, so the buffer may grow, move or compact between calls. Only `finishBatch` moves the origin: it
+/// returns the number of bytes to consume and rebases the ranges of an unfinished command. That happens at most once
+/// per command, so parsing stays linear when a million arguments arrive in small pieces.
 ///
-/// One turn of a connection:
+/// One iteration of a connection:
 ///
 ///     while commands < Limits.batchCommandsMax, case .command(let arguments, let end) = parser.next(…) { … }
 ///     execute them in order; when the client must wait: parser.rewind or parser.putBack, see there
 ///     buffer.consume(parser.finishBatch(&list))
 ///
-/// A client that is not authenticated is served one command at a time: AUTH changes `limits` for what follows.
+/// An unauthenticated client is served one command at a time, because AUTH changes `limits`.
 ///
-/// A bulk of `blockArgumentBytesMin` or more that has not fully arrived is not gathered in the query buffer. On
-/// `.largeBulk(length, payloadOffset, available)` the connection executes what came before, finishes the batch and
-/// calls `next` once more, which says the same with offsets from the new origin. Then it copies the `available`
-/// bytes after `payloadOffset` (there is nothing else behind it) into a block, truncates the buffer to
-/// `payloadOffset`, reads `length - available` bytes from the socket straight into the block, and
-/// calls `resumeAfterBlock`. The CR LF after the payload goes to the query buffer like everything else. A
-/// connection that just reads on into the buffer is served too.
+/// An incomplete bulk of at least `blockArgumentBytesMin` bypasses the query buffer. On `.largeBulk(length,
+/// payloadOffset, available)` the connection executes the preceding commands, finishes the batch and calls `next`
+/// again, which returns the same case with rebased offsets. It then copies the `available` bytes at `payloadOffset`
+/// (the rest of the buffer) into a block, truncates the buffer to `payloadOffset`, reads `length - available` bytes
+/// from the socket into the block, and calls `resumeAfterBlock`. The trailing CR LF goes to the query buffer. A
+/// connection may instead keep reading into the buffer.
 ///
-/// What is accepted, and every error, is Redis 7.0's: the byte after a CR and the two after a payload are
-/// skipped unseen, a NUL hides the rest of the line, lengths are canonical integers.
+/// Accepted input and errors match Redis 7.0: the byte after a CR and the two after a payload are not checked, a NUL
+/// hides the rest of the line, and lengths are canonical integers.
 import Base
 
 public struct ParserLimits: Sendable {
@@ -32,7 +30,7 @@ public struct ParserLimits: Sendable {
     public private(set) var blockArgumentBytesMin: Int
     public var isAuthenticated: Bool
 
-    /// The floors keep two-digit lengths out of every limit, so that the fast path need not look.
+    /// Both limits are at least 100, so the fast path need not check two-digit lengths.
     public init(
         bulkBytesMax: Int = Limits.bulkBytesMax, blockArgumentBytesMin: Int = Limits.blockArgumentBytesMin,
         isAuthenticated: Bool = true
@@ -47,11 +45,11 @@ public struct RequestParser: ~Copyable {
     public enum Outcome: Equatable, Sendable {
         /// A whole command: its indices in the list, and the offset just after its last byte.
         case command(arguments: Range<Int>, end: Int)
-        /// At least `wanted` more bytes must arrive before anything further can be said.
+        /// At least `wanted` more bytes are needed.
         case incomplete(wanted: Int)
         /// See above. `length` bytes of payload, of which `available` (fewer) are here, from `payloadOffset` on.
         case largeBulk(length: Int, payloadOffset: Int, available: Int)
-        /// The reply to send before closing. Every later call says the same.
+        /// The reply to send before closing. Every later call returns the same failure.
         case failure(ProtocolFailure)
     }
 
@@ -154,9 +152,9 @@ public struct RequestParser: ~Copyable {
         scanned = end
     }
 
-    /// Takes back a command of this batch that must wait before it runs, and forgets everything parsed behind it. After
-    /// `finishBatch` the next call of `next` returns the same arguments. The parser does not read them again, because the
-    /// payload of a large argument is not in the query buffer.
+    /// Puts back a command of this batch that must wait, and discards everything parsed after it. After `finishBatch`,
+    /// `next` returns the same arguments. They are not parsed again, because the payload of a large argument is not in
+    /// the query buffer.
     ///
     /// `start` is where the command before it ended, 0 for the first of a batch.
     public mutating func putBack(_ arguments: Range<Int>, from start: Int, to end: Int, _ list: inout ArgumentList) {
@@ -178,8 +176,8 @@ public struct RequestParser: ~Copyable {
         bulkLength = Self.trailerExpected
     }
 
-    /// Starts a command off the fast path: any array header, an inline command, or what is to be skipped. Nil
-    /// when an array has begun.
+    /// The slow path for the start of a command: any array header, an inline command, or input to skip. Nil when an
+    /// array has begun.
     @inline(never)
     private mutating func begin(
         _ bytes: ByteView, _ list: inout ArgumentList, _ limits: borrowing ParserLimits
@@ -274,7 +272,7 @@ public struct RequestParser: ~Copyable {
         return nil
     }
 
-    /// The next `terminator` at or after `position`, unless a NUL comes first: then there is none, ever.
+    /// The next `terminator` at or after `position`. A NUL before it hides it permanently.
     private mutating func lineEnd(_ terminator: UInt8, in bytes: ByteView) -> Int? {
         let from = max(position, scanned)
         guard from <= bytes.count else { return nil }
@@ -305,8 +303,8 @@ private func load32(_ place: UnsafePointer<UInt8>) -> UInt32 {
     UInt32(littleEndian: UnsafeRawPointer(place).loadUnaligned(as: UInt32.self))
 }
 
-/// A bulk header of canonical digits, within every limit, whose whole bulk is among the `available` bytes;
-/// nil leaves the question to the slow path. The shortest bulk, "$0\r\n\r\n", has six bytes.
+/// Parses a canonical bulk header that is within all limits and whose payload is within `available`. Nil selects the
+/// slow path. The shortest bulk, "$0\r\n\r\n", has six bytes.
 @inline(__always)
 private func shortHeader(
     _ place: UnsafePointer<UInt8>, _ available: Int, _ limits: borrowing ParserLimits

@@ -1,4 +1,4 @@
-/// Certificates and their keys: read, looked at, and made.
+/// Reading, inspecting and generating certificates and keys.
 import Base
 import COpenSSL
 import OS
@@ -6,7 +6,7 @@ import OS
 public final class PrivateKey {
     let handle: OpaquePointer
 
-    /// A new one on P-256, whose signature costs a thirtieth of RSA's.
+    /// Generates a P-256 key, which signs 30 times faster than RSA.
     public init() throws(TLSFailure) { handle = try require(a2_tls_new_key(), "a new key") }
 
     public init(file path: String, password: String = "") throws(TLSFailure) {
@@ -39,7 +39,7 @@ public final class Certificate {
         handle = try read(path) { PEM_read_bio_X509($0, nil, nil, nil) }
     }
 
-    /// Without an issuer it signs itself.
+    /// Self-signed if there is no issuer.
     public init(
         _ purpose: Purpose, for key: PrivateKey, days: Int,
         signedBy issuer: (certificate: Certificate, key: PrivateKey)?
@@ -90,7 +90,7 @@ public final class Certificate {
         return digest.hexadecimal
     }
 
-    /// All its bytes: a zero among them does not end the name.
+    /// The full length, including embedded NULs.
     public var commonName: [UInt8]? {
         let subject = X509_get_subject_name(handle)
         return X509_NAME_get_entry(subject, X509_NAME_get_index_by_NID(subject, NID_commonName, -1))
@@ -120,7 +120,7 @@ extension Certificate.Purpose {
         }
     }
 
-    /// The certificate of a server cannot log in, and that of a client cannot serve.
+    /// A server certificate cannot authenticate a client, and vice versa.
     fileprivate var extensions: [(Int32, String)] {
         let leaf = [(NID_basic_constraints, "critical,CA:FALSE"), (NID_key_usage, "critical,digitalSignature")]
         switch self {

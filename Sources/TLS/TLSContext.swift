@@ -1,4 +1,4 @@
-/// What many connections share: the own certificate, the authorities to trust, versions and ciphers.
+/// TLS settings shared by connections: certificate, trusted authorities, versions and ciphers.
 import COpenSSL
 
 public struct TLSProfile: Equatable, Sendable {
@@ -6,13 +6,13 @@ public struct TLSProfile: Equatable, Sendable {
         case none, whereGiven, always
     }
 
-    /// Paths and texts are empty where they are not given.
+    /// Unset paths and strings are empty.
     public var certificateFile = ""
     public var keyFile = ""
     public var keyPassword = ""
     public var authorityFile = ""
     public var authorityDirectory = ""
-    /// Of the other end's certificate.
+    /// Verification of the peer's certificate.
     public var verification = Verification.none
     /// 2 is TLS 1.2, 3 is TLS 1.3.
     public var minorVersions: ClosedRange<Int32> = 2...3
@@ -24,7 +24,7 @@ public struct TLSProfile: Equatable, Sendable {
     public var hasAuthority: Bool { !authorityFile.isEmpty || !authorityDirectory.isEmpty }
 }
 
-/// Nothing changes it once it is made, and OpenSSL counts its references atomically.
+/// Immutable after creation; OpenSSL's reference counting is atomic.
 public final class TLSContext: @unchecked Sendable {
     let handle: OpaquePointer
 
@@ -33,7 +33,7 @@ public final class TLSContext: @unchecked Sendable {
         let versions = profile.minorVersions
         a2_tls_configure(handle, TLS1_VERSION + versions.lowerBound, TLS1_VERSION + versions.upperBound)
         SSL_CTX_set_num_tickets(handle, 1)
-        // Without a name OpenSSL resumes no session that had a client certificate.
+        // OpenSSL needs a session id context to resume sessions with client certificates.
         SSL_CTX_set_session_id_context(handle, "a2", 2)
         let ciphers = profile.ciphers.isEmpty ? "ECDHE+AESGCM:ECDHE+CHACHA20" : profile.ciphers
         try require(SSL_CTX_set_cipher_list(handle, ciphers), ciphers)
@@ -46,7 +46,7 @@ public final class TLSContext: @unchecked Sendable {
 
     deinit { SSL_CTX_free(handle) }
 
-    /// For links between nodes, which prove their secret inside: no end looks at the other's certificate.
+    /// For peer links, which authenticate with the shared secret and verify no certificates.
     public static func withThrowawayKey() throws(TLSFailure) -> TLSContext {
         var profile = TLSProfile()
         profile.minorVersions = 3...3

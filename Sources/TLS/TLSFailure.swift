@@ -1,4 +1,4 @@
-/// What went wrong, with OpenSSL's reason.
+/// A TLS error, with OpenSSL's reason.
 import COpenSSL
 import OS
 
@@ -7,7 +7,7 @@ public struct TLSFailure: Error, Equatable, CustomStringConvertible {
 
     public init(_ description: String) { self.description = description }
 
-    /// Empties the thread's queue of errors, so that no call has to before it begins.
+    /// Also clears the thread's error queue, so that other calls need not clear it first.
     static func takeReason() -> String? {
         let error = ERR_get_error()
         ERR_clear_error()

@@ -1,7 +1,7 @@
-/// TLS over one non-blocking socket, with the calls and results of `Socket`. It belongs to the socket's thread.
+/// TLS over one non-blocking socket, with the interface of `Socket`. Confined to the socket's thread.
 ///
-/// A request costs one read and one write, as without TLS: OpenSSL reads through `Transport`, which knows after a short
-/// read that the socket is drained. A short `receive` therefore means that nothing waits, here or in the socket.
+/// A request costs one read and one write, as without TLS: OpenSSL reads through `Transport`, which treats a short read
+/// as a drained socket. After a short `receive`, no data is pending here or in the socket.
 import Base
 import COpenSSL
 import Glibc
@@ -10,16 +10,16 @@ import OS
 public final class TLSStream {
     public enum Role {
         case acceptor
-        /// With the name or address that the certificate has to bear, where it is verified.
+        /// The name or address that the certificate must match, if it is verified.
         case dialler(name: String?)
     }
 
     private let session: OpaquePointer
     private let transport: UnsafeMutablePointer<Transport>
-    /// Why the stream broke; nil while it has not.
+    /// The reason the stream failed, or nil.
     public private(set) var failure: String?
 
-    /// The caller keeps the socket, and closes it.
+    /// The caller still owns the socket and closes it.
     public init(_ socket: Int32, _ context: TLSContext, _ role: Role) throws(TLSFailure) {
         session = try require(SSL_new(context.handle), "a TLS session")
         transport = .allocate(capacity: 1)
@@ -43,7 +43,7 @@ public final class TLSStream {
         transport.deallocate()
     }
 
-    /// Whether what waits in the socket begins a handshake; nil while too little has come.
+    /// Whether the pending input starts a TLS handshake; nil until enough has arrived.
     public static func beginsHandshake(_ socket: Int32) -> Bool? {
         var start: [UInt8] = [0, 0]
         let count = recv(socket, &start, start.count, Int32(MSG_PEEK))
@@ -57,7 +57,7 @@ public final class TLSStream {
 
     public var isEstablished: Bool { SSL_is_init_finished(session) == 1 }
 
-    /// Positive once the handshake is over. `send` and `receive` go on with it, too.
+    /// Positive once the handshake is complete. `send` and `receive` also advance it.
     public func shakeHands() -> Int {
         transport.pointee.beginCall()
         return outcome(SSL_do_handshake(session))
@@ -79,7 +79,7 @@ public final class TLSStream {
         return total
     }
 
-    /// What has left the socket already, so that poll does not report it.
+    /// Returns the input that OpenSSL has buffered, which poll does not report.
     public func takeBuffered(into buffer: inout ByteBuffer) {
         transport.pointee.readsSocket = false
         defer { transport.pointee.readsSocket = true }
@@ -105,18 +105,18 @@ public final class TLSStream {
         return result == 0 ? Errno.brokenPipe : result
     }
 
-    /// Tells the other end that nothing was cut off, if the socket takes that at once.
+    /// Sends close_notify if that does not block.
     public func end() {
         if failure == nil, isEstablished, SSL_shutdown(session) < 0 { ERR_clear_error() }
     }
 
-    /// The other end's, where it has shown one that verifies.
+    /// The peer's certificate, if it presented a valid one.
     public var verifiedCertificate: Certificate? {
         guard SSL_get_verify_result(session) == X509_V_OK else { return nil }
         return SSL_get0_peer_certificate(session).map(Certificate.init(sharing:))
     }
 
-    /// The same bytes at both ends of one session, and in no other: RFC 9266. Nil during the handshake.
+    /// The channel binding of RFC 9266: equal at both ends and unique to the session. Nil during the handshake.
     public var binding: [UInt8]? {
         let label = "EXPORTER-Channel-Binding"
         var bytes = [UInt8](repeating: 0, count: 32)

@@ -1,4 +1,4 @@
-/// The socket as OpenSSL sees it: a BIO of our own.
+/// A custom OpenSSL BIO over the socket.
 import COpenSSL
 import Glibc
 import OS
@@ -8,17 +8,17 @@ struct Transport {
     var readsSocket = true
     /// The last read of this call was short.
     private(set) var isDrained = false
-    /// Of this call, as a negated errno; 0 for none.
+    /// This call's negated errno, or 0.
     private(set) var error = 0
     private var hasEnded = false
-    /// What this call may still read. Records without data, such as key updates, must not keep a loop for ever.
+    /// This call's remaining read budget. Records without data, such as key updates, must not stall the loop.
     private var allowanceBytes = 0
 
     init(socket: Int32) { self.socket = socket }
 
     mutating func beginCall() { (isDrained, error, allowanceBytes) = (false, 0, 256 << 10) }
 
-    /// A record of one byte takes 30.
+    /// A one-byte record takes 30 bytes.
     mutating func noteDecrypted(bytes: Int) { allowanceBytes += 32 * bytes }
 
     static func wrap(_ transport: UnsafeMutablePointer<Transport>) throws(TLSFailure) -> OpaquePointer {

@@ -1,5 +1,6 @@
 /// The rules that free memory while a member is away. Each test of a rule also runs without it, and has to go wrong then.
 import NodeState
+
 #if DEBUG
     import Base
     import CRDT

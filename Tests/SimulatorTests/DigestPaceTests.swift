@@ -1,5 +1,6 @@
 /// The comparison of digests shares a thread with replication, so it works in slices and skips what has not changed.
 import NodeState
+
 #if DEBUG
     import Base
     import Commands

@@ -1,5 +1,6 @@
 /// Rules that random schedules seldom need. Each has a schedule of its own, which goes well with the rule and wrong without.
 import NodeState
+
 #if DEBUG
     import Base
     import CRDT

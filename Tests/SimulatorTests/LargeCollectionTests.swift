@@ -1,5 +1,6 @@
 /// What is done to a collection costs what it changes, however large the collection is.
 import NodeState
+
 #if DEBUG
     import Base
     import CRDT

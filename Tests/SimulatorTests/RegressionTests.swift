@@ -3,6 +3,7 @@
 /// A seed replays another schedule as soon as the simulator draws differently, so no seed is kept. A scenario with a
 /// fault flag runs twice: it has to end well with the fix, and badly without.
 import NodeState
+
 #if DEBUG
     import Base
     import CRDT

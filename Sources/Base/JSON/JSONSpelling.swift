@@ -1,9 +1,9 @@
-/// How text is written into JSON, wherever a2 writes any. Not for the hot path.
+/// String escaping for all JSON that a2 writes. Not for the hot path.
 public enum JSONSpelling {
-    /// In quotes, and nothing in it that could end a line or reach a terminal as a command. TOML reads it back as well.
+    /// Quoted, with line breaks and terminal control characters escaped. Also valid TOML.
     public static func quoted(_ text: String) -> String { JSONValue.text(text).text }
 
-    /// Controls, those of Latin-1 among them, and what means something inside quotes; nil for all that stands for itself.
+    /// The escape for a quote, backslash or control character (including C1); nil if none is needed.
     public static func escaped(_ scalar: UnicodeScalar) -> String? {
         switch scalar {
         case "\"": return "\\\""

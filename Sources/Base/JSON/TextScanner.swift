@@ -13,7 +13,7 @@ public struct TextScanner {
     public let bytes: [UInt8]
     public var at = 0
 
-    /// Deeper nesting than this is refused rather than followed.
+    /// Deeper nesting is an error.
     public static let depthMax = 64
 
     public init(_ text: String) { bytes = Array(text.utf8) }
@@ -53,7 +53,7 @@ public struct TextScanner {
         return SyntaxError(line: line, column: column, message: message)
     }
 
-    /// What stands here, for a message.
+    /// Describes the current character, for error messages.
     public var found: String {
         if isAtEnd { return "the end" }
         if current == 10 || current == 13 { return "the end of the line" }

@@ -1,4 +1,4 @@
-/// What converging asks of a node: who it is, whether it is equal to others, what waits for others.
+/// The node queries of `converge`: identity, equality with others, and replication backlog.
 import Base
 import Client
 import OS
@@ -6,7 +6,7 @@ import RESP
 
 struct ConvergeNode: Sendable {
     let target: LoadTarget
-    /// a2's node id; of a server that has none its place in the list.
+    /// The a2 node id or, for another server, its position in the list.
     let id: Int
     /// Speaks A2.DIGEST.
     let hasDigest: Bool
@@ -20,7 +20,7 @@ struct ConvergeNode: Sendable {
     }
 }
 
-/// A connection to every node, of one thread.
+/// One thread's connections to every node.
 struct ConvergeConnections {
     let all: [ControlConnection]
 
@@ -30,7 +30,7 @@ struct ConvergeConnections {
         }
     }
 
-    /// What every node has of the numbered keys of a prefix; nil where there is no number.
+    /// A node's values of the numbered keys with a prefix; nil for non-numbers.
     static func values(
         _ connection: ControlConnection, prefix: String, count: Int
     ) throws(BenchFailure) -> [Int64?] {
@@ -76,7 +76,7 @@ struct ConvergeConnections {
         var lagMilliseconds: Int64 = 0
     }
 
-    /// What the node furthest behind has still to get.
+    /// The backlog of the node furthest behind.
     func backlog() throws(BenchFailure) -> Backlog {
         var most = Backlog()
         for connection in all {

@@ -1,4 +1,4 @@
-/// What converging has found, for people and as JSON.
+/// The result of `converge`, as text and as JSON.
 import Base
 
 struct ConvergeReport {

@@ -1,7 +1,7 @@
-/// `a2 bench converge`: whether nodes that are written to at once become the same, how soon, and at what cost.
+/// `a2 bench converge`: whether concurrently written nodes converge, how soon, and at what cost.
 ///
-/// All increments go to keys of this run's own, so every acknowledged one has to be found on every node at the end.
-/// What was sent and never answered may or may not be there, key by key; anything beyond is lost or counted twice.
+/// All increments go to keys private to this run, so every acknowledged one must be on every node at the end. An
+/// unanswered request may or may not have been applied; any other deviation is a lost or duplicate increment.
 import Base
 import OS
 import RESP
@@ -88,7 +88,7 @@ struct ConvergeVerb {
 
     private typealias Drain = (seconds: Double?, stepSeconds: Double)
 
-    /// The load, the observer and the partitions, each on threads of its own, and what `drain` finds right after.
+    /// Runs the load, the observer and the network partitions on their own threads, then `drain`.
     private func load(
         _ plan: LoadPlan, _ observer: VisibilityObserver, _ driver: PartitionDriver,
         drain: (inout LoadResult) throws(BenchFailure) -> Drain
@@ -124,7 +124,7 @@ struct ConvergeVerb {
         return try result.get()
     }
 
-    /// Until all nodes are the same, and how long the last look took.
+    /// Waits until all nodes are equal, and also reports the duration of the last check.
     private func drain(
         _ connections: ConvergeConnections, _ nodes: [ConvergeNode], _ plan: LoadPlan, _ result: inout LoadResult
     ) throws(BenchFailure) -> Drain {
@@ -168,12 +168,12 @@ struct ConvergeVerb {
     }
 }
 
-/// What one node has, against what was acknowledged.
+/// One node's values, compared with the acknowledged increments.
 struct ConvergeCheck: Sendable, Equatable {
     let node: Int
     private(set) var value: Int64 = 0
     private(set) var acknowledged: Int64 = 0
-    /// Sent, but never answered: there or not.
+    /// Sent but never answered, so possibly applied.
     private(set) var unanswered: Int64 = 0
     private(set) var lost: Int64 = 0
     private(set) var duplicate: Int64 = 0

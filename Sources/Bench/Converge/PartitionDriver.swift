@@ -1,4 +1,4 @@
-/// Parts nodes from each other and joins them again, as `--partition` says, and watches what waits meanwhile.
+/// Creates and heals the network partitions of `--partition`, and measures the backlog meanwhile.
 import Base
 import Client
 import OS
@@ -8,7 +8,7 @@ import Synchronization
 final class PartitionDriver: Sendable {
     struct Outcome: Sendable {
         let plan: PartitionPlan
-        /// From when the links might come up until either side showed what the other wrote before; nil: not in time.
+        /// From restoring the links until each side had the other's writes; nil on timeout.
         var healSeconds: Double?
         var peakFrames: Int64 = 0
         var peakBytes: Int64 = 0
@@ -41,7 +41,7 @@ final class PartitionDriver: Sendable {
     var outcomes: [Outcome] { found.withLock { $0.outcomes } }
     var peak: ConvergeConnections.Backlog { found.withLock { $0.peak } }
 
-    /// Goes on until the load has ended; no partition outlives this.
+    /// Runs until the load ends, and heals every partition before returning.
     func drive(_ board: RunBoard) throws(BenchFailure) {
         let connections = try ConvergeConnections(nodes)
         while board.startNanoseconds == 0, !board.isStopped { Pause.seconds(0.002) }
@@ -91,7 +91,7 @@ final class PartitionDriver: Sendable {
         }
     }
 
-    /// Every link across, on both its ends.
+    /// Sets every link across the partition, at both ends.
     private func set(
         _ plan: PartitionPlan, _ state: String, _ connections: ConvergeConnections
     ) throws(BenchFailure) {
@@ -109,7 +109,7 @@ final class PartitionDriver: Sendable {
         }
     }
 
-    /// Joins both sides, and waits until each shows what the other wrote while they were apart.
+    /// Heals the partition, and waits until each side has the other's writes.
     private func finish(
         _ outcome: Outcome, _ connections: ConvergeConnections, _ board: RunBoard
     ) throws(BenchFailure) {
@@ -118,7 +118,7 @@ final class PartitionDriver: Sendable {
         for (from, node) in nodes.enumerated() {
             let isLeft = outcome.plan.left.contains(node.id)
             guard isLeft || outcome.plan.right.contains(node.id) else { continue }
-            // In many partitions: each is caught up with by itself.
+            // Spread over many key partitions, since each catches up separately.
             let keys = (0..<Self.markerCount).map { Array("\(prefix)heal:\(from):\($0)".utf8) }
             let mark = Array("\(board.startNanoseconds + Int64(outcome.plan.fromSeconds * 1e9))".utf8)
             _ = try connections.all[from].call([Array("MSET".utf8)] + keys.flatMap { [$0, mark] })
@@ -143,7 +143,7 @@ final class PartitionDriver: Sendable {
             }
         }
         observer.setPartition(nil)
-        // A second partition marks anew.
+        // The next network partition writes new markers.
         for (from, _) in nodes.enumerated() {
             let keys = (0..<Self.markerCount).map { Array("\(prefix)heal:\(from):\($0)".utf8) }
             _ = try connections.all[from].call([Array("DEL".utf8)] + keys)

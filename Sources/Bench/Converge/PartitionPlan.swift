@@ -1,4 +1,4 @@
-/// `--partition 1/2@10s..20s`: which nodes do not hear each other, and from when to when.
+/// `--partition 1/2@10s..20s`: which nodes are cut off from each other, and when.
 
 public struct PartitionPlan: Sendable, Equatable {
     /// Node ids on either side.

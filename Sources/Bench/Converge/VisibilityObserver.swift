@@ -1,7 +1,7 @@
-/// How long a write takes to be seen on another node: writes a marker here, and asks there until it shows.
+/// Measures how long a write takes to become visible: writes a marker on one node and polls another.
 ///
-/// One clock, this process', has both moments: the write's reply and the first answer that has it. One pair of nodes
-/// at a time, so that asking one does not wait for another.
+/// This process' clock times both the write's reply and the first poll that sees it. Pairs of nodes are measured one at
+/// a time, so that polls do not delay each other.
 import Base
 import Client
 import OS
@@ -23,10 +23,10 @@ final class VisibilityObserver: Sendable {
     private let nodes: [ConvergeNode]
     private let prefix: String
     private let stepSeconds: Double
-    /// Node ids of a partition in force, as bits of those on the left and on the right; across it nothing is asked.
+    /// The node ids on each side of the active network partition. No pair is measured across it.
     private let partition = Mutex<(left: [Int], right: [Int])?>(nil)
     private let pairs: Mutex<[Pair]>
-    /// Between two questions to one node.
+    /// Between two polls of one node.
     private let gaps = Mutex(Histogram())
 
     init(_ nodes: [ConvergeNode], prefix: String, stepSeconds: Double) {
@@ -40,7 +40,7 @@ final class VisibilityObserver: Sendable {
     }
 
     var results: [Pair] { pairs.withLock { $0 } }
-    /// How exact the results are: what usually lies between two questions.
+    /// The precision of the results: the median time between polls.
     var resolutionMicroseconds: Int64 { gaps.withLock { $0.value(atPercentile: 50) } }
 
     func setPartition(_ plan: PartitionPlan?) { partition.withLock { $0 = plan.map { ($0.left, $0.right) } } }

@@ -1,12 +1,11 @@
-/// When requests are meant to begin, whatever the server does: the open loop.
+/// The schedule of an open-loop load, which is independent of the server's replies.
 ///
-/// A load generator that waits for a reply before it sends on measures a slow server less often than a fast one
-/// (coordinated omission). Here the times are fixed ahead; a request that has to wait for a free connection has
-/// been waiting since the moment it was meant for.
+/// A generator that waits for each reply samples a slow server less often than a fast one (coordinated omission). Here
+/// start times are fixed in advance, and time spent waiting for a free connection counts as latency.
 import Base
 import Glibc
 
-/// The rate over time: one step that lasts, or several.
+/// The rate over time: constant, or a series of steps.
 public struct RatePlan: Sendable, Equatable {
     public struct Step: Sendable, Equatable {
         public let perSecond: Double
@@ -70,7 +69,7 @@ struct ArrivalSchedule {
 
     private mutating func exponential() -> Double { -log(1 - random.unit()) * interval }
 
-    /// Goes on to the arrival after `next`; infinite when the plan is over.
+    /// Advances `next`, which becomes infinite when the plan ends.
     mutating func advance() {
         next += arrival == .fixed ? interval : exponential()
         while next >= stepEnd {
@@ -87,7 +86,7 @@ struct ArrivalSchedule {
     }
 }
 
-/// Numbers with units as the command line has them.
+/// Parses command line numbers with units.
 public enum Quantity {
     /// "1000", "2.5", "10k", "1m".
     public static func number(_ text: String) -> Double? {

@@ -1,5 +1,4 @@
-/// A request with holes, as the command line spells it: `SET user:{key} {value}`, or as redis-benchmark has it,
-/// `SET user:__rand_int__ __data__`.
+/// A request with placeholders: `SET user:{key} {value}` or, as in redis-benchmark, `SET user:__rand_int__ __data__`.
 
 public struct CommandTemplate: Sendable, Equatable {
     public enum Piece: Sendable, Equatable {
@@ -11,7 +10,7 @@ public struct CommandTemplate: Sendable, Equatable {
         /// The same, and zero where no keys are drawn: it has to be a number.
         case score
         case value
-        /// A number from `low` up to and with `high`.
+        /// A number from `low` to `high`, inclusive.
         case number(low: Int, high: Int)
     }
 
@@ -19,7 +18,7 @@ public struct CommandTemplate: Sendable, Equatable {
         public let description: String
     }
 
-    /// What reports call it.
+    /// Its name in reports.
     public let name: String
     /// The pieces of each argument.
     public let arguments: [[Piece]]
@@ -32,14 +31,14 @@ public struct CommandTemplate: Sendable, Equatable {
         self.isInline = isInline
     }
 
-    /// From arguments already divided, as the shell does.
+    /// From arguments already split by the shell.
     public init(words: [String]) throws(Malformed) {
         var arguments: [[Piece]] = []
         for word in words { arguments.append(try Self.pieces(word)) }
         self.init(name: words.joined(separator: " "), arguments: arguments)
     }
 
-    /// Of the command's own name, in capitals.
+    /// The command name, in upper case.
     public var commandName: String {
         guard case .text(let bytes)? = arguments.first?.first else { return "" }
         return String(decoding: bytes, as: UTF8.self).uppercased()
@@ -66,7 +65,7 @@ public struct CommandTemplate: Sendable, Equatable {
         return pieces.isEmpty ? [.text([])] : pieces
     }
 
-    /// What `text` begins with, if that is a hole, and how many characters it takes.
+    /// The placeholder at the start of `text`, if any, and its length.
     private static func placeholder(_ text: Substring) throws(Malformed) -> (Piece, Int)? {
         if text.hasPrefix("__rand_int__") { return (.keyNumber, 12) }
         if text.hasPrefix("__data__") { return (.value, 8) }

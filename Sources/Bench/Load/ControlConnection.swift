@@ -1,4 +1,4 @@
-/// A connection for what is asked once: INFO, DBSIZE, A2.DIGEST, values to check. Blocking, with an end.
+/// A blocking connection with a timeout, for one-off requests: INFO, DBSIZE, A2.DIGEST and value checks.
 import Base
 import Client
 import RESP
@@ -20,7 +20,7 @@ final class ControlConnection {
         }
     }
 
-    /// The reply, errors among them.
+    /// Error replies are returned, not thrown.
     func call(_ arguments: String...) throws(BenchFailure) -> ReplyValue { try call(arguments.map { Array($0.utf8) }) }
 
     func call(_ arguments: [[UInt8]]) throws(BenchFailure) -> ReplyValue {

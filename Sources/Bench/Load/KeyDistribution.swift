@@ -8,7 +8,7 @@ public enum KeyDistribution: Sendable, Equatable {
     case zipf(exponent: Double)
     /// Writes go on to the next key, reads prefer what was written last.
     case latest
-    /// One after the other, around and around.
+    /// In order, wrapping around.
     case sequential
     /// A part of the keys gets a part of the requests.
     case hotspot(keys: Double, requests: Double)
@@ -90,7 +90,7 @@ struct KeyChooser {
 }
 
 extension SeededRandom {
-    /// Evenly from [0, 1).
+    /// Uniform in [0, 1).
     @inline(__always)
     mutating func unit() -> Double { Double(next() >> 11) * 0x1p-53 }
 }

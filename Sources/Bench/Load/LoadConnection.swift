@@ -1,14 +1,14 @@
-/// One connection of a load: what it has still to send, what it waits for, where in a reply it is.
+/// One load connection: its unsent output, pending requests and reply parsing state.
 import Base
 import OS
 import TLS
 
 /// A request that has been sent.
 struct PendingRequest {
-    /// When it went out, and when it was meant to.
+    /// The actual and the scheduled send time.
     var sentAt: Int64
     var intendedAt: Int64
-    /// −1: what the connection itself had to say (SELECT).
+    /// −1 for the connection's own commands (SELECT).
     var command: Int32
     var isMeasured: Bool
     var key: Int
@@ -58,7 +58,7 @@ struct PendingQueue: ~Copyable {
         return request
     }
 
-    /// Says when the last `number` requests went out.
+    /// Sets the send time of the last `number` requests.
     @inline(__always)
     mutating func markSent(last number: Int, at time: Int64) {
         for index in count - number..<count { slots[(head + index) & mask].sentAt = time }
@@ -83,7 +83,7 @@ struct LoadConnection: ~Copyable {
     /// In the queue of those that may send.
     var isQueued = false
     var output = ByteBuffer(capacity: 1024)
-    /// The beginning of a line whose end has not come.
+    /// An incomplete line.
     var carry = ByteBuffer(capacity: 16)
     var scanner = ReplyScanner()
     var pending: PendingQueue

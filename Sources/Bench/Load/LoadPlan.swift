@@ -1,4 +1,4 @@
-/// What a load consists of: everything the workers need to know, decided before they start.
+/// The parameters of a load, fixed before the workers start.
 import Base
 import Client
 import OS
@@ -13,7 +13,7 @@ public struct LoadTarget: Sendable {
         self.usesRESP3 = usesRESP3
     }
 
-    /// What reports call it.
+    /// Its name in reports.
     public var name: String { endpoint.label }
 
     func connect() throws(SystemError) -> Int32 {
@@ -21,7 +21,7 @@ public struct LoadTarget: Sendable {
         return try Socket.connect(address: endpoint.host, port: endpoint.port).release()
     }
 
-    /// What every connection says first, and how many replies that has.
+    /// The setup commands of every connection, and their number of replies.
     var prologue: (bytes: [UInt8], replies: Int) {
         var commands: [[String]] = []
         if usesRESP3 {
@@ -37,10 +37,10 @@ public struct LoadTarget: Sendable {
 }
 
 enum LoadMode: Sendable {
-    /// A connection sends on when it has all replies.
+    /// A connection sends again when it has all replies.
     case closed
     case open(RatePlan, Arrival)
-    /// Requests at their own times.
+    /// Requests at their recorded times.
     case recorded(RecordedLoad)
 
     var isOpen: Bool {
@@ -83,21 +83,21 @@ struct LoadPlan: Sendable {
 
     var isOpen: Bool { mode.isOpen }
 
-    /// The steps of a ramp; empty where the rate is one, or none.
+    /// The steps of a ramp; empty for a constant or unlimited rate.
     var rampSteps: [RatePlan.Step] {
         if case .open(let rates, _) = mode, rates.isRamp { rates.steps } else { [] }
     }
 
-    /// Request number and key number are one: no key is left out or touched twice, whichever worker sends it.
+    /// The request number is the key number, so each key is used exactly once across all workers.
     var countsThroughKeys = false
 
-    /// How long what was sent is waited for when the time is over.
+    /// How long to wait for pending replies after the run ends.
     static let graceNanoseconds: Int64 = 5_000_000_000
     /// Without any connection for so long, a run ends.
     static let outageNanosecondsMax: Int64 = 10_000_000_000
 }
 
-/// Requests of another time, to be sent again.
+/// Recorded requests to replay.
 struct RecordedLoad: Sendable {
     struct Request: Sendable, Equatable {
         let nanoseconds: Int64
@@ -115,7 +115,7 @@ struct RecordedLoad: Sendable {
     var speed = 1.0
 }
 
-/// Why a run cannot go on, and how the process then ends.
+/// A fatal error, with its exit status.
 public struct BenchFailure: Error, Sendable, Equatable, CustomStringConvertible {
     public let description: String
     public let exitStatus: Int32

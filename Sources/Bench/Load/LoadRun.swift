@@ -1,4 +1,4 @@
-/// Runs a load: starts the workers together, watches over them, and gathers what they measured.
+/// Runs a load: starts the workers together, monitors them and collects their results.
 import Base
 import Client
 import Glibc
@@ -8,7 +8,7 @@ import OS
 final class Interruption: Sendable {
     private let descriptor: Int32
 
-    /// Nil where signals cannot be had; then they end the process as they always do.
+    /// Nil if signals cannot be intercepted; they then keep their default action.
     init?() {
         guard let signals = try? Signals() else { return nil }
         descriptor = signals.takeDescriptor()
@@ -17,7 +17,7 @@ final class Interruption: Sendable {
     /// The signal that came, 0 if none.
     func next() -> Int32 { Signals.read(descriptor)?.rawValue ?? 0 }
 
-    /// Where there is nothing measured that could be lost: ends the process if a signal came.
+    /// Exits if a signal arrived. For phases with no results to lose.
     func endIfAsked() {
         let signal = next()
         if signal != 0 { exit(128 + signal) }
@@ -26,7 +26,7 @@ final class Interruption: Sendable {
     func addTo(_ poller: borrowing Poller) throws(SystemError) { try poller.addLevelTriggered(descriptor, token: 0) }
 }
 
-/// What a run has measured.
+/// The results of a run.
 struct LoadResult: Sendable {
     let plan: LoadPlan
     var totals: [LoadCounts]
@@ -38,13 +38,13 @@ struct LoadResult: Sendable {
     /// From the first measured request to the last reply.
     let seconds: Double
     let startUnixMilliseconds: Int64
-    /// The last reply, or the moment of measuring nothing.
+    /// The time of the last reply, or the end of a run without any.
     let endNanoseconds: Int64
     /// The signal that ended it, 0 if none did.
     var signal: Int32
 
     var replies: Int64 { totals.reduce(0) { $0 + $1.replies } }
-    /// Those of the warm-up too: what the server has worked for.
+    /// Including the warm-up, for the server's cost per request.
     var allReplies: Int64 { replies + workers.reduce(0) { $0 + $1.unmeasuredReplies } }
     var errorCount: Int64 { errors.values.reduce(0, +) }
     var nulls: Int64 { totals.reduce(0) { $0 + $1.nulls } }
@@ -77,7 +77,7 @@ struct LoadResult: Sendable {
         return min(max(seconds - length * Double(step), 0), length)
     }
 
-    /// What a client of the server would call its latency.
+    /// The latency that a client would see.
     var latency: Histogram { plan.isOpen ? all.response : all.service }
 
     var cpuMicroseconds: Int64 { workers.reduce(0) { $0 + $1.cpuMicroseconds } }
@@ -86,7 +86,7 @@ struct LoadResult: Sendable {
         workers.map { $0.wallMicroseconds > 0 ? Double($0.cpuMicroseconds) / Double($0.wallMicroseconds) : 0 }.max()
             ?? 0
     }
-    /// The load was as high as this process can make it: the server may be faster than measured.
+    /// The generator was saturated, so the server may be faster than measured.
     var isClientBound: Bool { cpuShareMax >= 0.95 }
 }
 
@@ -94,7 +94,7 @@ enum LoadRun {
     /// Called once per interval while a run goes on; for the live line.
     typealias Watcher = (RunBoard) -> Void
 
-    /// Runs `plan` to its end, or to a signal's.
+    /// Runs `plan` until it ends or a signal arrives.
     static func run(
         _ plan: LoadPlan, interruption: Interruption?, board given: RunBoard? = nil, watcher: Watcher = { _ in }
     ) throws(BenchFailure) -> LoadResult {
@@ -140,7 +140,7 @@ enum LoadRun {
         }
     }
 
-    /// Begins when all are connected, and comes back when all have ended, with the signal that ended them.
+    /// Starts the run once all workers are connected, and waits for them. Returns the signal that ended it, if any.
     private static func watch(
         _ board: RunBoard, _ interruption: Interruption?, _ watcher: Watcher
     ) throws(SystemError) -> Int32 {

@@ -1,5 +1,4 @@
-/// `a2 bench load`: fills a number of keys, each once, as fast as the server takes them, and looks whether they
-/// are there.
+/// `a2 bench load`: writes each of a number of keys once, as fast as possible, and checks that they exist.
 import Base
 import Client
 import OS
@@ -9,7 +8,7 @@ struct LoadVerb {
     let options: BenchOptions
     let interruption: Interruption?
 
-    /// One SET per key, key after key; every client its own stretch of them.
+    /// One SET per key, in order; each client gets its own ranges.
     static func plan(_ options: BenchOptions) -> LoadPlan {
         var plan = options.basePlan
         let keys = options.keyCount ?? options.requests ?? BenchOptions.defaultRequests
@@ -21,7 +20,7 @@ struct LoadVerb {
         plan.distribution = .sequential
         plan.countsThroughKeys = true
         plan.mode = .closed
-        // Filling is no measurement: replies are waited for in batches.
+        // Loading is not a measurement, so pipeline by default.
         if !options.given.contains(where: { $0.name == "pipeline" }) { plan.pipeline = 64 }
         let set = CommandTemplate(name: "SET", arguments: [[.text(Array("SET".utf8))], [.key], [.value]])
         plan.commands = [RequestPlan(set, plan.shape)]
@@ -35,7 +34,7 @@ struct LoadVerb {
         let status = try run.run([plan])
         if status >= 128 { return status }
         var missing = try count(plan)
-        // What went to other nodes is on its way.
+        // Writes to other nodes may still be replicating.
         let deadline = SystemClock.monotonicMilliseconds + 10_000
         while missing > 0, plan.targets.count > 1, SystemClock.monotonicMilliseconds < deadline {
             missing = try count(plan)
@@ -50,7 +49,7 @@ struct LoadVerb {
         return status
     }
 
-    /// How many keys do not exist, asked for by name: a count of the database would count others.
+    /// Counts the missing keys by name, since DBSIZE would include other keys.
     private func count(_ plan: LoadPlan) throws(BenchFailure) -> Int {
         let connection = try ControlConnection(plan.targets[0])
         let batch = 500
@@ -71,7 +70,7 @@ struct LoadVerb {
     }
 }
 
-/// As requests spell it.
+/// The key name that requests use.
 func keyName(_ prefix: String, _ key: Int) -> String {
     let digits = "\(key)"
     return prefix + String(repeating: "0", count: max(12 - digits.count, 0)) + digits

@@ -1,4 +1,4 @@
-/// A worker's connections: made, greeted, lost and made again.
+/// A worker's connection setup, loss and reconnection.
 import Base
 import Client
 import OS
@@ -7,7 +7,7 @@ import TLS
 extension LoadWorker {
     private static let greetingMilliseconds: Int64 = 10_000
 
-    /// Connects all and waits for their greetings; false when that failed and has been told.
+    /// Opens all connections and waits for their setup; false after reporting a failure.
     func connectAll() -> Bool {
         for index in 0..<connectionCount {
             if board.isStopped { return false }
@@ -39,7 +39,7 @@ extension LoadWorker {
         try poller.add(connections[index].socket, token: UInt64(index))
     }
 
-    /// The connection is there: says what it has to say first.
+    /// Sends the setup commands on a new connection.
     private func greet(_ index: Int) {
         let target = plan.targets[connections[index].node]
         do {
@@ -56,7 +56,7 @@ extension LoadWorker {
         send(index)
     }
 
-    /// A reply to what was said first.
+    /// Handles a reply to a setup command.
     func greeted(_ index: Int) {
         connections[index].prologueLeft -= 1
         if connections[index].scanner.isError {
@@ -77,16 +77,16 @@ extension LoadWorker {
         if startAt > 0 { mayStart(index) }
     }
 
-    /// A reply without a request: an error that ends the connection, or nonsense.
+    /// A reply without a request: a fatal error, or a protocol violation.
     func unexpected(_ index: Int) {
         let name = plan.targets[connections[index].node].name
         let text = connections[index].scanner.isError ? errorText(index) : "a reply to nothing"
         board.fail(BenchFailure(description: "\(name): \(text)", exitStatus: 1))
     }
 
-    // MARK: Loss
+    // MARK: Lost connections
 
-    /// The other end is gone, and with it what was sent and not answered.
+    /// Handles a lost connection and its unanswered requests.
     func lose(_ index: Int) {
         if startAt == 0, let failure = connections[index].tls?.failure {
             board.fail(
@@ -129,7 +129,7 @@ extension LoadWorker {
         }
     }
 
-    /// Ends a connection on purpose, for a new one in its place.
+    /// Replaces a connection on purpose.
     func reconnect(_ index: Int) {
         drop(index)
         beginConnecting(index)

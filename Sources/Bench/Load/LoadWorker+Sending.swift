@@ -1,11 +1,11 @@
-/// What a worker sends, and when.
+/// A worker's request scheduling and sending.
 import Base
 import Client
 import OS
 import TLS
 
 extension LoadWorker {
-    /// Puts a connection where it may send from.
+    /// Queues a connection as ready to send.
     @inline(__always)
     func mayStart(_ index: Int) {
         guard !connections[index].isQueued, connections[index].state == .open else { return }
@@ -15,7 +15,7 @@ extension LoadWorker {
         queues[isClosedLoop ? 0 : connections[index].node].append(index)
     }
 
-    /// Of a client with several connections: none of them is at work or about to be.
+    /// Whether none of a client's connections is busy or queued.
     private func clientIsIdle(_ index: Int) -> Bool {
         var other = index
         repeat {
@@ -93,7 +93,7 @@ extension LoadWorker {
 
     // MARK: Open loop
 
-    /// Arrivals of the past that still wait for a connection.
+    /// Whether due requests are still waiting for a connection.
     var hasBacklog: Bool {
         if isClosedLoop || isExhausted { return false }
         if !recordedIndices.isEmpty { return recordedCursor < recordedIndices.count }
@@ -141,7 +141,7 @@ extension LoadWorker {
         touchedCount = 0
     }
 
-    /// What was meant to be sent and never could be is counted, with as long as it has waited already.
+    /// Counts requests that were due but never sent, with their waiting time so far.
     func countUnsent() {
         guard !recordedIndices.isEmpty || !isClosedLoop, startAt > 0, !board.isStopped else { return }
         let now = SystemClock.monotonicNanoseconds
@@ -198,7 +198,7 @@ extension LoadWorker {
 
     // MARK: Sockets
 
-    /// Says when what was rendered went out, and sends it.
+    /// Records the send time of the rendered requests, and sends them.
     @inline(__always)
     func flush(_ index: Int) {
         let rendered = connections[index].unmarked
@@ -219,7 +219,7 @@ extension LoadWorker {
         }
     }
 
-    /// How long nothing can happen but replies.
+    /// The time until the next timer.
     @inline(__always)
     func waitNanoseconds(_ now: Int64) -> Int64 {
         var until = min(nextTick, now + 100_000_000)

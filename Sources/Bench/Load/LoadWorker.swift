@@ -1,9 +1,9 @@
-/// One thread of a load: its connections, its clock, its counts.
+/// One load thread, with its connections, clock and counters.
 ///
-/// A turn reads all that has come, then sends all that may go. Requests are rendered into each connection's buffer
-/// and leave with one call per connection; replies are only counted. Nothing is allocated or counted by reference
-/// per request. In a closed loop a connection sends its next batch when it has all replies; in an open one requests
-/// go to whatever connection is free at their time, and wait for one if none is.
+/// Each iteration reads all input, then sends all due requests. Requests are rendered into each connection's buffer and
+/// sent with one call per connection; replies are only counted. There is no allocation or reference counting per
+/// request. In a closed loop, a connection sends its next batch when it has all replies. In an open loop, a due request
+/// goes to any free connection, or waits for one.
 import Base
 import OS
 import TLS
@@ -17,7 +17,7 @@ final class LoadWorker {
 
     let connections: UnsafeMutablePointer<LoadConnection>
     let connectionCount: Int
-    /// Of those that may send: one queue in a closed loop, one per node in an open one.
+    /// The ready connections: one queue in a closed loop, one per node in an open one.
     let queues: UnsafeMutablePointer<ConnectionQueue>
     let queueCount: Int
     let schedules: UnsafeMutableBufferPointer<ArrivalSchedule>
@@ -133,7 +133,7 @@ final class LoadWorker {
         }
     }
 
-    // MARK: The life of a run
+    // MARK: Run lifecycle
 
     func run() {
         Thread.keepTimersPrecise()
@@ -197,7 +197,7 @@ final class LoadWorker {
         return false
     }
 
-    /// Brings what was counted in intervals that are over.
+    /// Submits the counts of finished intervals.
     private func tick(_ now: Int64) {
         while now >= nextTick {
             board.add(counts, interval: interval)
@@ -344,7 +344,7 @@ func copiedBuffer<Element>(_ elements: [Element]) -> UnsafeMutableBufferPointer<
 }
 
 extension RatePlan {
-    /// The first rate for so much longer.
+    /// Extends the first step by `seconds`.
     func preceded(bySeconds seconds: Double) -> RatePlan {
         guard seconds > 0, let first = steps.first else { return self }
         var steps = steps

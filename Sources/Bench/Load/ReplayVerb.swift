@@ -1,4 +1,4 @@
-/// `a2 bench replay FILE`: what MONITOR printed, sent again, at its own pace or another one.
+/// `a2 bench replay FILE`: replays MONITOR output at its original or another speed.
 import Base
 import Client
 import OS
@@ -6,14 +6,14 @@ import OS
 /// Reads the lines of MONITOR: `1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`.
 struct MonitorLog: ~Copyable {
     private(set) var load = RecordedLoad()
-    /// Lines that are none of MONITOR's.
+    /// Lines that are not MONITOR output.
     private(set) var skippedLines = 0
     private var clients: [String: Int] = [:]
     private var commands: [String: Int] = [:]
     private var bytes = ByteBuffer(capacity: 1 << 16)
     private var firstNanoseconds: Int64?
 
-    /// Commands that make no sense a second time: they would end or block what is measured.
+    /// Commands that are not replayed, because they would end or block the measurement.
     private static let left: Set<String> = [
         "AUTH", "HELLO", "SELECT", "MONITOR", "SHUTDOWN", "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "UNSUBSCRIBE",
         "QUIT",
@@ -138,7 +138,7 @@ struct ReplayVerb {
         plan.warmupSeconds = 0
         plan.shape.verifies = false
         plan.takesTurns = false
-        // A connection for each client that was, so that the order of its requests is kept.
+        // One connection per recorded client, to keep the order of its requests.
         if !options.given.contains(where: { $0.name == "clients" || $0.name == "connections-per-node" }) {
             plan.clients = min(log.clientCount, 10_000)
         }

@@ -1,8 +1,7 @@
-/// Finds where replies end, without making anything of them: all a load generator needs to know.
+/// Finds reply boundaries without building values, which is all that a load generator needs.
 ///
-/// The scanner keeps what it knows of a reply that has begun, so nothing is read twice; a line that is not all
-/// there is left to the caller, to be shown again with its rest. Nested replies need no stack: an aggregate only
-/// raises the number of elements still to come.
+/// The scanner keeps its state within a reply, so nothing is read twice. The caller keeps an incomplete line and passes
+/// it again with its rest. Nesting needs no stack: an aggregate only adds to the number of elements remaining.
 import Base
 
 struct ReplyScanner {
@@ -17,21 +16,21 @@ struct ReplyScanner {
 
     /// Of the reply being read; 0 between replies.
     private var elementsLeft = 0
-    /// Bytes of a bulk string still to come, its line end among them.
+    /// Remaining bytes of a bulk string, including its line end.
     private var bulkBytesLeft = 0
     private var bulkBytesRead = 0
     /// The first byte of the reply read last.
     private(set) var type: UInt8 = 0
     /// The reply read last was a null.
     private(set) var isNull = false
-    /// Of a bulk string with an expectation: all bytes so far were as expected.
+    /// Whether the bulk string has matched `expected` so far.
     private(set) var isAsExpected = true
-    /// Of an error: where its text stands in what was scanned.
+    /// The position of an error's text in the input.
     private(set) var line = 0..<0
     /// Of a bulk string.
     private(set) var bulkBytes = 0
 
-    /// Reads on at `at`, which moves behind what was read. A value is compared with `expected`, if there is one.
+    /// Scans from `at` and advances it. A value is compared with `expected`, if given.
     @inline(__always)
     mutating func scan(
         _ bytes: UnsafePointer<UInt8>, _ at: inout Int, _ end: Int, expected: UnsafePointer<UInt8>?
@@ -50,7 +49,7 @@ struct ReplyScanner {
                 guard bytes[lineEnd + 1] == 10, takeLine(bytes, at, lineEnd) else { return .malformed }
                 at = lineEnd + 2
             }
-            // What is pushed was not asked for.
+            // Pushes are not replies.
             if elementsLeft == 0, bulkBytesLeft == 0, type != UInt8(ascii: ">") { return .reply }
         }
     }
@@ -71,7 +70,7 @@ struct ReplyScanner {
         return bulkBytesLeft == 0
     }
 
-    /// A line from its type to before its end; false when it is none of the protocol's.
+    /// Parses a line without its terminator; false if it is invalid RESP.
     @inline(__always)
     private mutating func takeLine(_ bytes: UnsafePointer<UInt8>, _ start: Int, _ end: Int) -> Bool {
         let type = bytes[start]

@@ -1,14 +1,14 @@
-/// Templates made ready for the loop that sends them: bytes to copy, with numbers to write in between.
+/// Compiled request templates: bytes to copy, with numbers to write in between.
 ///
-/// A request is rendered by walking a short list of steps in one block of memory: no strings, no arrays, nothing
-/// counted. Keys have twelve digits, so that whatever surrounds them is the same for all requests; only an
-/// argument whose length is not known ahead (a value of varying size, a number) has its header written each time.
+/// Rendering walks a short list of steps in one block of memory, without strings, arrays or reference counting. Keys
+/// have twelve digits, so the surrounding bytes are constant. Only variable-length arguments (values of varying size,
+/// numbers) need their header written each time.
 import Base
 
-/// What surrounds the templates of a run.
+/// Parameters common to a run's templates.
 public struct RequestShape: Sendable, Equatable {
     public var keyPrefix = "key:"
-    /// 0: every key is the same, and its number is not filled in, as redis-benchmark has it without -r.
+    /// 0: a single key whose number is not filled in, as in redis-benchmark without -r.
     public var keyCount = 0
     public var valueSizes: ClosedRange<Int> = 3...3
     /// Values follow from their keys, so that replies can be checked.
@@ -83,7 +83,7 @@ struct RequestPlan: Sendable {
 
     private mutating func add(_ text: String) { add(Array(text.utf8)) }
 
-    /// Bytes that follow bytes become one step.
+    /// Adjacent copies merge into one step.
     private mutating func add(_ more: [UInt8]) {
         if case .copy(let offset, let count)? = steps.last, offset + count == bytes.count {
             steps[steps.count - 1] = .copy(offset: offset, count: count + more.count)
@@ -154,12 +154,12 @@ struct RequestPlan: Sendable {
     }
 }
 
-/// The values of a run: a stretch of text, in which every key has a place where its values begin.
+/// The values of a run: a block of text in which each key has its own start offset.
 struct ValuePool: Sendable {
     private static let starts = 1 << 12
     let bytes: [UInt8]
 
-    /// The same in every run: what one wrote another can check.
+    /// The same in every run, so that one run can verify another's writes.
     init(valueBytesMax: Int) {
         var random = SeededRandom(seed: 20)
         bytes = (0..<Self.starts + valueBytesMax).map { _ in UInt8(ascii: "!") + UInt8(random.below(94)) }
@@ -231,7 +231,7 @@ struct RequestRenderer: ~Copyable {
     @inline(__always)
     mutating func drawBelow(_ bound: Int) -> Int { random.below(bound) }
 
-    /// The next key in sequence is this one.
+    /// Sets the next sequential key.
     @inline(__always)
     mutating func seek(to key: Int) { keys.seek(to: key) }
 
@@ -256,7 +256,7 @@ struct RequestRenderer: ~Copyable {
         buffer.commit(place - buffer.writable)
     }
 
-    /// The body first, behind room for a header of any length; then both moved together.
+    /// Writes the body after room for the longest header, then closes the gap.
     private mutating func argument(
         _ command: Command, _ first: Int, _ count: Int, to place: UnsafeMutablePointer<UInt8>
     ) -> Int {
@@ -303,7 +303,7 @@ struct RequestRenderer: ~Copyable {
 }
 
 extension Optional {
-    /// Of memory that was allocated and is therefore there.
+    /// For the address of allocated memory.
     @inline(__always)
     fileprivate var unsafelyPresent: Wrapped {
         guard let self else { preconditionFailure("memory without an address") }
@@ -311,7 +311,7 @@ extension Optional {
     }
 }
 
-/// Two halves, each in 32 bits and pair by pair, so that the divisions do not wait for each other.
+/// Two 32-bit halves, written in digit pairs, so that the divisions are independent.
 @inline(__always)
 func writeTwelveDigits(_ number: Int, to place: UnsafeMutablePointer<UInt8>) {
     let (high, low) = UInt64(truncatingIfNeeded: number).quotientAndRemainder(dividingBy: 1_000_000)

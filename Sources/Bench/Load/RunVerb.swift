@@ -51,7 +51,7 @@ struct RunVerb {
         return failures.isEmpty ? 0 : 1
     }
 
-    // MARK: What to run
+    // MARK: Planning
 
     func plans() throws(BenchFailure) -> [LoadPlan] {
         if !options.operands.isEmpty { return [try customPlan()] }
@@ -101,7 +101,7 @@ struct RunVerb {
         }
     }
 
-    /// Strings and counters are different keys, unless only counters are written: then they are what is read.
+    /// Strings and counters use different keys. If only counters are written, reads use those too.
     private func mixPlan() -> LoadPlan {
         let name = options.mix.map { "\($0.test.name)=\($0.weight)" }.joined(separator: ",")
         let counters = Set(options.mix.map(\.test).filter { $0.keyPrefix == "counter:" }.map(\.name))
@@ -121,7 +121,7 @@ struct RunVerb {
         return plan
     }
 
-    // MARK: Running it
+    // MARK: Running
 
     private mutating func measure(_ plan: LoadPlan) throws(BenchFailure) {
         var servers: [ServerFacts] = []
@@ -146,7 +146,7 @@ struct RunVerb {
             cpu.count == servers.count && result.replies > 0
             ? cpu.reduce(0, +) / Double(result.allReplies) : nil
         judge(result, serverCPU)
-        // Of several loads the first reading and the last stand for the servers.
+        // With several loads, keep each server's first and last reading.
         for (index, server) in servers.enumerated() {
             if facts.count > index { facts[index].after = server.after } else { facts.append(server) }
         }

@@ -1,4 +1,4 @@
-/// What a server says of itself around a run: INFO before and after, and what came of it.
+/// A server's INFO before and after a run, and the differences.
 import Base
 import Client
 import OS
@@ -20,13 +20,13 @@ extension InfoText {
     }
 }
 
-/// A server beside a run.
+/// A server's state around a run.
 struct ServerFacts: Sendable {
     let target: LoadTarget
     let before: InfoText?
     var after: InfoText?
 
-    /// Of the time between both.
+    /// Between the two readings.
     var cpuMicroseconds: Double? {
         guard let before = before?.cpuMicroseconds, let after = after?.cpuMicroseconds else { return nil }
         return after - before
@@ -56,7 +56,7 @@ struct ServerFacts: Sendable {
         if names.isEmpty { return [] }
         let connection = try ControlConnection(target)
         let reply = try connection.call((["COMMAND", "INFO"] + names).map { Array($0.utf8) })
-        // Without COMMAND there is nothing to tell from.
+        // Without COMMAND, assume that all exist.
         guard let rows = reply.elements, rows.count == names.count else { return [] }
         return Set(zip(names, rows).filter { $1.elements == nil || $1.elements?.isEmpty == true }.map(\.0))
     }

@@ -1,6 +1,6 @@
-/// The tests `-t` and `--mix` know by name: redis-benchmark's, with its requests, and more of a2's commands.
+/// The named tests of `-t` and `--mix`: redis-benchmark's, with the same requests, and some for other a2 commands.
 
-/// What is known of a command by its name alone: whether it writes, and how its reply should look.
+/// Whether a command writes, and its expected reply type, by name.
 enum CommandFacts {
     private static let writes: Set<String> = [
         "SET", "SETEX", "PSETEX", "SETNX", "GETSET", "GETDEL", "GETEX", "MSET", "MSETNX", "APPEND", "SETRANGE", "INCR",
@@ -26,12 +26,12 @@ enum CommandFacts {
 }
 
 public struct CatalogTest: Sendable {
-    /// How `-t` spells it.
+    /// Its name for `-t`.
     public let name: String
-    /// How reports do.
+    /// Its name in reports.
     public let title: String
     public let template: CommandTemplate
-    /// Run before it when it stands first, to have data to read.
+    /// A test to run beforehand if this one is first, so that there is data to read.
     public let preparation: String?
     /// In the list that runs when no test is named.
     public let isDefault: Bool
@@ -113,7 +113,7 @@ public struct CatalogTest: Sendable {
             isDefault: false),
     ]
 
-    /// The tests a name stands for; redis-benchmark lets "ping" and "lrange" name all of theirs.
+    /// The tests for a name. As in redis-benchmark, "ping" and "lrange" name a group.
     public static func named(_ name: String) -> [CatalogTest] {
         let name = name.lowercased()
         let exact = all.filter { $0.name == name }

@@ -1,4 +1,4 @@
-/// `a2 bench versus A B`: the same load on two servers in alternating rounds, and one sentence about it.
+/// `a2 bench versus A B`: runs the same load on two servers in alternating rounds, and summarizes the difference.
 import Base
 import Client
 import OS

@@ -10,14 +10,14 @@ import Options
 struct CompareVerb {
     enum Verdict: String, Sendable {
         case better, worse, same
-        /// Not the server's doing, or too few of it to say.
+        /// Not attributable to the server, or too few samples.
         case unjudged = "-"
     }
 
     /// One side of a comparison.
     struct Side: Equatable, Sendable {
         let value: Double
-        /// Relative standard error, nil where there is nothing to tell it from.
+        /// Relative standard error; nil if it cannot be estimated.
         let noise: Double?
     }
 
@@ -84,7 +84,7 @@ struct CompareVerb {
         if metric == .errors {
             return after.value > before.value ? .worse : after.value < before.value ? .better : .same
         }
-        // One value of a whole run says nothing.
+        // A single sample per run cannot be judged.
         if metric == .maximum || metric == .clientCPU { return .unjudged }
         if before.value <= 0 || after.value <= 0 { return .same }
         let change = after.value / before.value - 1
@@ -175,8 +175,7 @@ struct BenchFile {
         self.names = names
     }
 
-    /// Settings that make two files no comparison of like with like; where a server stood and which keys chance
-    /// chose are none.
+    /// The differing settings that make two files incomparable. Addresses and seeds are ignored.
     func differences(from other: BenchFile) -> [String] {
         (configuration?.members ?? []).compactMap { member in
             guard !["targets", "seed", "interval_seconds"].contains(member.name),
@@ -186,7 +185,7 @@ struct BenchFile {
         }
     }
 
-    /// A metric of all runs of a name: their mean, and what it scatters.
+    /// The mean and the noise of a metric over all runs with a name.
     func side(_ name: String, _ metric: BenchMetric) -> CompareVerb.Side? {
         let runs = runs.filter { $0["name"]?.string == name }
         let values = runs.compactMap { Self.value($0, metric) }
@@ -209,13 +208,13 @@ struct BenchFile {
         }
     }
 
-    /// By interval; short ones at the end are none.
+    /// By interval, without short final ones.
     private static func samples(_ run: JSONValue, _ metric: BenchMetric) -> [Double] {
         guard case .list(let series)? = run["series"] else { return [] }
         let field: String
         switch metric {
         case .requestsPerSecond: field = "rps"
-        // Processor time and the mean go as the rate does.
+        // The mean borrows the noise of the median, and CPU time that of the rate.
         case .average, .percentile(50): field = "p50_us"
         case .percentile(95), .percentile(99): field = "p99_us"
         case .percentile(99.9): field = "p999_us"

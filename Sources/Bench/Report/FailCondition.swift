@@ -1,9 +1,9 @@
-/// `--fail-if 'p99>5ms'`: what a run must not show, for scripts and CI.
+/// `--fail-if 'p99>5ms'`: a condition that fails a run, for scripts and CI.
 import Base
 
 public struct FailCondition: Sendable, Equatable {
     enum Comparison: String, Sendable, CaseIterable {
-        // Those of two characters first: one begins with the other.
+        // Two-character operators first, since the others are their prefixes.
         case atLeast = ">="
         case atMost = "<="
         case above = ">"
@@ -60,7 +60,7 @@ public struct FailCondition: Sendable, Equatable {
 
     func holds(_ value: Double) -> Bool { comparison.holds(value, bound) }
 
-    /// What was found, and what was not to be.
+    /// The violated condition and the actual value.
     func message(found value: Double) -> String { "\(text): it is \(metric.text(value))" }
 }
 
@@ -125,7 +125,7 @@ public enum BenchMetric: Sendable, Hashable {
         }
     }
 
-    /// A bound as it is spelled; times in microseconds, milliseconds where no unit is given.
+    /// Parses a bound. Times are returned in microseconds; the default unit is milliseconds.
     func value(_ text: String) -> Double? {
         if isTime {
             let hasUnit = text.last.map { !$0.isNumber } ?? false

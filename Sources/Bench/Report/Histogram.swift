@@ -1,9 +1,8 @@
-/// Latencies counted by value, as HdrHistogram counts them: three significant digits from a microsecond up.
+/// A latency histogram like HdrHistogram: three significant digits, from a microsecond up.
 ///
-/// Values share a bucket when they agree in their first three digits, so a histogram of any run is a few thousand
-/// numbers, can be added to another one, and gives any percentile to a thousandth of its value. The layout is
-/// HdrHistogram's, so that its tools read what is exported (see HistogramExport). The array of counts grows to the
-/// largest value seen: there is no value that is cut off.
+/// Values that agree in their first three digits share a bucket, so a histogram is a few thousand counts, can be added
+/// to another, and gives any percentile within 0.1%. The layout is HdrHistogram's, so its tools can read the exports.
+/// The counts array grows as needed, so no value is clamped.
 import Base
 
 public struct Histogram: Sendable, Equatable {
@@ -17,7 +16,7 @@ public struct Histogram: Sendable, Equatable {
     private var smallest = Int64.max
     private var largest: Int64 = 0
 
-    /// What a histogram has room for from the start; a minute is what the exported header names.
+    /// The initial range: one minute, which the exported header also states.
     public static let highestTrackableMicroseconds: Int64 = 60_000_000
 
     public init(significantDigits: Int = 3) {
@@ -43,7 +42,7 @@ public struct Histogram: Sendable, Equatable {
         return bucket << subBucketHalfCountMagnitude + Int(value >> Int64(bucket))
     }
 
-    /// Counts a value; what is below zero, as when a clock was read on two cores, counts as zero.
+    /// Records a value. A negative one, as from clock reads on two cores, counts as zero.
     @inline(__always)
     public mutating func record(_ value: Int64) {
         let value = max(value, 0)
@@ -112,8 +111,7 @@ public struct Histogram: Sendable, Equatable {
         largest = 0
     }
 
-    /// The value that `percentile` percent of all are not above, at the histogram's precision and never above the
-    /// largest value seen.
+    /// The value at a percentile, at the histogram's precision and capped at the largest value seen.
     public func value(atPercentile percentile: Double) -> Int64 {
         if isEmpty { return 0 }
         let share = min(max(percentile, 0), 100) / 100
@@ -135,7 +133,7 @@ public struct Histogram: Sendable, Equatable {
         return counts[index(of: smallest)...index(of: min(value, largest))].reduce(0, +)
     }
 
-    /// The mean and deviation of bucket middles: what HdrHistogram prints.
+    /// The mean and deviation of bucket midpoints, as HdrHistogram prints them.
     var bucketMean: Double {
         if isEmpty { return 0 }
         return recorded.reduce(0.0) { $0 + Double(medianEquivalent($1.value)) * Double($1.count) } / Double(totalCount)
@@ -160,7 +158,7 @@ public struct Histogram: Sendable, Equatable {
     /// The counts up to the last that is not zero, for export.
     var usedCounts: ArraySlice<Int64> { isEmpty ? [] : counts[...index(of: largest)] }
 
-    /// What the layout of HdrHistogram has for the highest value: its number of doublings.
+    /// The number of doublings that HdrHistogram's layout needs for the highest value.
     var bucketCount: Int {
         var (buckets, covered) = (1, Int64(subBucketMask) + 1)
         while covered <= max(Self.highestTrackableMicroseconds, largest) {

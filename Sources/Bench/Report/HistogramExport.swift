@@ -7,7 +7,7 @@ import Base
 extension Histogram {
     // MARK: .hgrm
 
-    /// The table plotters of HdrHistogram read. Values are divided by `unit` on the way (1000: milliseconds).
+    /// The table that HdrHistogram plotters read. Values are divided by `unit` (1000 for milliseconds).
     public func percentileTable(ticksPerHalfDistance: Int = 5, unit: Double = 1000) -> String {
         var text = aligned("Value", 12) + aligned("Percentile", 15) + aligned("TotalCount", 11)
         text += aligned("1/(1-Percentile)", 17) + "\n\n"
@@ -35,7 +35,7 @@ extension Histogram {
         let count: Int64
     }
 
-    /// The steps HdrHistogram walks in: each time the distance to 100% halves, `ticksPerHalfDistance` more.
+    /// HdrHistogram's percentile steps: `ticksPerHalfDistance` for each halving of the distance to 100%.
     func percentileSteps(ticksPerHalfDistance: Int) -> [PercentileStep] {
         var steps: [PercentileStep] = []
         var (level, seen) = (0.0, Int64(0))
@@ -57,7 +57,7 @@ extension Histogram {
         return steps
     }
 
-    /// Two to the number of halvings that `percentile` is past, and one more.
+    /// 2^(n + 1), where n is the number of halvings that `percentile` has passed.
     private static func ticksFactor(at percentile: Double) -> Double {
         var (factor, rest) = (2.0, 100 - percentile)
         while rest > 0, rest <= 50 {
@@ -101,7 +101,7 @@ extension Histogram {
         return bytes.array
     }
 
-    /// What stands in a line of a .hlog.
+    /// The encoding in a line of a .hlog.
     public func encodedForLog() -> String {
         let stream = Zlib.stored(encoded())
         var bytes = ByteBuffer(capacity: stream.count + 8)

@@ -1,4 +1,4 @@
-/// How a run does while it goes on: one line on a terminal, rewritten each interval.
+/// A run's progress: one terminal line, rewritten each interval.
 import Base
 import OS
 

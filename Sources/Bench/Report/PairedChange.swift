@@ -1,7 +1,7 @@
-/// How much a figure of B differs from that of A, out of rounds in which both were measured.
+/// The change of a metric from A to B, from rounds that measured both.
 ///
-/// Each round gives one ratio, so a load on the machine that lasts a round cancels out. The mean is geometric: then A
-/// and B can change places.
+/// Each round gives one ratio, so background load that lasts a round cancels out. The mean is geometric, so it is
+/// symmetric in A and B.
 import Base
 import Glibc
 
@@ -22,7 +22,7 @@ struct PairedChange {
         spread = Self.student(degrees: logarithms.count - 1) * (variance / count).squareRoot()
     }
 
-    /// Few rounds tell little of their own scatter: two standard errors would call chance a difference.
+    /// Student's t: with few rounds, two standard errors would mistake noise for a difference.
     private static func student(degrees: Int) -> Double {
         degrees <= 6 ? [12.71, 4.30, 3.18, 2.78, 2.57, 2.45][degrees - 1] : 1.96 + 2.8 / Double(degrees)
     }
@@ -32,7 +32,7 @@ struct PairedChange {
 
     func counts(threshold: Double) -> Bool { abs(log(ratio)) > spread && abs(ratio - 1) > threshold }
 
-    /// "9% faster (±4%)"; nil where the difference does not count.
+    /// "9% faster (±4%)"; nil if the difference is not significant.
     func phrase(more: String, less: String, threshold: Double) -> String? {
         counts(threshold: threshold)
             ? "\(Self.percent(ratio - 1)) \(ratio > 1 ? more : less) (±\(Self.percent(noise)))" : nil

@@ -1,13 +1,13 @@
-/// What the workers of a run tell each other and the one who waits: when to begin and end, and what was measured.
+/// The state shared by a run's workers and its coordinator: start, stop and results.
 ///
-/// Workers count for themselves and bring what they have once per interval; nothing here is touched per request
-/// but the number of requests still to send, once per batch.
+/// Workers count locally and submit once per interval. Nothing here is touched per request; the number of remaining
+/// requests is updated once per batch.
 import Base
 import OS
 import Options
 import Synchronization
 
-/// What is counted for one command on one node.
+/// The counters for one command on one node.
 struct LoadCounts: Sendable {
     /// From the moment a request was sent.
     var service = Histogram()
@@ -16,7 +16,7 @@ struct LoadCounts: Sendable {
     var replies: Int64 = 0
     var errors: Int64 = 0
     var nulls: Int64 = 0
-    /// Replies of a type or value that cannot be.
+    /// Replies with a wrong type or value.
     var mismatches: Int64 = 0
 
     mutating func add(_ other: LoadCounts) {
@@ -53,7 +53,7 @@ struct LoadInterval: Sendable {
     var encoded: [Histogram] = []
 }
 
-/// What came of one step of a ramp while it lasted.
+/// The results of one step of a ramp.
 struct LoadStep: Sendable {
     var replies: Int64 = 0
     var errors: Int64 = 0
@@ -76,7 +76,7 @@ final class RunBoard: Sendable {
         var intervals: [LoadInterval] = []
         /// As many as the ramp has.
         var steps: [LoadStep] = []
-        /// Intervals that not all workers have brought yet, with what they have so far.
+        /// Intervals that some workers have not yet submitted, with their partial totals.
         var open: [Int: (interval: LoadInterval, histogram: Histogram, arrived: Int)] = [:]
         var errors: [String: Int64] = [:]
         var workers: [WorkerReport] = []
@@ -131,7 +131,7 @@ final class RunBoard: Sendable {
         if plan.requests != nil { unclaimed.add(count, ordering: .relaxed) }
     }
 
-    /// The first failure is the one that is told.
+    /// Only the first failure is reported.
     func fail(_ failure: BenchFailure) {
         state.withLock { if $0.failure == nil { $0.failure = failure } }
         stopNow()
@@ -141,7 +141,7 @@ final class RunBoard: Sendable {
 
     func snapshot() -> State { state.withLock { $0 } }
 
-    /// What the live line needs.
+    /// For the live line.
     var lastInterval: LoadInterval? { state.withLock { $0.intervals.last } }
 
     var totalReplies: (replies: Int64, errors: Int64) {
@@ -150,7 +150,7 @@ final class RunBoard: Sendable {
         }
     }
 
-    /// Brings a worker's counts of one interval.
+    /// Submits a worker's counts for one interval.
     func add(_ counts: UnsafeMutableBufferPointer<LoadCounts>, interval number: Int) {
         let commandCount = max(plan.commands.count, 1)
         state.withLock { state in
@@ -175,7 +175,7 @@ final class RunBoard: Sendable {
         }
     }
 
-    /// An interval that all have brought becomes numbers.
+    /// Summarizes an interval that all workers have submitted.
     private func close(_ number: Int, in state: inout State) {
         guard let entry = state.open.removeValue(forKey: number) else { return }
         var interval = entry.interval

@@ -1,4 +1,4 @@
-/// Results as JSON: what `--json` writes and `compare` reads. The schema has a version; fields are only added to it.
+/// The JSON results that `--json` writes and `compare` reads. The schema is versioned, and fields are only added.
 import Base
 import Client
 import OS
@@ -142,7 +142,7 @@ enum RunJSON {
         }
     }
 
-    /// Interval by interval; the last one may be shorter, its rate is that of its time. Of a moment there is none.
+    /// One entry per interval. The last may be shorter, and its rate uses its own length; empty ones are omitted.
     private static func series(_ result: LoadResult) -> [JSONValue] {
         result.intervals.compactMap { interval in
             let begin = Double(interval.number) * result.plan.intervalSeconds

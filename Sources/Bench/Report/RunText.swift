@@ -1,4 +1,4 @@
-/// A run's result for people, in the words of redis-benchmark where it has some.
+/// A run's result as text, in redis-benchmark's wording where possible.
 import Base
 
 struct RunText {
@@ -123,7 +123,7 @@ struct RunText {
         return text + cost
     }
 
-    /// Step by step, so that the rate is seen from which on the server does not keep up.
+    /// One row per step, to show the rate at which the server falls behind.
     private var ramp: String {
         if result.steps.isEmpty { return "" }
         let heads = ["wanted/s", "reached/s", "p50", "p95", "p99", "max", "errors"]
@@ -141,7 +141,7 @@ struct RunText {
         return text
     }
 
-    /// What a closed loop would not have shown.
+    /// The queueing delay, which a closed loop would hide.
     private var gap: String {
         let (response, service) = (result.all.response, result.all.service)
         let parts = [50.0, 99.0].map { percentile in

@@ -12,7 +12,7 @@ static inline void a2_prefetch_read(const void *_Nonnull address) { __builtin_pr
 
 static inline void a2_prefetch_write(const void *_Nonnull address) { __builtin_prefetch(address, 1, 3); }
 
-// For a loop that waits for another processor.
+// For spin loops.
 static inline void a2_pause(void) {
 #if defined(__x86_64__)
     __builtin_ia32_pause();
@@ -37,7 +37,7 @@ static inline void a2_memory_copy(void *_Nonnull to, const void *_Nonnull from, 
     memcpy(to, from, count);
 }
 
-// Swift's own allocation ends the process where the system has no memory. These say so.
+// Swift's allocator aborts when out of memory; these return null.
 static inline void *_Nullable a2_memory_allocate(size_t count) { return malloc(count); }
 
 static inline void *_Nullable a2_memory_resize(void *_Nonnull bytes, size_t count) { return realloc(bytes, count); }
@@ -56,14 +56,14 @@ static inline double a2_arc_sine(double sine) { return asin(sine); }
 // instruction where it exists, tables where it does not; both give the same result.
 uint32_t a2_crc32c(uint32_t crc, const void *_Nonnull bytes, size_t count);
 
-// The table form alone, so that a test can hold the two against each other.
+// The table version, so that a test can compare the two.
 uint32_t a2_crc32c_portable(uint32_t crc, const void *_Nonnull bytes, size_t count);
 
-// ThreadSanitizer's runtime, there only in its build: what a lock does that it cannot see.
+// ThreadSanitizer annotations for locks that it cannot see. Linked only in its build.
 extern void __tsan_acquire(void *_Nonnull address);
 extern void __tsan_release(void *_Nonnull address);
 static inline void a2_sanitizer_acquire(void *_Nonnull address) { __tsan_acquire(address); }
 static inline void a2_sanitizer_release(void *_Nonnull address) { __tsan_release(address); }
 
-// The calling thread's count of table buckets that it has looked at. Only debug builds count, for tests.
+// The calling thread's count of visited table buckets. Only debug builds count, for tests.
 size_t *_Nonnull a2_visits(void);

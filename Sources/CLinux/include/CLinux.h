@@ -1,12 +1,11 @@
-// What Swift's Glibc module lacks or its importer refuses: epoll, eventfd, signalfd, accept4, futexes,
-// affinity, macros that are not constants.
+// Wrappers for things that Swift's Glibc module lacks or cannot import: epoll, eventfd, signalfd, accept4, futexes,
+// affinity and non-constant macros.
 //
-// Every function that makes a system call returns its result, or the negated errno: Swift may run code of its own (a
-// release of a reference) between a call and a read of `errno`, so no code outside this target reads it. Calls
-// interrupted by a signal are repeated here, except the waits.
+// System calls return their result or the negated errno. Swift may run code (such as a release) between a call and a
+// read of `errno`, so no code outside this target reads it. Calls are retried on EINTR, except the waits.
 //
-// This header must not ask for _GNU_SOURCE, only the C files do: Swift's Glibc module is built without it, and
-// with it fd_set would be another type here than there.
+// Only the C files may define _GNU_SOURCE, not this header: Glibc's module is built without it, and fd_set would become
+// a different type.
 #pragma once
 
 #include <poll.h>
@@ -44,13 +43,12 @@ void a2_error_text(int error, char *_Nonnull text, size_t capacity);
 int a2_listen(const char *_Nonnull address, uint16_t port, int backlog, int share_port);
 int a2_accept(int listener);
 int a2_connect(const char *_Nonnull address, uint16_t port, int timeout_milliseconds);
-// Where a name leads.
+// A resolved socket address.
 struct a2_address {
     uint32_t length;
     uint8_t bytes[128];
 };
-// The addresses of a name, at most `capacity`, and returns how many. With `numeric` names are refused, and no resolver
-// is asked.
+// Stores at most `capacity` addresses and returns their number. With `numeric`, names are rejected without a lookup.
 int a2_resolve(const char *_Nonnull name, uint16_t port, int numeric, struct a2_address *_Nonnull addresses,
                int capacity);
 int a2_address_is_ipv6(const struct a2_address *_Nonnull address);
@@ -68,14 +66,14 @@ ssize_t a2_receive(int socket, void *_Nonnull bytes, size_t count);
 ssize_t a2_send(int socket, const void *_Nonnull bytes, size_t count);
 ssize_t a2_send_vector(int socket, const struct iovec *_Nonnull parts, int count);
 int a2_shutdown(int socket);
-// Ends the output alone: the other end reads the end of the stream after what was sent.
+// Half-closes the socket: the peer reads the pending data, then end of stream.
 int a2_end_output(int socket);
 int a2_set_no_delay(int socket, int on);
 int a2_expect_no_congestion(int socket);
 int a2_set_keep_alive(int socket, int idle_seconds);
-// Gives a connection up when what was sent stays unacknowledged this long.
+// Drops a connection if sent data stays unacknowledged this long.
 int a2_set_user_timeout(int socket, int milliseconds);
-// Takes no more to send while this much has not left yet.
+// Limits the unsent data queued in the kernel.
 int a2_set_unsent_limit(int socket, int bytes);
 int a2_socket_error(int socket);
 // "ip:port", IPv6 in brackets, into `text`; returns the length.
@@ -103,7 +101,7 @@ int a2_epoll_create(void);
 int a2_epoll_add(int epoll, int descriptor, uint32_t interest, uint64_t token);
 int a2_epoll_change(int epoll, int descriptor, uint32_t interest, uint64_t token);
 int a2_epoll_remove(int epoll, int descriptor);
-// Interrupted by a signal: 0, as if the time had passed.
+// Returns 0 if interrupted by a signal, as for a timeout.
 int a2_epoll_wait(int epoll, void *_Nonnull events, int count, int timeout_milliseconds);
 // The same to the nanosecond where the kernel can (5.11), else rounded up to milliseconds.
 int a2_epoll_wait_precisely(int epoll, void *_Nonnull events, int count, int64_t timeout_nanoseconds);
@@ -131,9 +129,9 @@ int a2_signals_read(int descriptor);
 // Threads.
 int a2_thread_set_name(const char *_Nonnull name);
 int a2_thread_set_core(int core);
-// Waits of this thread end when they should, not when it suits the kernel (50 µs later).
+// Minimizes this thread's timer slack (50 µs by default).
 int a2_thread_set_precise_timers(void);
-// This thread leaves the cores to others that want them, and gets what they leave and a little.
+// Lowers this thread's scheduling priority.
 int a2_thread_give_way(void);
 int a2_thread_yield(void);
 // The cores this process may run on.
@@ -177,8 +175,7 @@ int a2_random(void *_Nonnull bytes, size_t count);
 void *_Nullable a2_map(size_t bytes, size_t alignment);
 int a2_unmap(void *_Nonnull base, size_t bytes);
 int a2_advise_huge(void *_Nonnull base, size_t bytes);
-// The pages go back to the system and read as zero afterwards.
-// Makes the pages of a range resident without changing what they hold.
+// a2_populate makes pages resident without changing them. a2_advise_unneeded frees pages, which then read as zero.
 int a2_populate(void *_Nonnull base, size_t bytes);
 int a2_advise_unneeded(void *_Nonnull base, size_t bytes);
 void a2_trim_heap(void);

@@ -1,5 +1,5 @@
-// Files that must survive a crash: opening by intent, writing at an offset, allocating ahead, locks, directories.
-// Conventions as in CLinux.h, which includes this.
+// Durable file operations: open, positional I/O, preallocation, locks and directories. Included by CLinux.h, and
+// follows its conventions.
 #pragma once
 
 #include <stddef.h>
@@ -12,21 +12,21 @@ enum {
     A2_FILE_WRITE = 1,
     // It must not exist.
     A2_FILE_CREATE = 2,
-    // What it held is gone.
+    // Truncates an existing file.
     A2_FILE_REPLACE = 3,
     A2_FILE_WRITE_OR_CREATE = 4,
 };
 int a2_file_open(const char *_Nonnull path, int how, unsigned mode);
 int64_t a2_file_length(int descriptor);
-// Says which file of its file system it is, and when it was made: a copy has another. 0 where that cannot be told.
+// Identifies the file by inode and creation time, so a copy differs. 0 if unknown.
 uint64_t a2_file_home(int descriptor);
 ssize_t a2_read_at(int descriptor, void *_Nonnull bytes, size_t count, int64_t offset);
 ssize_t a2_write_at(int descriptor, const void *_Nonnull bytes, size_t count, int64_t offset);
-// Makes the file `length` bytes long at least and gives all of them room on the disk; new bytes read as zero.
+// Extends the file to at least `length` bytes and allocates them on disk; new bytes read as zero.
 int a2_file_allocate(int descriptor, int64_t length);
 int a2_file_truncate(int descriptor, int64_t length);
 int a2_data_sync(int descriptor);
-// Whole-file locks that go with the open file. Does not wait: -EWOULDBLOCK when another holds it.
+// A whole-file lock, tied to the open file. Non-blocking: -EWOULDBLOCK if it is held.
 int a2_file_lock(int descriptor, int exclusive);
 
 // A read-only mapping of the first `length` bytes, null on failure with the negated errno in `error`.

@@ -3,6 +3,6 @@
 
 #include <stddef.h>
 
-// Asks on the controlling terminal without showing what is typed. Returns the answer's length; a signal that would end
-// the process ends it, with the terminal as it was.
+// Prompts on the controlling terminal without echo, and returns the answer's length. A fatal signal takes effect after
+// the terminal is restored.
 int a2_ask_secret(const char *_Nonnull question, char *_Nonnull answer, size_t capacity);

@@ -1,7 +1,7 @@
-// Lua for scripts: one state per loop, closed off from the machine, with a limit on its memory.
+// The Lua runtime: one sandboxed state per event loop, with a memory limit.
 //
-// An error in Lua jumps over the frames below it, so nothing of Swift may stand there: a script's commands are gathered here,
-// the host runs one and returns, and only then is its reply turned into values or raised.
+// A Lua error unwinds the stack, so no Swift frame may be in its way. A command's arguments are collected here, the
+// host runs it and returns, and only then is the reply converted to values or raised.
 #pragma once
 
 #include <stdbool.h>
@@ -15,7 +15,7 @@ typedef struct {
     size_t count;
 } a2_script_bytes;
 
-// Where an argument lies in the bytes of its call: laid out as RESP's ArgumentRange.
+// An argument's position in the bytes of its call. Same layout as RESP's ArgumentRange.
 typedef struct {
     int32_t offset;
     int32_t place;
@@ -26,7 +26,7 @@ typedef struct {
     const uint8_t *_Nonnull bytes;
     const a2_script_argument *_Nonnull arguments;
     size_t count;
-    // What the script wants replies in: 2 or 3.
+    // The script's RESP version: 2 or 3.
     int32_t protocol;
 } a2_script_call;
 
@@ -37,22 +37,22 @@ typedef enum __attribute__((enum_extensibility(closed))) {
     a2_script_permission_malformed,
 } a2_script_permission;
 
-// What redis.register_function was called with.
+// The arguments of redis.register_function.
 typedef struct {
     int32_t function;
     a2_script_bytes name;
-    // Its start is nil where there is none.
+    // `start` is null if absent.
     a2_script_bytes description;
-    // A comma stands behind each.
+    // Each is followed by a comma.
     a2_script_bytes flags;
 } a2_script_function;
 
-// What a script asks for while it runs.
+// The host's callbacks for a running script.
 typedef struct {
     void *_Nullable context;
-    // Runs a command. The reply's bytes stay valid until the next call. False ends the script, whatever it would catch.
+    // Runs a command. The reply stays valid until the next call. False aborts the script; pcall cannot catch that.
     bool (*_Nonnull run)(void *_Nullable context, const a2_script_call *_Nonnull call, a2_script_bytes *_Nonnull reply);
-    // Asked repeatedly while a text compiles or runs. False ends that.
+    // Polled during compilation and execution. False aborts.
     bool (*_Nonnull goes_on)(void *_Nullable context);
     // os.clock: seconds since an arbitrary moment.
     double (*_Nonnull clock)(void *_Nullable context);
@@ -60,7 +60,7 @@ typedef struct {
     void (*_Nonnull log)(void *_Nullable context, int32_t level, a2_script_bytes text);
     // Whether the script's user may run `call`.
     a2_script_permission (*_Nonnull permits)(void *_Nullable context, const a2_script_call *_Nonnull call);
-    // A library that loads registers a function. Nil, and the host owns the function; or why the host refuses it.
+    // Registers a library's function. Returns null if the host takes ownership, or else an error message.
     const char *_Nullable (*_Nonnull registers)(void *_Nullable context, const a2_script_function *_Nonnull function);
 } a2_script_host;
 
@@ -69,9 +69,9 @@ typedef struct {
     int32_t function;
     // KEYS and ARGV are its arguments, not globals.
     bool is_library_function;
-    // What the client reads: 2 or 3.
+    // The client's RESP version: 2 or 3.
     int32_t protocol;
-    // Of math.random.
+    // For math.random.
     uint64_t seed;
     // For error texts.
     a2_script_bytes name;
@@ -87,27 +87,27 @@ typedef enum __attribute__((enum_extensibility(closed))) {
     a2_script_failed,
     // The reply is the error of a command.
     a2_script_failed_by_command,
-    // The host has ended it; there is no reply.
+    // The host aborted it; there is no reply.
     a2_script_ended,
 } a2_script_outcome;
 
-// Nil where there is no memory for it.
+// Null if out of memory.
 a2_script_state *_Nullable a2_script_open(a2_script_host host, size_t memory_max);
 void a2_script_close(a2_script_state *_Nonnull state);
 
 void a2_script_set_memory_max(a2_script_state *_Nonnull state, size_t memory_max);
 size_t a2_script_memory(const a2_script_state *_Nonnull state);
 
-// The number of the function that a text has become, or -1 and why not, valid until the next call.
+// Returns the compiled function's id, or -1 with a `failure` that is valid until the next call.
 int32_t a2_script_compile(a2_script_state *_Nonnull state, a2_script_bytes text, a2_script_bytes *_Nonnull failure);
 void a2_script_forget(a2_script_state *_Nonnull state, int32_t function);
 
-// Runs the text of a library, which registers its functions with the host. False, and why, valid until the next call.
+// Runs a library's source, which registers its functions. On false, `failure` is valid until the next call.
 bool a2_script_load_library(a2_script_state *_Nonnull state, a2_script_bytes text, a2_script_bytes *_Nonnull failure);
 
-// `reply` is as the client reads it, and valid until the next run.
+// `reply` is encoded for the client, and valid until the next run.
 a2_script_outcome a2_script_execute(
     a2_script_state *_Nonnull state, const a2_script_run *_Nonnull run, a2_script_bytes *_Nonnull reply);
 
-// Frees what scripts have left behind.
+// Runs a full garbage collection.
 void a2_script_collect(a2_script_state *_Nonnull state);

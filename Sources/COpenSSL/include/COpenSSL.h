@@ -10,5 +10,5 @@
 void a2_tls_configure(SSL_CTX *context, int version_min, int version_max);
 void a2_tls_send_name(SSL *session, const char *name);
 EVP_PKEY *a2_tls_new_key(void);
-// The errno behind an error of the queue; 0 where it is OpenSSL's own.
+// The errno of a queued error; 0 if it is OpenSSL's own.
 int a2_tls_errno(unsigned long error);

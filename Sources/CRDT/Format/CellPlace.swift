@@ -12,7 +12,7 @@ import Base
 
 public struct CellPlace {
     public enum Part: UInt8, Sendable {
-        /// Everything in the collection: only removes speak of it.
+        /// The entire collection. Only removes use it.
         case whole
         case deadline
         case element
@@ -20,7 +20,7 @@ public struct CellPlace {
 
     public var database: Int
     public var key: ByteView
-    /// The collection's; `.string` is the key's own value.
+    /// The collection's type, or `.string` for the key's own value.
     public var type = ValueType.string
     public var part = Part.element
     public var element = ByteView.empty
@@ -48,13 +48,13 @@ public struct CellPlace {
     @inline(__always)
     public var admitsDeadline: Bool { type == .string || part == .element && type.rules.admitsElementDeadlines }
 
-    /// Whether a cell here can have this state.
+    /// Whether this state is valid for a cell at this place.
     public func admits(_ state: KeyState) -> Bool {
         if part == .deadline { return state.cell.isBlank }
         return admitsDeadline || !state.lifetime.hasDeadlines && state.cell.bases.allSatisfy { $0.deadline == nil }
     }
 
-    /// Whether a record here can have this effect.
+    /// Whether this delta is valid for a cell at this place.
     public func admits(_ delta: Delta) -> Bool {
         if part == .deadline { return !delta.changesValue }
         return admitsDeadline
@@ -106,7 +106,7 @@ extension ByteBuffer {
 }
 
 extension ByteView {
-    /// Of a place in the long form.
+    /// Decodes the key of a long-form place.
     fileprivate func key(at offset: Int) -> (database: Int, name: ByteView) {
         var reader = ByteReader(dropFirst(offset))
         return (Int(reader.byte() & 31), reader.lengthPrefixed())
@@ -114,7 +114,7 @@ extension ByteView {
 }
 
 extension ByteReader {
-    /// The next place. Where there is none, the reader has failed.
+    /// Decodes the next place. Invalid input fails the reader.
     @inline(__always)
     public mutating func cellPlace() -> CellPlace {
         let head = byte()
@@ -160,7 +160,7 @@ extension ByteReader {
     }
 }
 
-/// A place that owns its names.
+/// A `CellPlace` that owns its key and element bytes.
 public struct DatabaseKey: Hashable, Comparable, Sendable {
     public var database: Int
     public var key: [UInt8]

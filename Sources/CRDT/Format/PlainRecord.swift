@@ -1,8 +1,7 @@
-/// SET, DEL, INCR of integers and EXPIRE, with resets: the record that nearly every frame consists of.
+/// The common record shapes: SET, DEL, integer INCR and EXPIRE, with counter resets.
 ///
-/// It is one value from the author to the log: read from bytes without allocating, written to bytes, and applied to a
-/// key by `KeyHandle.apply`. What is read here is exactly what `RecordCodec.decode` would read; whatever has another
-/// shape, or none, is left to it.
+/// It is decoded without allocating, encoded, and applied to a key by `KeyHandle.apply`. Decoding must give the same
+/// result as `RecordCodec.decode`, which handles all other shapes and invalid input.
 import Base
 
 public struct PlainRecord {
@@ -11,20 +10,20 @@ public struct PlainRecord {
         public let sum: Int64
     }
 
-    /// More than any but the largest cluster needs.
+    /// Enough for all but the largest clusters.
     public static let resetsMax = 4
 
     public private(set) var place: CellPlace
-    /// Everything observed of the key goes.
+    /// Removes everything that the author had observed of the key.
     public var clears = false
     public private(set) var setsBase = false
     public private(set) var value = ByteView.empty
-    /// The value's own.
+    /// The deadline set with the value.
     public private(set) var deadline: Int64?
     public private(set) var increments = false
-    /// What this frame added.
+    /// The amount added by this frame.
     public private(set) var amount: Int64 = 0
-    /// Where the run began; zero when it begins with this frame.
+    /// The run's first stamp; zero if it starts with this frame.
     public private(set) var runStart = Stamp.zero
     /// The run's whole sum, this frame included.
     public private(set) var runSum: Int64 = 0
@@ -39,7 +38,7 @@ public struct PlainRecord {
 
     public func reset(_ index: Int) -> Reset { resets[index] }
 
-    /// SET: everything observed of the key goes, and this value stands there.
+    /// SET: removes everything observed and writes this value.
     @inline(__always)
     public mutating func set(_ value: ByteView, deadline: Int64?) {
         clears = true
@@ -48,8 +47,7 @@ public struct PlainRecord {
         self.deadline = deadline
     }
 
-    /// INCR that begins a run: right whenever the author has no live run on the key that reaches past the cut it
-    /// announces.
+    /// An INCR that starts a run. Valid if the author has no live run on the key that extends past its announced cut.
     @inline(__always)
     public mutating func increment(by amount: Int64) {
         increments = true
@@ -66,7 +64,7 @@ public struct PlainRecord {
         runSum = sum
     }
 
-    /// Of a replica's increments, which a clear takes away, what its author had seen. False where there is no room.
+    /// Records the observed part of a replica's increments, which the clear removes. Returns false if there is no room.
     public mutating func reset(_ dot: Stamp, sum: Int64) -> Bool {
         guard resetCount < Self.resetsMax else { return false }
         resets[resetCount] = Reset(dot: dot, sum: sum)
@@ -94,10 +92,10 @@ public struct PlainRecord {
     }
 }
 
-// MARK: as bytes
+// MARK: encoding
 
 extension PlainRecord {
-    /// The next record, or nil where it has another shape; the reader is of no use then.
+    /// Decodes the next record. Returns nil for any other shape, and leaves the reader unusable.
     @inline(__always)
     public init?(_ reader: inout ByteReader) {
         let flags = RecordCodec.Flags(rawValue: reader.byte())
@@ -162,7 +160,7 @@ extension PlainRecord {
         return true
     }
 
-    /// `hasPatches`: they follow.
+    /// With `hasPatches`, the caller appends the patches next.
     @inline(__always)
     public func append(to out: inout ByteBuffer, hasPatches: Bool = false) {
         var flags: RecordCodec.Flags = []

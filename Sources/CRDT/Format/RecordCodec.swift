@@ -24,7 +24,7 @@ import Base
 
 public enum Record: Equatable, Sendable {
     case key(DatabaseKey, Delta)
-    /// FLUSHDB. Keys with live increments get a clear of their own beside it, with resets.
+    /// FLUSHDB. Each key with live increments also gets its own clear, which carries the resets.
     case clearDatabase(Int)
 }
 
@@ -53,14 +53,14 @@ public enum RecordCodec {
         static let packs = Extra(rawValue: 128)
     }
 
-    /// Beside `LifetimeMark.Flags`, in the first byte of the field.
+    /// Shares the field's first byte with `LifetimeMark.Flags`.
     enum LifetimeField {
         static let life: UInt8 = 32
         static let removals: UInt8 = 64
         static let horizon: UInt8 = 128
     }
 
-    // MARK: shapes without a delta
+    // MARK: records built without a `Delta`
 
     /// APPEND, SETRANGE or SETBIT on `target`: `.settled` or `.base` with the entry's stamp, or `.empty` when the key was
     /// absent.
@@ -74,7 +74,7 @@ public enum RecordCodec {
         append(kind, at: offset, bytes, to: &out)
     }
 
-    /// After a header that announces patches; `count` of them follow.
+    /// Follows a header with the patches flag. The caller then appends `count` patches.
     @inline(__always)
     public static func beginPatches(on target: PatchTarget, count: Int, to out: inout ByteBuffer) {
         append(target, to: &out)
@@ -96,7 +96,7 @@ public enum RecordCodec {
         out.append(UInt8(truncatingIfNeeded: database))
     }
 
-    // MARK: any delta
+    // MARK: general deltas
 
     public static func append(_ record: Record, to out: inout ByteBuffer) {
         switch record {
@@ -178,7 +178,7 @@ public enum RecordCodec {
         out.append(varint: deadline == Lifetime.never ? 0 : UInt64(max(deadline, 0)) + 1)
     }
 
-    /// The removals and the horizon follow.
+    /// The caller appends the removals and the horizon next.
     static func append(_ change: LifetimeChange, removalCount: Int, hasHorizon: Bool, to out: inout ByteBuffer) {
         out.append(
             change.flags.rawValue | (change.life.isZero ? 0 : LifetimeField.life)

@@ -1,15 +1,15 @@
-/// Reading records. Bytes come from disks and networks: whatever they say, decoding ends, allocates no more
-/// than a small multiple of the input, and yields a record that can be merged.
+/// Record decoding. The input comes from disk or network and is untrusted: decoding always terminates, allocates at
+/// most a small multiple of the input size, and returns only records that can be merged.
 import Base
 
 extension RecordCodec {
-    /// The next record, or nil when the bytes are none; the reader has then failed.
+    /// Decodes the next record. Invalid input returns nil and fails the reader.
     public static func decode(_ reader: inout ByteReader) -> Record? {
         var names = SharedKeyNames()
         return decode(&reader, sharing: &names)
     }
 
-    /// The same for a caller that keeps the records of a frame.
+    /// Shares key names between records, for callers that retain a frame's records.
     public static func decode(_ reader: inout ByteReader, sharing names: inout SharedKeyNames) -> Record? {
         let flags = Flags(rawValue: reader.byte())
         if flags.contains(.database) {
@@ -78,7 +78,7 @@ extension RecordCodec {
             delta.increment = increment
         }
         if flags.contains(.lifetime), !decodeLifetime(&reader, into: &delta) { return nil }
-        // It says how much a clear has seen.
+        // `seenAhead` only qualifies a remove.
         if extra.contains(.seenAhead), !delta.clears, delta.horizon == 0 { return nil }
         if flags.contains(.patches) {
             guard let patches = decodePatches(&reader) else { return nil }

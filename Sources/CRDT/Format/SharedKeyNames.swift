@@ -2,13 +2,13 @@
 import Base
 
 public struct SharedKeyNames: Sendable {
-    /// The cells of one key mostly follow each other, so a few names are enough.
+    /// The cells of one key are mostly consecutive, so a few names are enough.
     private var recent: [[UInt8]] = []
-    /// The bytes of all names that were not found here.
+    /// Total size of the names that were not shared.
     public private(set) var unsharedBytes = 0
 
     private static let recentMax = 16
-    /// A shorter name takes no more than the rest of a `DatabaseKey`.
+    /// A shorter name is no larger than the rest of a `DatabaseKey`.
     private static let sharedBytesMin = 64
 
     public init() {}

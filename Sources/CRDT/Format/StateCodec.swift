@@ -1,4 +1,4 @@
-/// The general state of one key as bytes, for a snapshot's section and for moving a key whole.
+/// Encoding of one key's general state, for snapshot sections and for transferring a whole key.
 ///
 ///     state    = modified(8) parts(1) [cell] [lifetime]     parts: 1 cell · 2 lifetime
 ///     cell     = bases patches runs resets more(1) [amount] [epochs] [firsts]     more: 1 a settled sum · 2 epochs · 4 firsts
@@ -10,8 +10,8 @@
 ///     runs     = count, then start(8) last(8) amount      resets = count, then dot(8) amount
 ///     lifetime = count, then flags(1: see `LifetimeMark`) dot(8) [deadline(8) life(8)]
 ///
-/// A state means something only together with the context it was taken under (versions and S), which the
-/// container carries. Decoding checks order and bounds, so that what it yields can be merged into.
+/// A state is meaningful only with its causal context (version vector and settle cut), which the container carries.
+/// Decoding checks order and bounds, so the result is safe to merge into.
 import Base
 
 extension KeyState {
@@ -22,7 +22,7 @@ extension KeyState {
         if !lifetime.isBlank { lifetime.encode(to: &out) }
     }
 
-    /// The next state, or nil when the bytes are none; the reader has then failed.
+    /// Decodes the next state. Invalid input returns nil and fails the reader.
     public static func decode(_ reader: inout ByteReader) -> KeyState? {
         var state = KeyState()
         state.modified = reader.stamp()

@@ -1,13 +1,13 @@
-/// Spoiling a state on purpose, so that looking for differences can be seen to find one.
+/// Deliberate corruption of a state, for testing that anti-entropy detects it.
 import Base
 
 extension KeyState {
-    /// Changes what the key shows, and leaves its stamps as they are. False where it shows nothing.
+    /// Changes the visible value but not the stamps. Returns false if there is no visible value.
     public mutating func damage() -> Bool {
         guard cell.exists else { return false }
         if let winner = cell.winnerIndex() {
             if cell.bases[winner].value.isEmpty { cell.bases[winner].value = [48] }
-            // A digit stays one.
+            // A digit remains a digit.
             cell.bases[winner].value[cell.bases[winner].value.count - 1] ^= 1
         } else if !cell.runs.isEmpty {
             cell.runs[0].sum += Amount(1)

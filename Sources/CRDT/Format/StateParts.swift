@@ -1,7 +1,6 @@
-/// Key states put together out of their parts, for tools that read them from a text and for the Engine's compact forms.
+/// Builds key states from their parts, for tools that parse them from text and for the Engine's compact forms.
 ///
-/// Nothing is checked here: a caller that does not know that the parts fit together encodes the state and reads it
-/// back.
+/// Nothing is validated here. To validate untrusted parts, encode the state and decode it again.
 import Base
 
 extension KeyState {
@@ -40,7 +39,7 @@ extension KeyState {
         cell.settledSum = settledSum
     }
 
-    /// The marks of a collection that expires at a time.
+    /// The lifetime marks of a collection with the given deadline.
     public init(collectionDeadline deadline: Int64, stamp: Stamp) {
         self.init(modified: stamp, base: nil, lifetime: Lifetime(marks: [LifetimeMark(expireAt: deadline, dot: stamp)]))
     }

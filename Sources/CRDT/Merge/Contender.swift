@@ -1,9 +1,9 @@
-/// Which of several types under one key wins. A node and the tools that read its snapshots share this rule.
+/// Resolves a conflict between several types under one key. The server and the snapshot tools share this rule.
 import Base
 
 public struct Contender: Sendable {
     let type: ValueType
-    /// The latest write of a client that is still part of the value, expired or not. Zero where an undo wrote all of it.
+    /// The latest client write still in the value, expired or not. Zero if an undo wrote all of it.
     let written: Stamp
     let isExpired: Bool
 
@@ -14,7 +14,7 @@ public struct Contender: Sendable {
     }
 
     fileprivate var rank: (Stamp, UInt8) {
-        // An INCR in a region that has not heard of a quota must not end its limit.
+        // An INCR in a region that has not yet received a quota must not override it.
         (type.rules.limitsWrites && !isExpired ? .distantFuture : written, type.rawValue)
     }
 }

@@ -1,11 +1,11 @@
 /// Removes that arrived before the writes they remove.
 ///
-/// Frames of different origins arrive in any order, so a remove can name a write that is still in flight. `Deferred` holds
-/// the stamps of single lifetime marks, and `PendingClears` the contexts of clears. On a node with one slow link both hold an entry for
-/// most frames of the faster links, so no operation of the merge path may look at all entries.
+/// Frames of different origins arrive in any order, so a remove can refer to a write that is still in flight.
+/// `Deferred` holds the stamps of single lifetime marks, and `PendingClears` the contexts of clears. On a node with one
+/// slow link both hold an entry for most frames from the faster links, so the merge path must never scan all entries.
 import Base
 
-/// Lifetime marks that have been replaced and are not here yet.
+/// Lifetime marks that were replaced before they arrived.
 public struct Deferred: Sendable {
     private var dots: [DatabaseKey: [Stamp: LifetimeMark.Flags]] = [:]
     private var queue = StampQueue<DatabaseKey>()
@@ -28,7 +28,7 @@ public struct Deferred: Sendable {
         dots.isEmpty ? [] : dots[key]?[dot] ?? []
     }
 
-    /// Forgets the dots that `versions` cover: they have come and were refused, or never will.
+    /// Drops the dots that `versions` covers: they have arrived and been rejected, or never will arrive.
     public mutating func purge(_ versions: VersionVector) {
         if dots.isEmpty { return }
         while let (dot, key) = queue.pop(where: { versions.covers($0) }) {
@@ -39,7 +39,7 @@ public struct Deferred: Sendable {
         if dots.isEmpty { names = SharedKeyNames() }
     }
 
-    /// Everything, in key order: what a snapshot's section stores.
+    /// All entries in key order, for a snapshot section.
     public var sorted: [(key: DatabaseKey, removals: [MarkRemoval])] {
         dots.sorted { $0.key < $1.key }.map { key, roles in
             (key, roles.map { MarkRemoval(dot: $0.key, roles: $0.value) }.sorted { $0.dot < $1.dot })
@@ -47,7 +47,7 @@ public struct Deferred: Sendable {
     }
 }
 
-/// Clears whose context the receiver has not yet applied. The writes that they cover are refused on arrival.
+/// Clears whose causal context the receiver has not yet fully applied. Writes that they cover are rejected on arrival.
 public struct PendingClears: Sendable {
     private struct Clear {
         var context: FrameContext
@@ -60,7 +60,7 @@ public struct PendingClears: Sendable {
     private var queue = StampQueue<DatabaseKey>()
     private var names = SharedKeyNames()
     private var databases: [(database: Int, clear: FrameContext)] = []
-    /// How many of `keys` are whole collections. Without any, an element needs one lookup.
+    /// How many of `keys` are whole collections. If there are none, an element needs only one lookup.
     private var collectionCount = 0
 
     public init() {}
@@ -77,7 +77,7 @@ public struct PendingClears: Sendable {
         if key.part == .whole { collectionCount += keys.count - countBefore }
     }
 
-    /// Returns false if it has replaced another, whose place in the queue it keeps.
+    /// Returns false if the clear replaced another and took over its queue entry.
     private static func add(_ clear: FrameContext, to clears: inout [Clear]) -> Bool {
         if let index = clears.firstIndex(where: { clear.includes($0.context) }) {
             clears[index].context = clear
@@ -109,7 +109,7 @@ public struct PendingClears: Sendable {
             || databases.contains { $0.database == key.database && $0.clear.covers(dot) }
     }
 
-    /// Forgets the clears of which `versions` cover everything.
+    /// Drops the clears whose whole context `versions` covers.
     public mutating func purge(_ versions: VersionVector) {
         if isEmpty { return }
         while let (arrived, key) = queue.pop(where: { versions.covers($0) }) { review(key, arrived, versions) }
@@ -136,7 +136,7 @@ public struct PendingClears: Sendable {
         }
     }
 
-    /// Everything, in key order: what a snapshot's section stores.
+    /// All entries in key order, for a snapshot section.
     public var sortedKeys: [(key: DatabaseKey, clears: [FrameContext])] {
         keys.sorted { $0.key < $1.key }.map { (key: $0.key, clears: $0.value.map(\.context)) }
     }

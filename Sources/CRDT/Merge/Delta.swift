@@ -1,6 +1,6 @@
-/// The net effect of one frame on one key, against the state before the frame, and how a replica takes it in.
+/// The net effect of one frame on one key, relative to the state before the frame, and how a replica merges it.
 ///
-/// The author and its peers apply a delta by the same `merge`, so there is one rule for both.
+/// The author and its peers apply a delta with the same `merge`.
 import Base
 
 public struct Delta: Equatable, Sendable {
@@ -21,7 +21,7 @@ public struct Delta: Equatable, Sendable {
     public struct NewPatches: Equatable, Sendable {
         public var target: PatchTarget
         public var operations: [PatchOperation]
-        /// Of PFADDs: see `Epochs`.
+        /// For PFADD; see `Cell.epoch`.
         public var epoch = Stamp.zero
 
         public init(target: PatchTarget, operations: [PatchOperation]) {
@@ -35,11 +35,11 @@ public struct Delta: Equatable, Sendable {
     }
 
     public struct Increment: Equatable, Sendable {
-        /// Where the run this belongs to began; nil when it begins with this frame.
+        /// The run's first stamp; nil if it starts with this frame.
         public var start: Stamp?
         /// The run's whole sum, this frame included.
         public var sum: Amount
-        /// What this frame added.
+        /// The amount added by this frame.
         public var amount: Amount
 
         public init(start: Stamp?, sum: Amount, amount: Amount) {
@@ -51,13 +51,13 @@ public struct Delta: Equatable, Sendable {
 
     /// Everything observed is removed.
     public var clears = false
-    /// The clear is the DEL of a HyperLogLog: see `Epochs`.
+    /// The clear is a DEL of a HyperLogLog; see `Cell.epoch`.
     public var beginsEpoch = false
-    /// What the author had seen of it beyond the frame's dependencies, of each replica the latest. A peer's state shows
-    /// writes whose frames are still on their way: the versions rise only with these.
+    /// Per replica, the latest write to the key that the author had seen beyond the frame's dependencies. State
+    /// transfer can deliver writes ahead of their frames, and only the frames advance the version vector.
     public var seenAhead = VersionVector()
-    /// For each replica with live increments in what is cleared: what the author saw of them. Always explicit
-    /// until folded, because a run may go on while a clear is on its way.
+    /// The observed part of each replica's live increments that the clear removes. Explicit until folded, because a run
+    /// may continue while the clear is in flight.
     public var resets: [Reset] = []
     public var base: NewBase?
     public var patches: NewPatches?
@@ -67,14 +67,14 @@ public struct Delta: Equatable, Sendable {
     public var lifetime: LifetimeChange?
     /// Marks above the frame's cut that `lifetime` replaces.
     public var removedMarks: [MarkRemoval] = []
-    /// With `lifetime`: removes what the author had seen expire, which is everything observed before this Unix millisecond.
-    /// Zero for nothing. Other nodes may have folded the values up to the frame's cut, so a horizon at or below it removes only
-    /// marks.
+    /// With `lifetime`: removes the writes that the author saw expire, that is, everything observed before this Unix
+    /// millisecond. Zero for none. Other nodes may have folded values up to the frame's cut, so a horizon at or below
+    /// the cut removes only marks.
     public var horizon: Int64 = 0
 
     public init() {}
 
-    /// It removes, and does nothing else: all that can be said of a whole collection.
+    /// Whether the delta only removes. No other delta is valid for a whole collection.
     public var isClear: Bool {
         var rest = self
         rest.clears = false
@@ -82,7 +82,7 @@ public struct Delta: Equatable, Sendable {
         return clears && rest.isEmpty
     }
 
-    /// Nothing happened: no record.
+    /// An empty delta needs no record.
     public var isEmpty: Bool { !clears && !changesValue && lifetime == nil }
 
     /// The deadline of an EXPIRE, or `Lifetime.never` for a PERSIST; nil for neither.
@@ -95,8 +95,8 @@ public struct Delta: Equatable, Sendable {
 }
 
 extension KeyState {
-    /// Takes in one record. The receiver has applied everything up to the frame's cut and all earlier frames
-    /// of its origin; after the frame's last record, it calls `receiver.advance`.
+    /// Merges one record. The receiver must have applied everything up to the frame's cut and all earlier frames of its
+    /// origin. It calls `receiver.advance` after the frame's last record.
     public mutating func merge(
         _ delta: Delta, of key: DatabaseKey, in frame: FrameContext, receiver: inout MergeContext
     ) {
@@ -113,15 +113,15 @@ extension KeyState {
         }
     }
 
-    /// A FLUSHDB reaching this key.
+    /// Applies a FLUSHDB to this key.
     public mutating func mergeClear(in frame: FrameContext) {
         if hasSettled(frame.stamp) { return }
         modified = max(modified, frame.stamp)
         clear { frame.covers($0) }
     }
 
-    /// Whether a write is part of the value that settled. Its frame comes after that where a snapshot was walked
-    /// while a peer's patch said what the key had become: the state has the value, the log has the frame as well.
+    /// Whether a write is already part of the settled value. Its frame can still be replayed: if a peer's patch folded
+    /// the key during a snapshot, the snapshot has the value and the log has the frame too.
     private func hasSettled(_ stamp: Stamp) -> Bool { cell.bases.contains { $0.isSettled && stamp <= $0.dot } }
 
     mutating func clear(_ covers: (Stamp) -> Bool) {
@@ -129,7 +129,7 @@ extension KeyState {
         lifetime.clear(covers)
     }
 
-    /// A patch on a settled value says what the value had become. To be called before anything of that is removed.
+    /// A patch on a settled value implies folding up to that value's stamp. Call before the record removes anything.
     private mutating func foldForPatch(
         _ delta: Delta, of key: DatabaseKey, in frame: FrameContext, receiver: MergeContext
     ) {
@@ -194,7 +194,7 @@ extension KeyState {
         if admitted, let patches = delta.patches, !cell.hasEnded(patches, in: frame, faults: receiver.faults) {
             cell.insert(patches.stamped(frame.stamp))
         }
-        // A run that goes on beyond what a clear covers is judged by the resets, which say how much of it was seen.
+        // For a run that continues past a clear, the resets determine how much of it was removed.
         if admitted, let increment = delta.increment {
             let start = receiver.faults.contains(.noRunStart) ? .zero : increment.start ?? frame.stamp
             cell.insert(Run(start: start, last: frame.stamp, sum: increment.sum))
@@ -203,10 +203,10 @@ extension KeyState {
 }
 
 extension MergeContext {
-    /// Whether no clear that came ahead removes what `dot` adds.
+    /// Whether no pending clear removes the write `dot`.
     func admits(_ dot: Stamp, of key: DatabaseKey) -> Bool { !pendingClears.covers(dot, of: key) }
 
-    /// Remembers what a record removes ahead of its coming. Its author has to as well, of what a state had shown it.
+    /// Remembers the removal of writes not yet received, also on an author that saw them only by state transfer.
     public mutating func rememberUnseen(_ delta: Delta, of key: DatabaseKey, in frame: FrameContext) {
         if delta.clears, !frame.isCovered(by: versions), !faults.contains(.noPendingClear) {
             var context = frame

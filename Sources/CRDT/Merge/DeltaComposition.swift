@@ -1,7 +1,7 @@
-/// Building a delta from the commands of one frame.
+/// Builds a delta from the commands of one frame.
 ///
-/// Each operation is composed onto what the frame has done to the key so far, so that a MULTI ships one record
-/// per key: its net effect against the state before it. Arguments and types are the caller's to check.
+/// Each operation is composed onto the frame's earlier changes to the key, so a MULTI produces one record per key: its
+/// net effect. The caller validates arguments and types.
 import Base
 
 public enum KeyOperation: Equatable, Sendable {
@@ -20,35 +20,35 @@ public enum KeyOperation: Equatable, Sendable {
     case increment(Int64)
     /// The exact sum of several increments.
     case count(Amount)
-    /// Refused (see `compose`) when the sum is not finite or the value no number.
+    /// Fails (see `compose`) if the sum is not finite or the value is not a number.
     case incrementFloat(LongDouble)
-    /// One behind the other.
+    /// Applied in order.
     case patches([PatchOperation])
     /// Unix milliseconds; nil for PERSIST.
     case setDeadline(Int64?)
-    /// Of an element: removes what its collection's horizon hides.
+    /// For an element: removes the writes before its collection's horizon.
     case removeExpired
-    /// Of the marks of a collection that the frame has written. The deadline is that of an EXPIRE or `Lifetime.never`.
+    /// For the lifetime marks of a collection that the frame wrote. The deadline is an EXPIRE's, or `Lifetime.never`.
     case markCollection(isBirth: Bool, deadline: Int64?)
 
     static func patch(_ operation: PatchOperation) -> KeyOperation { .patches([operation]) }
 }
 
 extension Delta {
-    /// What composing needs to know of the frame.
+    /// The properties of the frame that composition needs.
     public struct Author: Sendable {
         public var stamp: Stamp
-        /// The author's clock, Unix milliseconds: deadlines go by it. The stamp may be ahead.
+        /// The author's wall clock, which deadlines are compared with. The stamp may be ahead of it.
         public var nowMilliseconds: Int64
         /// The stable cut this frame announces.
         public var announcedCut: Stamp
-        /// Another member may have folded any run that ended at or before this: it does not go on.
+        /// Another member may have folded a run that ended at or before this stamp, so such a run cannot continue.
         public var foldedUpTo: Stamp
-        /// The frame's dependencies, where there may be more here than they cover.
+        /// The frame's dependencies, set if the key may hold writes that they do not cover.
         public var dependencies: VersionVector?
         /// A clear of a HyperLogLog begins no epoch.
         public var keepsEpoch = false
-        /// Of the collection that the cell is an element of.
+        /// The expiry horizon of the collection that contains the cell.
         public var horizon: Int64 = 0
 
         public init(
@@ -63,8 +63,8 @@ extension Delta {
         }
     }
 
-    /// Adds one operation to the frame's effect on the key. Returns false, and changes nothing, when the
-    /// operation cannot be done on the value as it is.
+    /// Adds one operation to the frame's effect on the key. Returns false, and changes nothing, if the operation is
+    /// invalid for the current value.
     @discardableResult
     public mutating func compose(_ operation: KeyOperation, before: KeyState, author: Author) -> Bool {
         var composer = Composer(delta: self, before: before, author: author)
@@ -75,7 +75,7 @@ extension Delta {
 }
 
 extension KeyState {
-    /// The author's own view of the key after `delta`: it has seen everything it depends on.
+    /// The author's view of the key after `delta`. The author has applied all of the delta's dependencies.
     public func applying(_ delta: Delta, author: Delta.Author) -> KeyState {
         var state = self
         state.apply(delta, author: author)
@@ -114,10 +114,10 @@ private struct Composer {
         now = author.nowMilliseconds
     }
 
-    /// The key as the frame has it now.
+    /// The key with the frame's changes so far.
     var current: KeyState { delta.isEmpty ? before : before.applying(delta, author: author) }
 
-    /// The same as a reader sees it.
+    /// `current` without its expired parts.
     var living: KeyState { current.expiring(at: now, horizon: author.horizon).living }
 
     /// The state before the frame, without what the frame removes.
@@ -143,7 +143,7 @@ private struct Composer {
 
     // MARK: clearing
 
-    /// What the frame did so far is forgotten, and what it does next creates the key: everything that was there goes.
+    /// Discards the frame's changes so far and clears the key, so that the next write creates it.
     mutating func startOver() {
         let beginsEpoch = delta.beginsEpoch
         delta = Delta()
@@ -165,13 +165,13 @@ private struct Composer {
         delta.beginsEpoch = !author.keepsEpoch && before.living(at: now).cell.holdsHyperLogLog
     }
 
-    /// Before a write that keeps what is there: a write that creates the key clears, and any other removes what has expired.
+    /// Precedes a write that builds on the current value: clears if it creates the key, else removes expired parts.
     mutating func prepare() {
         let state = current
         let (living, horizon) = state.expiring(at: now, horizon: author.horizon)
         if !living.cell.exists {
-            // Even where nothing is left here: an EXPIRE that outlived a DEL goes when the key settles, and a node that
-            // has not settled yet must not give that deadline to the new key.
+            // Clear even if nothing is left here. An EXPIRE that survived a DEL is dropped when the key settles, and a
+            // node that has not settled it yet must not apply that deadline to the new key.
             return startOver()
         }
         // Below the cut, other nodes may have folded hidden values together with visible ones.
@@ -190,8 +190,8 @@ private struct Composer {
         delta.lifetime = delta.lifetime ?? LifetimeChange()
     }
 
-    /// Whether the frame's stamp has passed the deadline of a key that is alive. By its stamp the write would outlive the
-    /// key; and a node that has heard a fence as late as that may have dropped the key.
+    /// Whether the frame's stamp is past the deadline of a key that has not expired by the wall clock. The write would
+    /// then outlive the key, and a node that has received an equally late fence may have dropped the key.
     func isOvertaken(_ living: KeyState) -> Bool {
         living.effectiveDeadline.map { $0 <= author.stamp.unixMilliseconds } ?? false
     }
@@ -201,7 +201,7 @@ private struct Composer {
         delta.base = living.cell.visible.map { Delta.NewBase(value: $0, deadline: living.effectiveDeadline) }
     }
 
-    /// The cell becomes one base of this frame: what increments and patches cannot share.
+    /// Replaces the cell with a single base, for changes that increments and patches cannot express.
     mutating func rebase(_ value: [UInt8]) { set(value, .keep) }
 
     // MARK: strings and counters
@@ -218,7 +218,7 @@ private struct Composer {
     }
 
     mutating func increment(_ amount: Amount) -> Bool {
-        // An increment stays apart from a base that `prepare` writes, so that it counts if another node's base wins.
+        // An increment stays separate from a base that `prepare` writes, so it counts even if another base wins.
         let isSet = delta.base != nil
         prepare()
         let cell = current.cell
@@ -242,7 +242,7 @@ private struct Composer {
         return true
     }
 
-    /// The visible values before and after are Redis' own; what is shipped is their exact difference.
+    /// Computes the new value as Redis does, and replicates the exact difference from the old one.
     mutating func increment(float amount: LongDouble) -> Bool {
         let value = living.cell.visible ?? [48]
         guard let number = value.withView({ LongDouble(text: $0) }), let text = (number + amount).humanText
@@ -253,7 +253,7 @@ private struct Composer {
             return true
         }
         guard increment(new - old) else { return false }
-        // As a sum of integers it would read as the largest of them.
+        // Stored as an increment, the sum would read as the Int64 limit.
         if current.cell.isSaturated { rebase(text) }
         return true
     }
@@ -261,7 +261,7 @@ private struct Composer {
     mutating func patch(_ operations: [PatchOperation]) {
         prepare()
         let cell = current.cell
-        // Increments go with whichever base wins, patches with theirs: of several, one has to be chosen first.
+        // Increments apply to whichever base wins, but patches only to their own, so the bases must first become one.
         if delta.base != nil || cell.hasIncrements && cell.bases.count > 1 {
             var value = cell.visible ?? []
             for operation in operations { operation.apply(to: &value) }
@@ -318,7 +318,7 @@ private struct Composer {
 }
 
 extension Cell {
-    /// Resets for everything that is live here.
+    /// Resets that remove all live increments.
     var observedIncrements: [Reset] {
         var latest: [Reset] = []
         for run in runs {

@@ -1,10 +1,10 @@
-/// The DEL of a HyperLogLog wins over every PFADD that had not seen it, also when a client creates the key anew.
+/// The DEL of a HyperLogLog wins over every concurrent PFADD, even if a client creates the key again.
 ///
-/// Such a DEL begins an epoch, named by its stamp. A PFADD names the latest epoch that its author knew. The cell keeps the
-/// highest epoch and drops the PFADDs of lower ones.
+/// Such a DEL begins an epoch, identified by its stamp. A PFADD carries the latest epoch that its author knew. The cell
+/// keeps the highest epoch and drops the PFADDs of lower ones.
 ///
-/// The cell forgets its epoch at the settle cut, and nodes settle at different moments. So a PFADD may name no epoch
-/// although its author had seen the DEL. The context of its frame or state says so then.
+/// The cell drops its epoch at the settle cut, and nodes settle at different times. A PFADD may therefore carry no
+/// epoch although its author had seen the DEL; the causal context of its frame or state identifies that case.
 import Base
 
 extension Cell {
@@ -14,14 +14,14 @@ extension Cell {
             || bases.contains { base in base.value.withView { HyperLogLog.form(of: $0) != nil } }
     }
 
-    /// Takes in a DEL that this node has not seen before.
+    /// Merges a DEL that this node has not seen before.
     mutating func begin(epoch new: Stamp) {
         guard new > epoch else { return }
         epoch = new
         patches.removeAll { $0.epoch < new && $0.operations.areRaises }
     }
 
-    /// Takes in the epoch of a peer's cell. `context` is what the holder of this cell has applied.
+    /// Merges the epoch of a peer's cell. `context` is the causal context of this cell's replica.
     mutating func join(epoch theirs: Stamp, in context: StateContext) {
         if theirs > epoch, !context.covers(theirs) { begin(epoch: theirs) }
     }

@@ -1,7 +1,7 @@
-/// Merging a record into a patched value at a cost that depends neither on the value's size nor on its earlier patches.
+/// Merges a record into a patched value in time independent of the value's size and of its earlier patches.
 ///
-/// The state changes by the ordinary `merge`. This file says for which records that is cheap, and brings a copy of the shown
-/// value up to date.
+/// The ordinary `merge` changes the state. This file identifies the records for which that is cheap, and updates a
+/// cached copy of the visible value.
 import Base
 
 extension KeyState {
@@ -18,8 +18,8 @@ extension KeyState {
     /// Whether the key exists and no deadline hides a part of it.
     public func isWhole(at unixMilliseconds: Int64) -> Bool { cell.exists && living(at: unixMilliseconds) == self }
 
-    /// Runs `merge` for a record that `mergesInPlace`, and returns the patch that it added. `shown` is the visible value of the
-    /// cell, before and after. It becomes nil where it has to be computed anew.
+    /// Runs `merge` for a record that `mergesInPlace`, and returns the patch that it added. `shown` caches the cell's
+    /// visible value. It is updated, or set to nil if it must be recomputed.
     public mutating func mergeInPlace(stamp: Stamp, shown: inout [UInt8]?, _ merge: (inout KeyState) -> Void) -> Patch?
     {
         let (winner, count) = (cell.winnerIndex(), cell.patches.count)
@@ -37,11 +37,11 @@ extension KeyState {
 }
 
 extension Cell {
-    /// A member that returns sends patches that precede thousands of others. One recomputation serves many of these.
+    /// A reconnecting member sends patches that precede thousands of others. One recomputation serves many of them.
     private static let repeatedPatchesMax = 1024
 
-    /// Adds one patch to a value that has all the others. A peer's patch usually precedes a few local ones, which are
-    /// then repeated. Returns false where that would give another result than the order of the stamps.
+    /// Adds one patch to a value that includes all the others. A peer's patch usually precedes a few local ones, which
+    /// are then reapplied. Returns false if the result would differ from applying them in stamp order.
     fileprivate func apply(patchAt index: Int, winner: Int?, to value: inout [UInt8]) -> Bool {
         let patch = patches[index]
         guard isShown(patch, winner) else { return true }

@@ -1,7 +1,7 @@
-/// How far each member has come, according to its heartbeats.
+/// Each member's applied version vector, from its heartbeats.
 ///
-/// The cuts are minima over all members, so they stand still while one is away. The rules that free memory meanwhile need
-/// to know the members one by one.
+/// The cuts are minima over all members, so they stop advancing while one is unreachable. The rules that free memory
+/// during that time need per-member progress.
 import Base
 
 public struct MemberProgress: Sendable {
@@ -10,7 +10,7 @@ public struct MemberProgress: Sendable {
     /// Every frame that a member wrote before it announced `applied` must have been applied here.
     public init(_ members: [(replica: Replica, applied: VersionVector)] = []) { self.members = members }
 
-    /// True until replication has said who the members are.
+    /// True until replication has reported the members.
     public var isEmpty: Bool { members.isEmpty }
 
     /// The fences that a member has applied.

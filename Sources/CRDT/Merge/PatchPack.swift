@@ -1,13 +1,13 @@
-/// Packing: a replica replaces a range of its own patches by one with the same effect.
+/// Patch compaction: a replica replaces a range of its own patches with one equivalent patch.
 ///
-/// While a member is away no patch settles, and a busy key would take memory for every write. The author packs by a record, so
-/// that all nodes keep the same patches. The packed patch takes the stamp of the last in its range:
+/// While a member is unreachable no patch settles, and a busy key would grow with every write. A pack is replicated as
+/// a record, so that all nodes keep the same patches. The packed patch takes the last stamp of its range:
 ///
 /// - A clear that saw the last saw them all, and removes the packed patch.
 /// - A clear that saw only earlier ones removes nothing of it, whether the clear or the pack arrives first.
 /// - A patch that the author had not seen is ordered before or after it, never inside.
 ///
-/// `Engine/Partition/PatchPacker` chooses ranges in which only an absent member can cause the last two cases.
+/// `PatchPacker` chooses ranges in which only an unreachable member can cause the last two cases.
 import Base
 
 public struct PatchPack: Equatable, Sendable {
@@ -27,7 +27,7 @@ extension Cell {
         for pack in packs {
             let index = patchIndex(from: pack.last)
             if index == patches.count || patches[index].stamp != pack.last {
-                // A clear has removed the range, or a wider pack has it.
+                // A clear has removed the range, or a wider pack contains it.
                 guard faults.contains(.packsWithoutLast) else { continue }
                 patches.insert(Patch(stamp: pack.last, target: .zero, operations: []), at: index)
             }
@@ -46,7 +46,7 @@ extension Cell {
         var range = PackRange()
         let valueBytes = visible?.count ?? 0
         for patch in patches where patch.stamp <= ceiling {
-            // Increments count in the order of their time too, so no patch may move past the start of a run.
+            // Increments and patches apply in stamp order, so no patch may move past the start of a run.
             let runsBefore = nextRun
             while nextRun < runStarts.count, runStarts[nextRun] <= patch.stamp { nextRun += 1 }
             let isOwn = patch.stamp.replica == author
@@ -62,7 +62,7 @@ extension Cell {
     }
 }
 
-/// Own patches of one family that can move to the place of the last of them.
+/// Local patches of one family that can move to the position of the last one.
 private struct PackRange {
     private var first: Patch?
     private var family: PatchFamily?
@@ -70,7 +70,7 @@ private struct PackRange {
     private var writes = BitWrites()
     /// Appended bytes, or raised registers.
     private var bytes: [UInt8] = []
-    /// Other replicas' overwrites behind the last own patch. They matter only if another own patch follows.
+    /// Other replicas' overwrites after the last local patch. They matter only if another local patch follows.
     private var passed: [PatchOperation] = []
 
     func admits(_ patch: Patch, isOwn: Bool, _ faults: Faults) -> Bool {

@@ -32,7 +32,7 @@ public struct StampQueue<Item: Sendable>: Sendable {
         }
     }
 
-    /// None is empty.
+    /// No heap is empty.
     private var heaps: [Heap] = []
     public private(set) var count = 0
 
@@ -48,7 +48,7 @@ public struct StampQueue<Item: Sendable>: Sendable {
         count += 1
     }
 
-    /// Removes one item whose stamp is covered. With a stamp, `covers` must also accept the earlier ones of its replica.
+    /// Removes one item with a covered stamp. If `covers` accepts a stamp, it must accept its replica's earlier ones.
     public mutating func pop(where covers: (Stamp) -> Bool) -> (stamp: Stamp, item: Item)? {
         heaps.firstIndex { covers($0.items[0].stamp) }.map { removeFirst(ofHeap: $0) }
     }

@@ -1,17 +1,16 @@
-/// What a replica knew when it showed a state: without it, the receiver cannot tell what is missing there from what is
-/// new.
+/// The causal context of a state. The receiver needs it to distinguish removed writes from unseen ones.
 import Base
 
 public struct StateContext: Sendable {
     /// For each replica the highest stamp applied.
     public var versions: VersionVector
-    /// For each replica a stamp up to which everything has been applied, though no frame need have it.
+    /// Per replica, a stamp up to which everything has been applied. It need not be the stamp of a frame.
     public var fences: VersionVector
-    /// Up to here the state may have been settled.
+    /// The state may be settled up to this stamp.
     public var settleCut: Stamp
-    /// Up to here every member has announced to have applied all that this replica had heard of.
+    /// The stable cut: every member has reported applying all writes up to it that this replica knows of.
     public var cut: Stamp
-    /// What was removed ahead of its coming.
+    /// Removes that arrived before their targets.
     public var deferred: Deferred
     public var pendingClears: PendingClears
 
@@ -34,14 +33,14 @@ public struct StateContext: Sendable {
 
     public func knows(_ replica: Replica) -> Bool { !coverage(of: replica).isZero }
 
-    /// Whether everything applied there has been applied here.
+    /// Whether this context includes every write applied in `other`.
     public func coversAll(of other: StateContext) -> Bool { other.versions.stamps.allSatisfy { covers($0) } }
 
-    /// Whether everything that may have been settled there has been applied here.
+    /// Whether this context includes every write that `other` may have settled.
     func coversSettled(of other: StateContext) -> Bool { coversAll(upTo: other.settleCut, of: other) }
 
-    /// Whether everything up to a stamp that has been applied there has been applied here. This side has nothing of a
-    /// replica that it has not heard of. But a newcomer writes above every cut that it finds, and so above the cut here.
+    /// Whether this context includes every write up to `limit` that `other` has applied. A replica unknown here counts
+    /// as covered up to `cut`, because a joining replica writes above every cut that it finds.
     func coversAll(upTo limit: Stamp, of other: StateContext) -> Bool {
         other.versions.stamps.allSatisfy { stamp in
             covers(stamp) || coverage(of: stamp.replica).asCut >= limit.asCut
@@ -49,6 +48,6 @@ public struct StateContext: Sendable {
         }
     }
 
-    /// Whether a dot that is not here is to stay away: it was removed, or will be on arrival.
+    /// Whether a write that is absent here must be rejected: it was removed, or a pending clear covers it.
     func refuses(_ dot: Stamp, of key: DatabaseKey) -> Bool { covers(dot) || pendingClears.covers(dot, of: key) }
 }

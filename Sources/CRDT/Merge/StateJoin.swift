@@ -1,23 +1,22 @@
-/// State as a join: two states of one key, each under what its replica knew, become what a replica that has
-/// applied everything either has applied would hold.
+/// The state-based join: merges two states of one key, each with its causal context, into the state of a replica that
+/// has applied the writes of both.
 ///
-/// Where neither has settled anything this is the observed-remove join: a part stays if both have it, or if one has it
-/// and the other has never seen its dot. Settling takes names away, so for what was written up to the higher of the two
-/// settle cuts, the past, another rule holds. Everything either side does not know of the other was written by a node
-/// that had seen that past: that node left it as it was, or removed all of it. The side with the lower cut may lack
-/// removes of single parts, the other lacks none. So the past is taken whole as the side with the higher cut has it, if
-/// the other still has any of it.
+/// If neither side has settled (compacted causally stable history), this is the observed-remove join: a part survives
+/// if both sides have it, or if one has it and the other has never seen its dot. Settling discards dots, so a different
+/// rule applies to the `past`, the writes up to the higher settle cut. Any write that either side lacks came from a
+/// node that had seen the whole past, and so left it intact or removed all of it. The side with the lower cut may lack
+/// removes of single parts; the other lacks none. The past is therefore taken whole from the side with the higher cut,
+/// provided that the other side still has any of it.
 ///
-/// That needs both to have applied the past. A node that was away does not know how far the others' cut has come
-/// since, but whether it has all that went into what they have settled of this key. Where one has not (it lost its
-/// memory, or they wrote before they met), settled parts go by the stamp they were settled under, as parts like any
-/// other.
+/// This requires both sides to have applied the past. A node that was disconnected does not know the others' current
+/// cut, but can tell whether it has every write that they settled into this key. If one side has not (it lost its data,
+/// or the two wrote before they met), settled parts join as ordinary parts under the stamp at which they settled.
 import Base
 
 public struct StateJoin: Sendable {
     public let here: StateContext
     public let there: StateContext
-    /// Everything applied here has been applied there, so their state is the join.
+    /// The other side has applied everything applied here, so its state is the join.
     public let isDominated: Bool
     /// Both have applied what either may have settled.
     let sharesPast: Bool
@@ -49,14 +48,14 @@ public struct StateJoin: Sendable {
     }
 }
 
-/// One key on two sides, the one that speaks for the past first.
+/// The two states of one key. `high` is authoritative for the settled past.
 private struct Sides {
     let key: DatabaseKey
     private(set) var high: KeyState
     let low: KeyState
     let highContext: StateContext
     let lowContext: StateContext
-    /// What was written up to here by replicas that `high` knows is the past; zero where there is none in common.
+    /// Writes up to this stamp by replicas that `high` knows form the past. Zero if the sides share none.
     let past: Stamp
 
     init(_ join: StateJoin, _ mine: KeyState, _ theirs: KeyState, _ key: DatabaseKey) {
@@ -69,7 +68,7 @@ private struct Sides {
         } else if !join.here.hasPast(of: theirs, upTo: theirsUpTo, join.there)
             || !join.there.hasPast(of: mine, upTo: mineUpTo, join.here)
         {
-            // Theirs are named by their stamps from here on: a node that has not seen them must not remove them.
+            // Treat their settled parts as ordinary stamped parts: a node that has not seen them must not remove them.
             (high, low, highContext, lowContext) = (mine, theirs.named(), join.here, join.there)
             past = .zero
             return
@@ -83,8 +82,8 @@ private struct Sides {
         foldForPatches()
     }
 
-    /// Nodes may settle one value under different stamps. A patch that names the other side's stamp needs that name
-    /// here, as it does when it comes in a frame.
+    /// Nodes may settle one value under different stamps. A patch that targets the other side's stamp needs a base with
+    /// that stamp here, just as when it arrives in a frame.
     private mutating func foldForPatches() {
         guard let settled = low.cell.bases.firstIndex(where: \.isSettled), isPast(low.cell.bases[settled].dot) else {
             return
@@ -101,7 +100,7 @@ private struct Sides {
 
     private func isRecent(_ stamp: Stamp) -> Bool { !isPast(stamp) }
 
-    /// Parts that both have, and those of one side that the other does not refuse.
+    /// The parts that both sides have, plus those of one side that the other has not removed.
     private func joined<Part>(
         _ highs: [Part], _ lows: [Part], isSame: (Part, Part) -> Bool, refused: (Part, StateContext) -> Bool
     ) -> [Part] {
@@ -132,11 +131,11 @@ private struct Sides {
             with: lows.patches, refusedHere: { highContext.refuses($0, of: key) },
             refusedThere: { lowContext.refuses($0, of: key) })
         {
-            // Flattened into the value on the other side.
+            // The other side has already folded it into the value.
             if let index = cell.baseIndex(target: patch.target), patch.stamp <= cell.bases[index].rank { continue }
             cell.insert(patch)
         }
-        // A run is judged by the resets, which say how much of it was seen; a clear that is on its way is not.
+        // Pending clears do not apply to a run: their resets determine how much of it they removed.
         for run in joined(
             highs.runs, lows.runs, isSame: { $0.start == $1.start && $0.last.replica == $1.last.replica },
             refused: { $1.covers($0.last) })
@@ -167,7 +166,7 @@ private struct Sides {
     func joinedLifetime() -> Lifetime {
         var joined = high.lifetime
         joined.clear { _ in true }
-        // The result has the past as `high` has it, so it needs the marks that `low` has folded into its value.
+        // The result takes the past from `high`, so it needs the marks that `low` has folded into its value.
         let lowFolded = low.cell.bases.first { $0.isSettled && isPast($0.dot) }?.dot ?? .zero
         let isReplacedInLow = low.lifetime.contains { !$0.flags.isDisjoint(with: [.expire, .replacesSettled]) }
         func add(_ mark: LifetimeMark, without removed: LifetimeMark.Flags) {
@@ -193,9 +192,9 @@ private struct Sides {
 }
 
 extension StateContext {
-    /// Whether this side has applied what went into the other's state. The write that names a settled value is enough:
-    /// otherwise each side would take the other's form of that write for removed. A2.EXPEL with FORCE lets members settle
-    /// while one still lacks writes of the expelled node.
+    /// Whether this side has applied the writes settled into the other's state. The write whose stamp the settled value
+    /// carries is enough; otherwise each side would treat the other's form of that write as removed. A2.EXPEL with
+    /// FORCE lets members settle while one of them still lacks writes of the expelled node.
     fileprivate func hasPast(of state: KeyState, upTo limit: Stamp, _ other: StateContext) -> Bool {
         coversAll(upTo: limit, of: other)
             || state.cell.bases.contains { $0.isSettled && $0.dot == limit && covers(limit) }
@@ -203,12 +202,12 @@ extension StateContext {
 }
 
 extension CellBase {
-    /// The stamp it goes by: patches without a base go by the last of them.
+    /// The identifying stamp. A base made only of patches uses the last patch's.
     fileprivate var name: Stamp { dot.isZero ? rank : dot }
 }
 
 extension Cell {
-    /// The part of it that is named by stamps of a range, without the resets.
+    /// The parts whose stamps satisfy `isKept`, without the resets.
     fileprivate func keeping(_ isKept: (Stamp) -> Bool) -> Cell {
         var part = self
         part.bases.removeAll { !isKept($0.name) }
@@ -218,7 +217,7 @@ extension Cell {
         return part
     }
 
-    /// Sums of nodes that do not share a past cannot be told apart: joining a state twice must not add it twice.
+    /// Without a shared past the sums may overlap. Taking the larger one keeps the join idempotent.
     fileprivate static func larger(_ left: Amount?, _ right: Amount?) -> Amount? {
         guard let left, let right else { return left ?? right }
         return left.units >= right.units ? left : right
@@ -226,15 +225,15 @@ extension Cell {
 }
 
 extension KeyState {
-    /// Up to where parts have lost their own names. `cut` is the settle cut: increments that were folded do not say
-    /// which they were.
+    /// The stamp up to which parts have lost their dots. Folded increments keep no stamp, so the settle cut `cut`
+    /// bounds them.
     fileprivate func namelessUpTo(_ cut: Stamp) -> Stamp {
         var latest = cell.settledSum == nil ? Stamp.zero : min(cut, modified)
         for base in cell.bases where base.isSettled || base.rank > base.dot { latest = max(latest, base.rank) }
         return latest
     }
 
-    /// With every part under a stamp: what settled goes by the last that went into it.
+    /// The state with settled bases turned into ordinary ones, identified by their last folded stamp.
     public func named() -> KeyState {
         var state = self
         for index in state.cell.bases.indices { state.cell.bases[index].isSettled = false }
@@ -243,7 +242,7 @@ extension KeyState {
 }
 
 extension KeyState {
-    /// Of the parts that go by stamps like these, the latest of each replica.
+    /// Per replica, the latest matching stamp among the parts.
     public func latestParts(where matches: (Stamp) -> Bool) -> VersionVector {
         var latest = VersionVector()
         _ = hasPart { stamp in
@@ -253,7 +252,7 @@ extension KeyState {
         return latest
     }
 
-    /// Whether a part goes by a stamp like this.
+    /// Whether the stamp of any part matches.
     public func hasPart(_ matches: (Stamp) -> Bool) -> Bool {
         cell.bases.contains { matches($0.name) } || cell.patches.contains { matches($0.stamp) }
             || cell.runs.contains { matches($0.last) } || lifetime.contains { matches($0.dot) }

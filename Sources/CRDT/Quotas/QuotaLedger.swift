@@ -1,20 +1,21 @@
-/// Which node holds how much of a quota: a hash under the quota's name in a system database, so that it outlives DEL.
+/// The escrow ledger: each node's share of a quota. It is a hash under the quota's name in a system database, so that
+/// it survives DEL.
 ///
 ///     name                           value
-///     database, "p", node            a counter: parts of a rate that the node has received, less those it has given
-///     database, "s", node, life      a counter: the same in tokens of a budget, less those it has sold
+///     database, "p", node            a counter: parts of a rate transferred to the node, less those transferred away
+///     database, "s", node, life      a counter: the same in tokens of a budget, less those spent
 ///     database, "b", node            `QuotaBooking`
-///     database, "d", (node, life)…   nothing: a *deal*, the owners among whom a budget was divided
-///     database, "o", 0               a number: what a restored budget had sold before
-///     database, "c", 0               nothing: the budget was deleted, and its cells are about to go
+///     database, "d", (node, life)…   empty: a deal, the owners among which a budget was divided
+///     database, "o", 0               a number: tokens that a restored budget had already spent
+///     database, "c", 0               empty: the budget was deleted, and its cells await removal
 ///
-/// A gift is one frame that lowers one counter and raises another, so the counters of a rate add up to 0 on every node. Only
-/// its owner lowers a counter. So an owner never sees more than it has, whichever frames are still on their way.
+/// A transfer is one frame that lowers one counter and raises another, so a rate's counters sum to 0 on every node.
+/// Only its owner lowers a counter, so an owner never overestimates its share, whichever frames are still in flight.
 import Base
 
 public struct QuotaOwner: Equatable, Sendable {
     public let node: UInt8
-    /// Changes when the node loses its memory of what it has sold. Always 0 for a rate.
+    /// Changes when the node loses its record of spent tokens. Always 0 for a rate.
     public let life: Int64
 
     public init(_ node: UInt8, life: Int64 = 0) { (self.node, self.life) = (node, life) }
@@ -66,7 +67,7 @@ public enum LedgerCell: Equatable, Sendable {
     }
 }
 
-/// No less than a node has spent: what it rests after a restart, and what other nodes know of its use.
+/// An upper bound on a node's spending. It limits the node after a restart, and shows its usage to other nodes.
 public struct QuotaBooking: Sendable {
     public struct Run: Sendable {
         /// None of these tokens was spent later.
@@ -76,7 +77,7 @@ public struct QuotaBooking: Sendable {
         public init(last: Int64, count: Int64) { (lastUnixMilliseconds, self.count) = (last, count) }
     }
 
-    /// The key may have another rule by now, or none.
+    /// The key's rule may have changed or been deleted since.
     public let rule: QuotaRule
     public var runs: [Run] = []
 
@@ -104,7 +105,7 @@ public struct QuotaBooking: Sendable {
         return value.array
     }
 
-    /// How many of the tokens are not back at a time of the writer's clock.
+    /// Tokens not yet replenished at the given time on the writer's clock.
     public func spent(at unixMilliseconds: Int64) -> Int64 {
         let sum = runs.reduce(Int64(0)) { sum, run in
             let passed = max(Double(unixMilliseconds - run.lastUnixMilliseconds) / rule.periodMilliseconds, 0)
@@ -118,7 +119,7 @@ public struct QuotaBooking: Sendable {
     }
 }
 
-/// The cells of one key of one database, read.
+/// The decoded ledger of one key in one database.
 public struct QuotaLedger: Sendable {
     public static let database = Limits.databasesMax + 2
 
@@ -131,10 +132,10 @@ public struct QuotaLedger: Sendable {
 
     public init() {}
 
-    /// Sums of such numbers do not overflow, whatever a peer has written.
+    /// Clamps a number so that sums cannot overflow, whatever a peer wrote.
     public static func bounded(_ number: Int64) -> Int64 { min(max(number, -QuotaRule.tokensMax), QuotaRule.tokensMax) }
 
-    /// Takes in a cell of the hash; those of other databases do not count.
+    /// Adds a cell of the hash. Ignores cells of other databases.
     public mutating func add(name: ByteView, value: ByteView, database: Int) {
         guard parts.count + stock.count + bookings.count < 2048 else { return }
         switch LedgerCell(name, database: database) {
@@ -157,20 +158,20 @@ public struct QuotaLedger: Sendable {
 
     public struct Holding: Sendable {
         public let owner: QuotaOwner
-        /// Below 0 where the owner has given or sold more than a join, or a lower limit, has left it.
+        /// Negative if a join or a lower limit left the owner less than it had already transferred or spent.
         public var parts: Int64
 
         public init(owner: QuotaOwner, parts: Int64) { (self.owner, self.parts) = (owner, parts) }
     }
 
-    /// Of a rate. The nodes have equal shares of the whole, and of what nodes that count no more had received.
+    /// Shares of a rate. The nodes split the whole equally, along with transfers to former members.
     public func holdings(among nodes: [UInt8]) -> [Holding] {
         let pool = parts.reduce(QuotaRule.wholeParts) { nodes.contains($1.node) ? $0 : $0 + $1.change }
         return nodes.map { Holding(owner: QuotaOwner($0), parts: pool / Int64(nodes.count) + (change(of: $0) ?? 0)) }
     }
 
-    /// Of a budget. Where regions have made it at once under different deals, the nodes that stand in all of them own it: a
-    /// node that has not heard of a newcomer may have sold its larger share.
+    /// Shares of a budget. If regions created it concurrently with different deals, only the nodes in all deals own it:
+    /// a node that has not learned of a new member may have spent its larger share.
     public func holdings(ofBudget limit: Int64) -> [Holding] {
         let amount = max(limit - (soldBefore ?? 0), 0)
         let deals = deals.sorted { $0.map(\.node).lexicographicallyPrecedes($1.map(\.node)) }
@@ -178,7 +179,7 @@ public struct QuotaLedger: Sendable {
             let lives = deals.compactMap { $0.first { $0.node == owner.node }?.life }
             return lives.count == deals.count ? QuotaOwner(owner.node, life: lives.min() ?? 0) : nil
         }
-        // Each was made by a node that was alone.
+        // Each deal was made by a standalone node.
         if owners.isEmpty { owners = deals.first ?? [] }
         var holdings = owners.enumerated().map { place, owner in
             Holding(owner: owner, parts: (amount + Int64(owners.count - 1 - place)) / Int64(owners.count))
@@ -190,14 +191,14 @@ public struct QuotaLedger: Sendable {
         return holdings
     }
 
-    /// What is left by the ledger alone, for tools that read a snapshot.
+    /// Remaining tokens according to the ledger alone, for snapshot tools.
     public func left(of rule: QuotaRule, at unixMilliseconds: Int64) -> Int64 {
         if rule.kind == .budget { return max(holdings(ofBudget: rule.limit).reduce(0) { $0 + $1.parts }, 0) }
         return max(bookings.reduce(rule.size) { $0 - $1.booking.spent(at: unixMilliseconds) }, 0)
     }
 }
 
-/// A quota away from its node, in a DUMP or a list of commands: as a hash of two fields.
+/// The exported form of a quota, in a DUMP or a command list: a hash with two fields.
 public struct QuotaImage {
     public let rule: QuotaRule
     public let left: Int64

@@ -1,13 +1,13 @@
-/// What a node tells its peers of a quota of which one of them is short. Nothing in it can break a limit.
+/// A node's report to its peers about a quota that is running short somewhere. Advisory: it cannot violate a limit.
 import Base
 
 public struct QuotaOffer: Equatable, Sendable {
-    /// What the sender can spare.
+    /// Tokens that the sender can spare.
     public var tokens: Double
-    /// What its clients have asked for in a period, lately.
+    /// Recent client demand at the sender, in tokens per period.
     public var demand: Double
     public var spent: Int64
-    /// The sender itself was short lately, and wants to hear offers.
+    /// The sender recently ran short and wants offers.
     public var isShort: Bool
 
     /// Less is not worth a frame.

@@ -1,17 +1,17 @@
-/// What a quota allows: the one cell of a key of type `quota`. Of two rules that regions set at once the later counts.
+/// A quota's limit, stored in the only cell of a key of type `quota`. Of concurrent rules the last writer wins.
 ///
 ///     "sliding 100 60000 0 strict"     kind, limit, window in milliseconds, burst, mode
 import Base
 
 public struct QuotaRule: Equatable, Sendable {
     public enum Kind: String, Sendable, CaseIterable {
-        /// A token is back one window after its use.
+        /// A token is replenished one window after its use.
         case sliding
-        /// All tokens are back when the clock enters the next window.
+        /// All tokens are replenished at the start of the next window.
         case fixed
-        /// Tokens come back evenly, and at most `burst` lie ready.
+        /// Tokens are replenished at a constant rate, up to `burst`.
         case bucket
-        /// Nothing comes back.
+        /// Tokens are never replenished.
         case budget
     }
 
@@ -25,9 +25,9 @@ public struct QuotaRule: Equatable, Sendable {
     public static var cellName: ByteView { ByteView("rule") }
     public static let tokensMax: Int64 = 1 << 50
     public static let periodMillisecondsMax: Int64 = 3660 * 86_400_000
-    /// Uses are booked on disk where the period is longer. With a shorter one a node rests after a crash.
+    /// Usage is persisted for longer periods. With a shorter one, a node waits out the period after a crash.
     public static let unbookedMillisecondsMax: Int64 = 10_000
-    /// Two clocks that are 500 ppm wrong each, twice over.
+    /// Allows for two clocks that each drift by 500 ppm, with a safety factor of two.
     public static let driftFactor = 1.0021
 
     /// Nil where a number is out of range.
@@ -54,24 +54,24 @@ public struct QuotaRule: Equatable, Sendable {
     public var text: [UInt8] { Array("\(kind.rawValue) \(limit) \(windowMilliseconds) \(burst) \(mode)".utf8) }
     public var mode: String { isApproximate ? "approx" : "strict" }
 
-    /// How many tokens there are.
+    /// The capacity in tokens.
     public var size: Int64 { kind == .bucket ? burst : limit }
 
-    /// After so long without a use all tokens are back.
+    /// The idle time after which all tokens are replenished.
     public var periodMilliseconds: Double {
         Double(windowMilliseconds) * (kind == .bucket ? Double(burst) / Double(limit) : 1)
     }
 
     public var isBooked: Bool { periodMilliseconds > Double(Self.unbookedMillisecondsMax) }
 
-    /// Of the fixed window that a time lies in.
+    /// The end of the fixed window that contains the time.
     public func windowEnd(at unixMilliseconds: Int64) -> Int64 {
         (unixMilliseconds / windowMilliseconds + 1) * windowMilliseconds
     }
 
     // MARK: parts
 
-    /// Nodes own a rate in parts, so that a new limit divides nothing anew. They own a budget in tokens.
+    /// A rate is owned in fractions (parts), so a new limit needs no redistribution. A budget is owned in tokens.
     public static let wholeParts: Int64 = 1 << 40
     /// Makes up for parts that were rounded down. Over 255 nodes it stays below one token.
     private static let slack: Int128 = 1 << 29
@@ -85,14 +85,14 @@ public struct QuotaRule: Equatable, Sendable {
         Double(parts) * (kind == .budget ? 1 : Double(size) / Double(Self.wholeParts))
     }
 
-    /// The fewest parts that are so many tokens.
+    /// The fewest parts that amount to `tokens`.
     public func leastParts(forTokens tokens: Int64) -> Int64 {
         if kind == .budget || tokens <= 0 { return max(tokens, 0) }
         if tokens > size { return Self.wholeParts }
         return Int64((Int128(tokens) << 40 - Self.slack + Int128(size) - 1) / Int128(size))
     }
 
-    /// What a giver keeps for so many tokens: it leaves itself the slack, so that whole tokens arrive whole.
+    /// The parts that a donor keeps for `tokens`. It keeps the slack, so that rounding loses no transferred token.
     public func parts(forTokens tokens: Int64) -> Int64 {
         if kind == .budget || size == 0 { return max(tokens, 0) }
         return max(Int64(Int128(min(tokens, size)) << 40 / Int128(size)), leastParts(forTokens: tokens))

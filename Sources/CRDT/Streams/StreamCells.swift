@@ -1,17 +1,17 @@
-/// A stream as cells of a collection: what they are called, and what they hold.
+/// The representation of a stream as cells of a collection.
 ///
 ///     name                          value
 ///     0x8000 + lane (2), id (16)    an entry: its number in the lane, then fields and values
-///     1, writer (2)                 `StreamLedger`: what removed entries leave behind
+///     1, writer (2)                 `StreamLedger`: metadata that outlives removed entries
 ///     2, group's name               `GroupStart`: CREATE or SETID
-///     3, group, writer (2)          `GroupProgress`: what that replica knows to be handed out
+///     3, group, writer (2)          `GroupProgress`: the ids that this writer knows were delivered
 ///     4, group, consumer's name     `ConsumerTimes`
 ///     5, group, id (16)             `StreamClaim` of the first delivery: the entry is pending
 ///     6, group, id (16)             `StreamClaim` of a later one
 ///
-/// A *lane* is the entries that one replica has added; their ids ascend in the order in which every node receives them. What has
-/// to add up stands in one cell for each writer, and readers unite those. XACK removes cell 5 and XCLAIM writes cell 6, so an
-/// acknowledgement beats a concurrent claim. Any bytes are read as something: a peer's cannot stop this node.
+/// A *lane* holds the entries added by one replica; every node receives them in id order. Cumulative data has one cell
+/// per writer, and readers merge those. XACK removes cell 5 and XCLAIM writes cell 6, so an acknowledgement wins over a
+/// concurrent claim. Decoding accepts any bytes, so that a peer cannot crash this node.
 import Base
 
 public enum StreamName: UInt8 {
@@ -20,7 +20,7 @@ public enum StreamName: UInt8 {
 
     public static let entryMark: UInt8 = 0x80
 
-    /// What the names of a group's cells of this kind begin with.
+    /// The name prefix of a group's cells of this kind.
     public func prefix(_ group: [UInt8], then rest: [UInt8] = []) -> [UInt8] {
         var name: [UInt8] = []
         name.reserveCapacity(group.count + rest.count + 6)
@@ -50,7 +50,7 @@ public enum StreamName: UInt8 {
 
     public static func lane(ofEntry name: ByteView) -> UInt16 { UInt16(rank(name) >> 48) & 0x7FFF }
 
-    /// Never falls while names rise, and tells entries of different milliseconds apart.
+    /// Monotonic in name order, and distinct for entries of different milliseconds.
     @inline(__always)
     public static func rank(_ name: ByteView) -> UInt64 {
         func number(_ places: Range<Int>) -> UInt64 {
@@ -65,7 +65,7 @@ public enum StreamName: UInt8 {
 public struct StreamEntry {
     public let id: StreamID
     public let lane: UInt16
-    /// How many entries its lane had been given with this one.
+    /// The count of entries added to the lane, including this one.
     public let number: UInt64
     public let partCount: Int
     private let parts: ByteReader
@@ -79,13 +79,13 @@ public struct StreamEntry {
         parts = reader
     }
 
-    /// Fields and values in turns.
+    /// Visits alternating fields and values.
     public func forEachPart(_ body: (ByteView) -> Void) {
         var reader = parts
         for _ in 0..<partCount { body(reader.lengthPrefixed()) }
     }
 
-    /// Each part follows with its length.
+    /// The caller appends each part with a length prefix.
     public static func begin(number: UInt64, partCount: Int, in value: inout ByteBuffer) {
         value.append(varint: number)
         value.append(varint: partCount)
@@ -108,11 +108,11 @@ extension StreamCellValue {
 public struct StreamLedger: StreamCellValue {
     public var top = StreamID.zero
     public var highestDeleted = StreamID.zero
-    /// What XSETID or an import has added to the lanes' numbers, modulo 2^64.
+    /// Added to the lanes' counts by XSETID or an import, modulo 2^64.
     public var extraAdded: UInt64 = 0
     /// Above the epoch of every group that was destroyed, whose progress other regions may still write.
     public var nextEpoch: UInt64 = 0
-    /// Of each lane the highest number among its removed entries.
+    /// Per lane, the highest number among its removed entries.
     public private(set) var numbers: [(lane: UInt16, number: UInt64)] = []
 
     public init() {}
@@ -161,10 +161,10 @@ public struct StreamLedger: StreamCellValue {
 }
 
 public struct GroupStart: StreamCellValue {
-    /// SETID begins a new one, in which earlier progress does not count. Two regions that create one group share the first.
+    /// SETID starts a new epoch, which discards earlier progress. Concurrent creators of a group share the first epoch.
     public var epoch: UInt64 = 0
     public var id: StreamID
-    /// The same id where it lay above the stream's top: then the group passes over entries that come later, too.
+    /// Equals `id` if that was above the stream's last id: the group then also skips lower entries that arrive later.
     public var floor: StreamID
     /// ENTRIESREAD; -1 where it was not given.
     public var entriesRead: Int64
@@ -236,7 +236,7 @@ public struct ConsumerTimes: StreamCellValue {
 
 public struct StreamClaim: StreamCellValue {
     public var consumer: [UInt8]
-    /// Where the consumer was connected.
+    /// The node to which the consumer was connected.
     public var node: UInt8
     public var deliveredMilliseconds: Int64
     public var deliveries: Int64

@@ -20,7 +20,7 @@ public struct StreamID: Comparable, Hashable, Sendable, CustomStringConvertible 
         self = start < 0 ? .zero : StreamID(name.word64(at: start).byteSwapped, name.word64(at: start + 8).byteSwapped)
     }
 
-    /// They sort as the ids do.
+    /// The bytes sort in id order.
     public var bytes: [UInt8] { withUnsafeBytes(of: (milliseconds.bigEndian, sequence.bigEndian)) { Array($0) } }
 
     public var next: StreamID? {
@@ -32,7 +32,7 @@ public struct StreamID: Comparable, Hashable, Sendable, CustomStringConvertible 
         sequence > 0 ? StreamID(milliseconds, sequence - 1) : milliseconds > 0 ? StreamID(milliseconds - 1, .max) : nil
     }
 
-    /// The lowest id from this one on that no other replica makes: the low ten bits are the replica.
+    /// The lowest id at or above this one that only `replica` can generate: the low ten bits hold the replica.
     public func ownFromHere(_ replica: Replica) -> StreamID? {
         let own = UInt64(replica.rawValue)
         let (raised, overflow) = sequence.addingReportingOverflow((own &- sequence) & 1023)
@@ -46,14 +46,14 @@ public struct StreamID: Comparable, Hashable, Sendable, CustomStringConvertible 
     public var description: String { "\(milliseconds)-\(sequence)" }
 }
 
-/// Intervals of ids, for each lane apart. One set for all lanes would cover entries that other regions have yet to send.
+/// Intervals of ids, per lane. A single set for all lanes would cover entries that other regions have yet to send.
 public struct StreamSpans: Equatable, Sendable {
     public struct Span: Equatable, Sendable {
         public let lane: UInt16
         public var ids: ClosedRange<StreamID>
     }
 
-    /// By lane, then ascending; no two of a lane touch.
+    /// Sorted by lane, then by id. Spans of one lane never touch.
     public private(set) var spans: [Span] = []
 
     public init() {}

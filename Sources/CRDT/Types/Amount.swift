@@ -1,9 +1,9 @@
-/// What a counter adds up: exact decimals, so that a sum is the same whatever the order and grouping.
+/// A counter amount: an exact decimal, so that sums are independent of order and grouping.
 ///
-/// Replicas fold increments into a value at different moments. With binary floating point each grouping would
-/// round differently and nodes would disagree in the last digit, so sums are integers in units of 10⁻¹⁷, the
-/// last digit INCRBYFLOAT prints. The author of an INCRBYFLOAT computes in `LongDouble` as Redis does and ships
-/// the exact difference between the two printed values. Arithmetic wraps: only the total must fit.
+/// Replicas fold increments into a value at different times. With binary floating point each grouping would round
+/// differently and nodes would disagree in the last digit, so sums are integers in units of 10⁻¹⁷, the last digit that
+/// INCRBYFLOAT prints. The author of an INCRBYFLOAT computes in `LongDouble` as Redis does and replicates the exact
+/// difference between the two printed values. Arithmetic wraps: only the total must fit.
 import Base
 
 public struct Amount: Equatable, Sendable {
@@ -17,7 +17,7 @@ public struct Amount: Equatable, Sendable {
 
     public init(_ integer: Int64) { units = Int128(integer) * Self.unitsPerOne }
 
-    /// The integer this is, if it is one within Int64.
+    /// The value as an Int64, if it is exactly one.
     public var integer: Int64? {
         let (quotient, remainder) = units.quotientAndRemainder(dividingBy: Self.unitsPerOne)
         return remainder == 0 ? Int64(exactly: quotient) : nil
@@ -29,14 +29,14 @@ public struct Amount: Equatable, Sendable {
     public static func - (left: Amount, right: Amount) -> Amount { Amount(units: left.units &- right.units) }
     public static func += (left: inout Amount, right: Amount) { left.units &+= right.units }
 
-    /// The decimal these bytes spell (sign, digits, point, exponent), or nil when they are no decimal, reach
-    /// past the 17th fraction digit or past the range.
+    /// Parses a decimal (sign, digits, point, exponent). Nil if it is malformed, out of range or has more than 17
+    /// fraction digits.
     public init?(decimal text: ByteView) {
         guard let (amount, isExact) = Self.read(text), isExact else { return nil }
         self = amount
     }
 
-    /// The same, rounded to 17 fraction digits as INCRBYFLOAT prints them.
+    /// Parses a decimal and rounds it to the 17 fraction digits that INCRBYFLOAT prints.
     public init?(rounding text: ByteView) {
         guard let (amount, _) = Self.read(text) else { return nil }
         self = amount
@@ -49,7 +49,7 @@ public struct Amount: Equatable, Sendable {
         return (Amount(units: units), scanner.isExact)
     }
 
-    /// Decimal, without trailing zeros: what INCR and INCRBYFLOAT store.
+    /// Decimal text without trailing zeros, as INCR and INCRBYFLOAT store it.
     public var text: [UInt8] {
         var magnitude = units.magnitude
         if magnitude == 0 { return [48] }
@@ -75,7 +75,7 @@ private struct DecimalScanner {
     /// The power of ten `magnitude` is to be multiplied with.
     private var power = 0
     private var trailingZeros = 0
-    /// Whether `units` are all that the text says.
+    /// False once a nonzero digit has been dropped.
     private(set) var isExact = true
 
     init(_ text: ByteView) { self.text = text }
@@ -101,7 +101,7 @@ private struct DecimalScanner {
         return scaled(negative: negative)
     }
 
-    /// Takes the digits at `at`; those for which there is no room any more count as zeros.
+    /// Consumes the digits at `at`. Digits beyond the available precision count as zeros.
     private mutating func digits(fraction: Bool) -> Int {
         let first = at
         while at < text.count, text[at] &- 48 < 10 {
@@ -125,7 +125,7 @@ private struct DecimalScanner {
         var result = magnitude
         for _ in 0..<exponent {
             let (product, overflow) = result.multipliedReportingOverflow(by: 10)
-            // Ten below the end, so that a digit can still be added.
+            // Leave room to add a digit.
             if overflow || product > UInt128.max - 10 { return false }
             result = product
         }
@@ -157,11 +157,11 @@ private struct DecimalScanner {
         return negative ? -value : value
     }
 
-    /// Drops the last digits: half and more is rounded up.
+    /// Drops the last digits, rounding half up.
     private mutating func round(digits: Int) {
         isExact = false
         var dropped: UInt128 = 0
-        // More than the magnitude can have.
+        // The magnitude has fewer than 40 digits.
         for _ in 0..<min(digits, 40) { (magnitude, dropped) = magnitude.quotientAndRemainder(dividingBy: 10) }
         if dropped >= 5 { magnitude += 1 }
     }

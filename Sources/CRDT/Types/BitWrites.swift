@@ -17,7 +17,7 @@ struct BitWrites {
         }
     }
 
-    /// Forgets the bits that `operation` writes.
+    /// Removes the bits that `operation` writes.
     mutating func remove(_ operation: PatchOperation) {
         change(operation, addsPages: false) { pairs, place, mask, _ in
             pairs[place] &= ~mask
@@ -44,7 +44,7 @@ struct BitWrites {
         return start
     }
 
-    /// In the order of their offsets. A gap of less than a page is bridged, because another operation would take more.
+    /// In offset order. Gaps smaller than a page are bridged, because another operation would take more space.
     var operations: [PatchOperation] {
         var operations: [PatchOperation] = []
         var (first, span) = (0, [UInt8]())

@@ -1,23 +1,23 @@
-/// String and counter in one: base values by dot, patches on them, increments by replica.
+/// The CRDT for strings and counters: a multi-value register of bases, patches on those, and increments per replica.
 ///
-/// What is visible is a function of the live parts alone: the base with the highest rank, and its patches and all live
-/// increments in the order of their time (`ShownText`). Losing bases stay until the key is settled, because the winner's
-/// remover may not have seen them.
+/// The visible value depends only on the live parts: the base with the highest rank, then its patches and all live
+/// increments in stamp order (`ShownText`). Losing bases remain until the key settles (its history is compacted once
+/// causally stable), because a remove of the winner may not have observed them.
 import Base
 
 /// The value of one SET.
 public struct CellBase: Equatable, Sendable {
-    /// The SET's stamp. Zero holds flattened patches that have no base; a settled base has the stamp of the
-    /// key's last record then.
+    /// The SET's stamp. Zero for folded patches without a base. A settled base has the key's last stamp at the time it
+    /// settled.
     public var dot: Stamp
     /// The last stamp that is part of `value`.
     public var rank: Stamp
     public var value: [UInt8]
     /// The SET's own expiry, Unix milliseconds.
     public var deadline: Int64?
-    /// Observed by every remover still in flight: whatever clear arrives removes it.
+    /// Every remove still in flight has observed it, so any arriving clear removes it.
     public var isSettled: Bool
-    /// An undo has put the value back. It shows only where no client has written the cell at the same time.
+    /// Restored by an undo. It loses to any concurrent client write.
     public var yields = false
     public var scoreMark: ScoreMark?
 
@@ -63,13 +63,13 @@ public struct Cell: Equatable, Sendable {
     public internal(set) var bases: [CellBase] = []
     /// In stamp order.
     public internal(set) var patches: [Patch] = []
-    /// In order of `last`; only live ones.
+    /// Live runs, ordered by `last`.
     public internal(set) var runs: [Run] = []
     /// The highest per replica, in dot order.
     public internal(set) var resets: [Reset] = []
     /// Increments folded out of settled runs while the key itself is too busy to settle.
     public internal(set) var settledSum: Amount?
-    /// The latest DEL of a HyperLogLog here, until it has settled; else zero. See `Epochs`.
+    /// The latest DEL of a HyperLogLog in this cell, until it settles; otherwise zero. It wins over concurrent PFADDs.
     public internal(set) var epoch = Stamp.zero
 
     public init() {}
@@ -93,23 +93,23 @@ public struct Cell: Equatable, Sendable {
         return latest
     }
 
-    /// The same without values that an undo has put back.
+    /// The latest live write, ignoring values restored by an undo.
     public var writtenByClient: Stamp {
         bases.reduce(max(patches.last?.stamp ?? .zero, runs.last?.last ?? .zero)) { latest, base in
             base.yields && base.rank == base.dot ? latest : max(latest, base.rank)
         }
     }
 
-    // MARK: which base
+    // MARK: choosing the base
 
-    /// The base a patch made on `target` changes now, if it still has one.
+    /// The base that a patch made on `target` now applies to, if any.
     func baseIndex(target: Stamp) -> Int? {
         if let exact = bases.firstIndex(where: { $0.dot == target }) { return exact }
         return bases.firstIndex { $0.isSettled && target <= $0.dot }
     }
 
-    /// The base that is visible: highest rank wins, one made of patches alone only without any other. One that yields
-    /// stands behind all of these, and behind patches that have no base.
+    /// The visible base: the highest rank wins, and a base made only of patches wins only if there is no other. A base
+    /// that yields loses to all of these, and to patches without a base.
     func winnerIndex() -> Int? {
         if bases.isEmpty { return nil }
         let allYield = bases.allSatisfy { $0.yields }
@@ -141,7 +141,7 @@ public struct Cell: Equatable, Sendable {
         assert(resets.isAscending(by: \.dot), "resets out of order")
     }
 
-    /// Removes what the writer of `context` had observed. Runs it had not folded come as resets as well.
+    /// Removes the writes that the clear's author had observed. Runs that it had not folded also arrive as resets.
     mutating func clear(_ covers: (Stamp) -> Bool) {
         bases.removeAll { $0.isSettled || ($0.dot.isZero ? covers($0.rank) : covers($0.dot)) }
         patches.removeAll { covers($0.stamp) }
@@ -155,7 +155,7 @@ public struct Cell: Equatable, Sendable {
         assert(bases.isAscending(by: \.dot), "bases out of order")
     }
 
-    /// Takes the run as its author has it now: the same start replaces, another start is another run.
+    /// Merges a run's latest state. It replaces an earlier state of the run with the same start.
     mutating func insert(_ run: Run) {
         let replica = run.last.replica
         if let old = runs.firstIndex(where: { $0.last.replica == replica && $0.start == run.start }) {
@@ -169,7 +169,7 @@ public struct Cell: Equatable, Sendable {
 
     // MARK: expiry and settling
 
-    /// Drops what is stamped before a horizon. No horizon comes to lie among increments that have been folded.
+    /// Drops the parts stamped before an expiry horizon. A horizon never splits folded increments.
     mutating func hide(before milliseconds: Int64) {
         bases.removeAll { ($0.dot.isZero ? $0.rank : $0.dot).unixMilliseconds < milliseconds }
         patches.removeAll { $0.stamp.unixMilliseconds < milliseconds }
@@ -177,7 +177,7 @@ public struct Cell: Equatable, Sendable {
         settledSum = nil
     }
 
-    /// The parts written up to `cut`. A base counts by its dot: settling in part may have put later patches into it.
+    /// The parts written up to `cut`. A base counts by its dot, even if partial settling folded later patches in.
     func restricted(to cut: Stamp) -> Cell {
         var part = self
         part.bases.removeAll { $0.dot > cut && !$0.isSettled }

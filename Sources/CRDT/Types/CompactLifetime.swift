@@ -1,4 +1,4 @@
-/// The marks of a key without a heap object, and their bytes inside an entry.
+/// A key's lifetime marks without a heap allocation, and their encoding inside an entry.
 ///
 ///     marks = count(1), then flags(1) dot(8) [deadline(8) life(8)]
 import Base

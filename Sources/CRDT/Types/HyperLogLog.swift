@@ -1,28 +1,27 @@
-/// A HyperLogLog as the bytes that Redis keeps in a string: 16,384 registers, each of which holds how many zeroes a hash has
-/// begun with at most.
+/// A HyperLogLog in Redis' string encoding: 16,384 registers, each holding the longest run of zero bits seen in a hash.
 ///
 ///     "HYLL", form (1), unused (3), the last count (8), which a2 does not keep: its highest bit says so
 ///     dense    6 bits for each register, the lowest first
 ///     sparse   runs of equal registers: 00nnnnnn for n + 1 empty ones, 01nnnnnn nnnnnnnn the same for many,
 ///              1vvvvvnn for n + 1 registers that hold v + 1
 ///
-/// Registers only rise, so regions may add at the same time. The same registers have the same bytes, whatever was added first.
+/// Registers only increase, so concurrent adds commute. Equal registers have equal bytes, whatever the order of adds.
 import Base
 
 public enum HyperLogLog {
     public static let registerCount = 16384
     static let headBytes = 16
-    /// Of a whole value in dense form.
+    /// The size of a dense value, including the header.
     static let denseBytes = headBytes + registerCount * 6 / 8
-    /// So many registers in use take about Redis' hll-sparse-max-bytes. Unlike the bytes, their number never falls: the form
-    /// does not depend on the order of the raises.
+    /// Roughly equivalent to Redis' hll-sparse-max-bytes. Unlike the byte size, the number of used registers never
+    /// falls, so the form does not depend on the order of updates.
     private static let sparseRegistersMax = 1600
 
     public enum Form: UInt8 {
         case dense, sparse
     }
 
-    /// Nil for a string that is none.
+    /// Nil if the string is not a HyperLogLog.
     public static func form(of value: ByteView) -> Form? {
         guard value.count >= headBytes, value.slice(0, 4) == ByteView("HYLL"), let form = Form(rawValue: value[4])
         else { return nil }
@@ -35,7 +34,7 @@ public enum HyperLogLog {
 
     // MARK: reading
 
-    /// Shows registers with what they hold, in runs of equal ones. Returns false for a sparse value that is damaged.
+    /// Visits the registers in runs of equal values. Returns false for a corrupt sparse value.
     public static func forEachRun(_ value: ByteView, _ body: (_ first: Int, _ count: Int, _ held: UInt8) -> Void)
         -> Bool
     {
@@ -65,7 +64,7 @@ public enum HyperLogLog {
         return register == registerCount
     }
 
-    /// What one register of a dense value holds.
+    /// Reads one register of a dense value.
     public static func held(by index: Int, inDense value: ByteView) -> UInt8 { read(index, value.start + headBytes) }
 
     @inline(__always)
@@ -81,10 +80,10 @@ public enum HyperLogLog {
         if shift > 2 { registers[byte + 1] = registers[byte + 1] & ~(0x3F >> (8 - shift)) | held >> (8 - shift) }
     }
 
-    // MARK: raising
+    // MARK: raising registers
 
-    /// Raises registers, each given by three bytes: its index, the higher byte first, and what it holds at least. Of an empty value
-    /// it makes a HyperLogLog; what is none stays as it is.
+    /// Raises registers, each given as three bytes: a big-endian index and a minimum value. An empty value becomes a
+    /// HyperLogLog; any other non-HyperLogLog value is left unchanged.
     static func raise(_ raised: [UInt8], in value: inout [UInt8]) {
         if value.isEmpty { value = head(.sparse) + [0x7F, 0xFF] }
         switch value.withView({ form(of: $0) }) {
@@ -94,7 +93,7 @@ public enum HyperLogLog {
         }
     }
 
-    /// Whether these bytes are what `raise` takes.
+    /// Whether these bytes are valid input for `raise`.
     static func areRegisters(_ raised: [UInt8]) -> Bool {
         var areValid = raised.count.isMultiple(of: 3)
         forEachRaised(raised) { areValid = areValid && $0 < registerCount && 1...63 ~= $1 }
@@ -164,7 +163,7 @@ public enum HyperLogLog {
     }
 }
 
-/// Puts runs together where they hold the same, so that there is one way to write a number of registers.
+/// Encodes the sparse form. It merges adjacent equal runs, so that the encoding is canonical.
 private struct RunWriter {
     private var bytes: [UInt8]
     private var count = 0
@@ -200,7 +199,7 @@ private struct RunWriter {
         count = 0
     }
 
-    /// Nil where a register holds more than the sparse form can say.
+    /// Nil if a register's value is too large for the sparse form.
     mutating func finish() -> [UInt8]? {
         flush()
         return fits ? bytes : nil

@@ -1,16 +1,16 @@
-/// What a HyperLogLog is asked: which register an element belongs to, and how many elements there have been.
+/// HyperLogLog hashing and cardinality estimation.
 import Base
 
 extension HyperLogLog {
-    /// The register of an element, and what it holds at least once the element has been added.
+    /// The register for an element, and its minimum value once the element is added.
     public static func register(of element: ByteView) -> (index: Int, held: UInt8) {
         let hash = hash(element)
-        // The bit that is set ends the search where all others are zero.
+        // The sentinel bit bounds the count if all other bits are zero.
         let rest = hash >> 14 | 1 << 50
         return (Int(hash & 16383), UInt8(rest.trailingZeroBitCount + 1))
     }
 
-    /// MurmurHash64A with the seed that Redis uses: HyperLogLogs come from there and go there.
+    /// MurmurHash64A with Redis' seed, so that values can be imported from and exported to Redis.
     private static func hash(_ element: ByteView) -> UInt64 {
         let factor: UInt64 = 0xC6A4_A793_5BD1_E995
         var hash = 0xADC8_3B19 ^ UInt64(element.count) &* factor
@@ -37,7 +37,7 @@ extension HyperLogLog {
 
         public mutating func add(_ held: UInt8, _ count: Int = 1) { counts[Int(held)] += count }
 
-        /// How many different elements there have been, by Otmar Ertl's estimator (arXiv 1702.01284).
+        /// The cardinality, by Otmar Ertl's estimator (arXiv 1702.01284).
         public var estimate: Int {
             let registers = Double(registerCount)
             var sum = registers * Self.tau((registers - Double(counts[51])) / registers)

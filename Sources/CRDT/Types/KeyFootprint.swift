@@ -1,5 +1,4 @@
-/// What the state of a key takes in memory: its arrays and the bytes in them, as far as they are known without asking the
-/// allocator.
+/// The memory usage of a key's state, estimated from its array capacities without querying the allocator.
 import Base
 
 extension KeyState {
@@ -10,7 +9,7 @@ extension KeyState {
         }
     }
 
-    /// The part that is known without a walk of the patches.
+    /// The part that needs no scan of the patches.
     public var footprintBytesWithoutOperations: Int {
         MemoryLayout<KeyState>.size + cell.footprintBytes + lifetime.marks.storageBytes
     }
@@ -27,7 +26,7 @@ extension Cell {
 extension Patch {
     public var footprintBytes: Int { MemoryLayout<Patch>.stride + ownedBytes }
 
-    /// Outside the array of patches.
+    /// Heap bytes outside the array of patches.
     public var ownedBytes: Int { operations.reduce(operations.storageBytes) { $0 + $1.footprintBytes } }
 }
 
@@ -42,6 +41,6 @@ extension PatchOperation {
 }
 
 extension Array {
-    /// Outside the array itself: a header and the elements, none for an empty one.
+    /// Heap bytes: a header and the elements, or none for an empty array.
     fileprivate var storageBytes: Int { capacity == 0 ? 0 : 32 + capacity * MemoryLayout<Element>.stride }
 }

@@ -1,17 +1,16 @@
-/// Everything a partition knows of one value that is not plain and settled: the value with its history, and when it ends.
+/// The general state of one cell, a string or a collection element: its value with history, and its expiry.
 ///
-/// The value is that of a string, or of a cell in a collection. Nothing is remembered of one that is gone: a deleted key
-/// needs no tombstone.
+/// Plain settled values use a compact form instead. A deleted key leaves no tombstone.
 import Base
 
 public struct KeyState: Equatable, Sendable {
-    /// The stamp of the last record applied to the key, or a later one: a node that has applied all up to it knows the
-    /// key.
+    /// At least the stamp of the last record applied to the key. A node that has applied everything up to it is
+    /// current.
     public internal(set) var modified: Stamp
     public internal(set) var cell = Cell()
     public internal(set) var lifetime = Lifetime()
 
-    /// A key never heard of.
+    /// An absent key.
     public init() { modified = .zero }
 
     /// From the Engine's compact form. `isSettled`: the stamp is not above the receiver's settle cut.
@@ -25,7 +24,7 @@ public struct KeyState: Equatable, Sendable {
         self.init(value: settledValue, stamp: dot, deadline: deadline, isSettled: true)
     }
 
-    /// The plain form, when it says everything: one base whose dot is also the key's last stamp.
+    /// The plain form, if it is lossless: a single base whose dot is also the key's last stamp.
     public var compact: (value: [UInt8], dot: Stamp, deadline: Int64?)? {
         guard cell.bases.count == 1, cell.patches.isEmpty, !cell.hasIncrements, cell.resets.isEmpty,
             cell.epoch.isZero, lifetime.isBlank
@@ -35,27 +34,27 @@ public struct KeyState: Equatable, Sendable {
         return (value: base.value, dot: base.dot, deadline: base.deadline)
     }
 
-    /// A later record was applied, though nothing of it is to be seen.
+    /// Notes a later record that left no visible effect.
     public mutating func raiseModified(to stamp: Stamp) { modified = max(modified, stamp) }
 
-    /// Nothing is left to remember: the key can go.
+    /// No state is left, so the key can be dropped.
     public var isBlank: Bool { cell.isBlank && lifetime.isBlank }
 
     // MARK: reading
 
-    /// The first time at which readers no longer see all of the key, in Unix milliseconds; nil for never, or when there is
-    /// no key.
+    /// The earliest time at which any part of the key expires, in Unix milliseconds; nil for never, or if there is no
+    /// key.
     public var effectiveDeadline: Int64? { cell.exists ? lifetime.firstEnd(of: winningSet) : nil }
 
     var winningSet: WinningSet? {
         cell.winnerIndex().flatMap { WinningSet(dot: cell.bases[$0].dot, deadline: cell.bases[$0].deadline) }
     }
 
-    /// The state without what has expired at a time. A write stamped at or after the deadline survives it, if its author
-    /// had not seen the deadline.
+    /// The state without the parts expired at the given time. A write stamped at or after the deadline survives if its
+    /// author had not seen the deadline.
     public func living(at unixMilliseconds: Int64) -> KeyState { expiring(at: unixMilliseconds).living }
 
-    /// The same with the horizon, which is zero while nothing has expired. An element starts from its collection's `horizon`.
+    /// Like `living`, plus the expiry horizon (zero if nothing expired). An element starts from its collection's.
     public func expiring(at unixMilliseconds: Int64, horizon: Int64 = 0) -> (living: KeyState, horizon: Int64) {
         var (state, horizon) = (hiding(before: horizon), horizon)
         while let next = state.lifetime.nextHorizon(of: state.winningSet, at: unixMilliseconds) {
@@ -65,7 +64,7 @@ public struct KeyState: Equatable, Sendable {
         return (state, horizon)
     }
 
-    /// The state without what was stamped before a horizon.
+    /// The state without the parts stamped before a horizon.
     public func hiding(before horizon: Int64) -> KeyState {
         if horizon == 0 { return self }
         var state = self
@@ -81,7 +80,7 @@ public struct KeyState: Equatable, Sendable {
     /// The deadline a TTL command reports at a time.
     public func deadline(at unixMilliseconds: Int64) -> Int64? { living(at: unixMilliseconds).effectiveDeadline }
 
-    /// What digests and tools compare of the cell at this place. For the marks of a collection it is the first end, as text.
+    /// The value that digests and tools compare. For a collection's lifetime marks it is the earliest expiry, as text.
     public func visible(_ place: CellPlace, at unixMilliseconds: Int64) -> [UInt8]? {
         guard place.part == .deadline else { return visible(at: unixMilliseconds) }
         return lifetime.firstEnd(of: nil).map { Array(String($0).utf8) }
@@ -101,27 +100,27 @@ public struct KeyState: Equatable, Sendable {
 
     // MARK: settling
 
-    /// The dots of the resets of whose runs no part is live.
+    /// The dots of resets whose runs have no live part left.
     public var spentResets: [Stamp] {
         cell.resets.map(\.dot).filter { dot in
             !cell.runs.contains { $0.last.replica == dot.replica && $0.start <= dot }
         }
     }
 
-    /// For a spent reset whose run will not go on.
+    /// Drops a spent reset whose run cannot continue.
     public mutating func dropReset(_ dot: Stamp) { cell.resets.removeAll { $0.dot == dot } }
 
-    /// Drops what no frame still in flight can ask for. `cut` is the settle cut: the lowest stable cut any member has
-    /// announced, so that the author of any later frame had seen everything up to it.
+    /// Compacts causally stable history. `cut` is the settle cut, the lowest stable cut that any member has announced,
+    /// so the author of any later frame has seen everything up to it.
     ///
-    /// What had expired by the time of the cut goes too: the clocks of all members have passed it. A node that counts
-    /// only itself has no such cut, and says `.min`.
+    /// Also drops the parts that expired by the time of the cut, which all members' clocks have passed. A standalone
+    /// node has no such cut and passes `.min`.
     public mutating func settle(_ cut: Stamp, expiredBy unixMilliseconds: Int64? = nil) {
         if cell.epoch <= cut { cell.epoch = .zero }
         let time = unixMilliseconds ?? cut.unixMilliseconds
         let seen = living(at: time)
-        // Content that outlived a deadline stands beside what the deadline hides. The next write tells all nodes which
-        // is which; until then no node may forget either.
+        // Some parts survived a deadline and others expired. The next write tells all nodes which are which; until then
+        // no node may drop either.
         if seen.cell.exists, seen.cell != cell { return }
         if modified <= cut {
             if seen.cell.exists, cell.isSaturated {
@@ -140,7 +139,7 @@ public struct KeyState: Equatable, Sendable {
         }
     }
 
-    /// The same for the cell that holds the marks of a collection.
+    /// Like `settle`, for the cell that holds a collection's lifetime marks.
     public mutating func settleMarks(_ cut: Stamp, expiredBy unixMilliseconds: Int64? = nil) {
         if modified <= cut { lifetime.keepDecidingMark(at: unixMilliseconds ?? cut.unixMilliseconds) }
     }

@@ -1,7 +1,8 @@
-/// The facts from which a key's expiry follows: who created it, and which deadlines its writers set or saw.
+/// Lifetime marks determine a key's expiry: they record its creations (births) and the deadlines that writers set or
+/// saw.
 ///
-/// A frame leaves at most one mark on a key, under the frame's stamp. The mark may have several roles, and later frames
-/// remove them one by one. `LifetimeRules` says what a set of marks means.
+/// A frame leaves at most one mark on a key, under the frame's stamp. The mark may have several roles, which later
+/// frames remove individually. `LifetimeRules` interprets a set of marks.
 import Base
 
 public struct LifetimeMark: Equatable, Sendable {
@@ -15,7 +16,7 @@ public struct LifetimeMark: Equatable, Sendable {
         public static let expire = Flags(rawValue: 2)
         /// The deadline that was in force after the replica's last write. It outlives a concurrent DEL, as the write does.
         public static let kept = Flags(rawValue: 4)
-        /// The author saw that the key had been created more than once, so the deadline is that of the earlier lives too.
+        /// The author saw several births of the key, so the deadline also applies to the earlier ones.
         public static let spansLives = Flags(rawValue: 8)
         /// The author held no EXPIRE at or below the frame's cut. Receivers may get this frame before the EXPIRE that
         /// replaced those, and must not tell a settled deadline from an unsettled one meanwhile.
@@ -60,8 +61,8 @@ public struct LifetimeMark: Equatable, Sendable {
     }
 }
 
-/// What a record says about the key's expiry. Any such record replaces the kept deadline of its own replica, and those up to
-/// the frame's cut.
+/// A record's change to the key's expiry. It always replaces the kept deadline of its own replica, and those up to the
+/// frame's cut.
 public struct LifetimeChange: Equatable, Sendable {
     public var flags: LifetimeMark.Flags
     public var deadline: Int64
@@ -80,7 +81,7 @@ public struct LifetimeChange: Equatable, Sendable {
     }
 }
 
-/// Roles of a mark that a record removes by name.
+/// Roles that a record removes from the mark with this dot.
 public struct MarkRemoval: Equatable, Sendable {
     public var dot: Stamp
     public var roles: LifetimeMark.Flags
@@ -91,7 +92,7 @@ public struct MarkRemoval: Equatable, Sendable {
     }
 }
 
-/// The SET whose value a string shows. It is a birth, and its own deadline counts as an EXPIRE until another applies to it.
+/// The SET that gives a string its visible value: a birth, whose deadline counts as an EXPIRE until replaced.
 public struct WinningSet {
     public var dot: Stamp
     public var deadline: Int64?

@@ -1,12 +1,12 @@
-/// When a key expires, as a function of its marks, and how writes change the marks.
+/// Computes a key's expiry from its lifetime marks, and defines how writes change the marks.
 ///
 /// 1. Every write records the deadline that it saw, so a write that outlives a concurrent DEL keeps it.
 /// 2. A key has a deadline only if a mark applies to one of its births. So an EXPIRE does not end a key created concurrently.
 /// 3. Then the longest EXPIRE counts. Kept deadlines count only if there is no EXPIRE.
 /// 4. A life that had ended before a later birth stays ended, whatever the deadline of the later life.
 ///
-/// The result is a time, the horizon: readers see nothing that was stamped before it. The rules are written once for two kinds
-/// of storage, `Lifetime` on the heap and `CompactLifetime` inside an entry.
+/// The result is the expiry horizon: writes stamped before it are invisible. The rules are shared by two kinds of
+/// storage, `Lifetime` on the heap and `CompactLifetime` inside an entry.
 import Base
 
 public protocol LifetimeRules {
@@ -37,18 +37,18 @@ extension LifetimeRules {
         end(before: .distantFuture, set).flatMap { $0 == Lifetime.never ? nil : $0 }
     }
 
-    /// The first time at which readers no longer see all of the key; `Lifetime.longAgo` if an earlier life has ended.
+    /// The earliest time at which any part of the key expires; `Lifetime.longAgo` if an earlier life has ended.
     public func firstEnd(of set: WinningSet?) -> Int64? {
         if count == 0 { return set?.deadline }
         return endOfEarlierLife(set) != nil ? Lifetime.longAgo : deadline(of: set)
     }
 
-    /// One step towards the horizon. The caller removes what was stamped before the result, and asks again.
+    /// One step towards the horizon. The caller removes the parts stamped before the result and calls again.
     public func nextHorizon(of set: WinningSet?, at unixMilliseconds: Int64) -> Int64? {
         if let ended = endOfEarlierLife(set) { return ended }
         guard let deadline = deadline(of: set), deadline <= unixMilliseconds else { return nil }
-        // Stamps may lead the clocks, after a restart or behind a peer whose clock is fast. Then the writes of other nodes
-        // that have not heard of the deadline yet are stamped after it too, although they come before it.
+        // Stamps may run ahead of wall clocks, after a restart or because of a peer with a fast clock. Writes on nodes
+        // that have not yet received the deadline are then stamped after it, although they happened before it.
         let latest = latestWrite(under: deadline, before: .distantFuture, set)
         return latest < deadline ? deadline : latest + Lifetime.propagationMilliseconds
     }
@@ -114,7 +114,7 @@ extension LifetimeRules {
     /// Rule 4, for the earliest birth to which it applies.
     private func endOfEarlierLife(_ set: WinningSet?) -> Int64? {
         if count == 0 || faults.contains(.revivesEndedLives) { return nil }
-        // Nearly always every deadline lies behind every birth.
+        // Fast path: usually every deadline is later than every birth.
         let latest = max(self[count - 1].dot, set?.dot ?? .zero).unixMilliseconds
         guard set?.deadline ?? .max <= latest || contains(where: { $0.deadline <= latest }) else { return nil }
         var earliest: (birth: Stamp, end: Int64)?
@@ -130,9 +130,9 @@ extension LifetimeRules {
         return earliest?.end
     }
 
-    // MARK: the author of a write
+    // MARK: local writes
 
-    /// What a write to a living key has to record; nil for nothing. `deadline` is that of an EXPIRE or a PERSIST.
+    /// The change that a write to an unexpired key must record, or nil. `deadline` is that of an EXPIRE or a PERSIST.
     /// The marks before the horizon must have been removed.
     public func change(
         setting deadline: Int64?, of set: WinningSet?, by replica: Replica, cut: Stamp,
@@ -176,7 +176,7 @@ extension LifetimeRules {
         return latest
     }
 
-    /// Whether the key shows something of a life before this one.
+    /// Whether the key has traces of a birth before `life`.
     private func spansLives(upTo life: Stamp, _ set: WinningSet?, withDeadlines: Bool) -> Bool {
         set.map { $0.dot < life } == true
             || contains { mark in
@@ -187,7 +187,7 @@ extension LifetimeRules {
 
     // MARK: merging
 
-    /// Removes the marks that a record replaces without naming them.
+    /// Removes the marks that a record replaces implicitly.
     public mutating func removeReplaced(by change: LifetimeChange, stamp: Stamp, cut: Stamp) {
         let isExpire = change.flags.contains(.expire)
         let settled: LifetimeMark.Flags = isExpire || change.flags.contains(.replacesSettled) ? .deadlines : .kept
@@ -233,8 +233,8 @@ extension LifetimeRules {
 
     // MARK: settling
 
-    /// Of a collection whose marks are all causally stable, leaves the one that decides. The mark keeps its dot, so states
-    /// still join as an observed-remove set. Nothing changes while a horizon hides something: elements may depend on it.
+    /// Once a collection's marks are all causally stable, keeps only the deciding one, with its dot, so that states
+    /// still join as an observed-remove set. Does nothing while there is a horizon, which elements may depend on.
     public mutating func keepDecidingMark(at unixMilliseconds: Int64) {
         guard nextHorizon(of: nil, at: unixMilliseconds) == nil else { return }
         let role: LifetimeMark.Flags = contains { $0.flags.contains(.expire) } ? .expire : .kept
@@ -247,13 +247,13 @@ extension LifetimeRules {
     }
 }
 
-/// Any number of marks.
+/// Heap storage for any number of marks.
 public struct Lifetime: LifetimeRules, Equatable, Sendable {
     /// The deadline of a PERSIST.
     public static let never = Int64.max
-    /// Before every clock, and not zero, which formats use for no deadline.
+    /// Earlier than any clock, but not zero, which the formats use for no deadline.
     public static let longAgo: Int64 = 1
-    /// For so long after a deadline was set, other nodes may write without having heard of it.
+    /// How long after a deadline is set other nodes may still write without having received it.
     static let propagationMilliseconds: Int64 = 5000
 
     public private(set) var marks: [LifetimeMark] = []

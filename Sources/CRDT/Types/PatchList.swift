@@ -1,4 +1,4 @@
-/// The patches of a cell, in stamp order. While a member is away none of them settles, so adding one must not walk them all.
+/// A cell's patches, in stamp order. None settles while a member is unreachable, so an insert must not scan them all.
 import Base
 
 extension Cell {
@@ -16,7 +16,7 @@ extension Cell {
 
     mutating func insert(_ patch: Patch) {
         let index = patchIndex(from: patch.stamp)
-        // A snapshot or a peer's state may have the patch, also within a packed one, before its frame comes.
+        // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame.
         let next = patches[index...].first { $0.stamp.replica == patch.stamp.replica }
         if let next, next.first <= patch.stamp { return }
         // Only the neighbours, so that a debug build has the complexity of a release build.
@@ -24,7 +24,7 @@ extension Cell {
         assert(index == patches.count || patch.stamp <= patches[index].stamp, "patches out of order")
         patches.insert(patch, at: index)
         guard patch.needsBase else { return }
-        // An LSET hides its author's earlier ones for good: a clear that removes it has seen them too.
+        // An LSET permanently hides its author's earlier ones: any clear that removes it has seen them too.
         patches.removeAll {
             $0.stamp < patch.stamp && $0.stamp.replica == patch.stamp.replica && $0.target == patch.target
         }
@@ -32,8 +32,8 @@ extension Cell {
 }
 
 extension [Patch] {
-    /// Joins two lists in one pass. A patch that only one list has stays unless the other side refuses it. Of two
-    /// forms of a patch the one that packs more stays.
+    /// Joins two lists in one pass. A patch in only one list survives unless the other side removed it. Of two versions
+    /// of a patch, the wider pack wins.
     func joined(with others: [Patch], refusedHere: (Stamp) -> Bool, refusedThere: (Stamp) -> Bool) -> [Patch] {
         var joined: [Patch] = []
         var rest = others[...]

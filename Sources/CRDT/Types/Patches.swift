@@ -1,8 +1,8 @@
-/// APPEND, SETRANGE, SETBIT and PFADD as stamped changes of a value, so that concurrent ones all survive. LSET is one too,
-/// so that it does not keep an element that another region has popped.
+/// Patches are stamped partial updates (APPEND, SETRANGE, SETBIT, PFADD), so concurrent ones all survive. LSET is also
+/// a patch, so that it does not revive an element that another region has popped.
 import Base
 
-/// As records spell it.
+/// The raw values are part of the record format.
 public enum PatchKind: UInt8, Sendable {
     case append, overwrite, clearBit, setBit, raise, replace, overwriteBits
 
@@ -37,7 +37,7 @@ public enum PatchOperation: Equatable, Sendable {
             }
     }
 
-    /// How long a value of `count` bytes is afterwards.
+    /// The resulting length of a value of `count` bytes.
     private func length(from count: Int) -> Int {
         switch self {
         case .append(let bytes): count + bytes.count
@@ -49,15 +49,15 @@ public enum PatchOperation: Equatable, Sendable {
         }
     }
 
-    /// Whether any value can take it: what no command writes is none.
+    /// Whether a valid command could have produced this operation.
     public var isWithinLimits: Bool {
         if case .raise(let registers) = self, !HyperLogLog.areRegisters(registers) { return false }
         if case .overwriteBits(_, let pairs) = self, pairs.isEmpty || !pairs.count.isMultiple(of: 2) { return false }
         return Limits.admitsValue(bytes: length(from: 0))
     }
 
-    /// Changes nothing where the value would become longer than a key can hold, as if the command had been refused:
-    /// pieces appended concurrently may be too long together.
+    /// Does nothing if the value would exceed the size limit, as if the command had been rejected. Concurrent appends
+    /// can exceed it together.
     public func apply(to value: inout [UInt8]) {
         guard Limits.admitsValue(bytes: length(from: value.count)) else { return }
         switch self {
@@ -89,7 +89,7 @@ public enum PatchOperation: Equatable, Sendable {
 
 /// How the result of operations depends on their order.
 enum PatchFamily {
-    /// Each lands where the value ends.
+    /// Each writes at the end of the value.
     case appends
     /// Each writes bits at a fixed place; the last write of a bit counts.
     case overwrites
@@ -109,7 +109,7 @@ extension PatchOperation {
 }
 
 extension [PatchOperation] {
-    /// Nil unless all belong to one.
+    /// Nil unless all operations belong to one family.
     var family: PatchFamily? {
         let family = first?.family
         return allSatisfy { $0.family == family } ? family : nil
@@ -124,13 +124,13 @@ extension [PatchOperation] {
 
 /// The value a patch was made on.
 public enum PatchTarget: Equatable, Sendable {
-    /// No base was there: the key was absent, or made of patches alone.
+    /// There was no base: the key was absent, or consisted only of patches.
     case empty
     /// The base written by this dot.
     case base(Stamp)
-    /// What all records of the key up to this stamp had become: the author held the key settled at it. A receiver
-    /// settles its own parts up to the stamp first. That is safe, because what the author had not seen when it settled
-    /// was written by a node that had seen all of those parts.
+    /// The fold of all the key's records up to this stamp, at which the author had settled the key. A receiver first
+    /// folds its own parts up to the stamp. That is safe because any write that the author had not seen when it settled
+    /// came from a node that had seen all of those parts.
     case settled(Stamp)
 
     public var stamp: Stamp {
@@ -146,10 +146,10 @@ public struct Patch: Equatable, Sendable {
     public var stamp: Stamp
     /// The earliest frame that is packed into it; `stamp` if it is not packed. See `PatchPack`.
     public var first: Stamp
-    /// The dot of the base it belongs to; zero for none. When that base is gone the patch stands alone, unless it `needsBase`.
+    /// The dot of its base; zero for none. If that base is removed the patch remains, unless it `needsBase`.
     public var target: Stamp
     public var operations: [PatchOperation]
-    /// Of PFADDs: see `Epochs`.
+    /// For PFADD; see `Cell.epoch`.
     public var epoch: Stamp
 
     public init(stamp: Stamp, target: Stamp, operations: [PatchOperation], epoch: Stamp = .zero) {

@@ -1,7 +1,7 @@
-/// ZADD GT and LT across regions: their comparison also applies to scores that were written concurrently.
+/// Makes the comparison of ZADD GT and LT apply to concurrently written scores.
 ///
-/// The mark travels with the score until the cell settles. The latest of the concurrent scores decides: if it is marked, the
-/// highest or lowest of them all shows. Otherwise it shows itself, so a plain ZADD can still correct a score.
+/// The mark stays with the score until the cell settles. The latest concurrent score decides: if it is marked, the
+/// highest or lowest of them all wins. Otherwise it wins itself, so a plain ZADD can still correct a score.
 import Base
 
 public enum ScoreMark: UInt8, Sendable {
@@ -10,7 +10,7 @@ public enum ScoreMark: UInt8, Sendable {
 }
 
 extension Cell {
-    /// The base that shows, given the latest one. Equal scores resolve to the same base on every node.
+    /// The visible base, given the latest one. Equal scores resolve to the same base on every node.
     func applyingScoreMark(ofLatest latest: Int) -> Int {
         guard let mark = bases[latest].scoreMark else { return latest }
         func score(_ index: Int) -> Double { bases[index].value.withView { Double(text: $0) } ?? 0 }

@@ -1,16 +1,16 @@
-/// What a reader sees of a cell: the winning base, and on it patches and increments in the order of their time, as if one
-/// node had made them one after the other.
+/// Computes a cell's visible value: the winning base, with patches and increments applied in stamp order as if one node
+/// had executed them serially.
 ///
-/// Increments between two patches add up, in whatever order they come. A run stands where it began: its author begins
-/// another once it has seen a patch.
+/// Increments between two patches commute. A run is ordered by its start; its author starts a new one after seeing a
+/// patch.
 import Base
 
 struct ShownText {
     private var text: [UInt8]?
-    /// Counted on it since it was last spelled out.
+    /// Increments not yet applied to `text`.
     private var counted: Amount?
 
-    /// Registers raised since: raising them together rewrites a sparse HyperLogLog once.
+    /// Register updates not yet applied to `text`. Batching them rewrites a sparse HyperLogLog only once.
     private var raised: [UInt8] = []
 
     init(_ text: [UInt8]?) { self.text = text }
@@ -32,7 +32,7 @@ struct ShownText {
         text = bytes
     }
 
-    /// Nil where there is nothing.
+    /// The resulting value, or nil if there is none.
     var spelled: [UInt8]? {
         if !raised.isEmpty {
             var bytes = text ?? []
@@ -40,11 +40,11 @@ struct ShownText {
             return bytes
         }
         guard counted != nil else { return text }
-        // What is no number hides what was counted.
+        // A non-numeric value hides the increments.
         return sum?.shown.text ?? text
     }
 
-    /// Whether merging took a sum of integers out of Int64. It reads as the largest or smallest of them.
+    /// Whether merging made an integer sum overflow Int64. It then reads as the nearest Int64 limit.
     var isSaturated: Bool { sum?.isSaturated ?? false }
 
     private var sum: (shown: Amount, isSaturated: Bool)? {
@@ -62,11 +62,11 @@ struct ShownText {
 }
 
 extension Cell {
-    /// What GET shows; nil when there is nothing.
+    /// The value that GET returns, or nil.
     public var visible: [UInt8]? { exists ? shown.spelled : nil }
 
-    /// See `ShownText.isSaturated`. Such a sum stays one when everything has settled: as a value, it would have forgotten by
-    /// how much it is too large, and nodes that have not settled it yet would take another amount from it.
+    /// See `ShownText.isSaturated`. Such a sum is never folded into the value: that would lose the excess, and later
+    /// decrements would give different results on nodes that have not settled it yet.
     public var isSaturated: Bool { hasIncrements && shown.isSaturated }
 
     private var shown: ShownText {
@@ -90,24 +90,24 @@ extension Cell {
         return shown
     }
 
-    /// Patches whose base is gone show only where no base is left.
+    /// Patches whose base was removed are visible only if no base is left.
     func isShown(_ patch: Patch, _ winner: Int?) -> Bool {
         let index = baseIndex(target: patch.target)
         let standsAlone = winner.map { bases[$0].dot.isZero } ?? true
         return index == winner || standsAlone && index == nil
     }
 
-    /// What resets leave of a live run.
+    /// A live run's sum after resets.
     func remainder(of run: Run) -> Amount {
         guard let reset = reset(of: run.last.replica), reset.dot >= run.start else { return run.sum }
         return run.sum - reset.sum
     }
 
-    // MARK: while newer writes keep the cell as a whole unsettled
+    // MARK: partial settling
 
-    /// Folds what can be folded.
+    /// Folds the causally stable parts.
     mutating func settlePartly(_ cut: Stamp) {
-        // Every concurrent write has come. Without the marks a busy counter gets its compact form back.
+        // All concurrent writes have arrived. Dropping the marks lets a busy counter return to its compact form.
         if bases.count == 1, bases[0].isMarked, bases[0].dot <= cut, patches.isEmpty {
             (bases[0].yields, bases[0].scoreMark) = (false, nil)
         }
@@ -135,12 +135,12 @@ extension Cell {
         runs.removeAll { $0.last <= cut }
     }
 
-    /// Increments and patches count in their order: those up to the last patch that nothing open stands before become part
-    /// of the value, and the runs behind it one sum.
+    /// Increments and patches apply in stamp order. Folds them into the value up to the last patch that no unsettled
+    /// run precedes, and folds the later runs into one sum.
     private mutating func settleInOrder(_ cut: Stamp) {
-        // Of several bases it is not settled yet which one they change.
+        // With several bases it is still open which one they apply to.
         guard bases.count < 2, bases.first?.dot ?? .zero <= cut else { return }
-        // A base that has yielded to patches is not theirs.
+        // The patches must not be folded into a base that yielded to them.
         guard bases.isEmpty || winnerIndex() != nil else { return }
         var firstOpen = Stamp.distantFuture
         for run in runs.sorted(by: { $0.start > $1.start }) where run.last > min(cut, firstOpen) {

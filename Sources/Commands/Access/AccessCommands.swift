@@ -1,4 +1,4 @@
-/// ACL: users, what they may do, and what they were refused.
+/// The ACL command: user management and the log of denied requests.
 import Base
 import CRDT
 import Engine
@@ -148,7 +148,7 @@ private func aclSetUser(_ call: inout Invocation) throws(CommandError) {
     let (name, words) = (call.arguments[2].array, Array(call.arguments.words[3...]))
     guard name.isOneWord, !name.isEmpty else { throw .fixed("ERR Usernames can't contain spaces or null characters") }
     let rules = try call.node.users.edited(name, by: words)
-    // Each fact repeats the name, and each node reads all facts at each edit.
+    // Bounded because every fact repeats the name and every node reads all facts on each edit.
     guard name.count <= 1024, rules.text.count <= 1 << 20 else {
         throw .fixed("ERR A user's name may take 1 KB, and its rules 1 MB")
     }
@@ -267,7 +267,7 @@ private func aclHelp(_ call: inout Invocation) throws(CommandError) {
 extension Invocation {
     private var usersKey: KeyHandle { key(named: StoredUsers.key).inDatabase(StoredUsers.database) }
 
-    /// Gives the node the users that are stored.
+    /// Loads the stored users into the node's directory.
     public func readUsers() {
         guard node.users.file == nil,
             node.partitions[StoredUsers.partition].pointee.databaseCount > StoredUsers.database
@@ -284,7 +284,7 @@ extension Invocation {
         for conflict in node.users.adopt(facts) { node.process.log(3, conflict) }
     }
 
-    /// From now on the user has these facts. Those of `renewing` are written even if it had them.
+    /// Replaces the user's facts. Those of the `renewing` fields are rewritten even if unchanged.
     func store(_ facts: [UserFact], renewing: [UserFact.Field] = [], of name: [UInt8]) throws(CommandError) {
         let life = facts == [.deleted] ? node.users.facts(of: name).life : node.users.nextLife(of: name)
         let facts = facts.map { $0.inLife(life) }

@@ -1,4 +1,4 @@
-/// CLIENT: this connection, and through the process around the node every other one.
+/// The CLIENT command. Subcommands that affect other connections are carried out by the server.
 import Base
 import NodeState
 import RESP
@@ -270,7 +270,7 @@ private func clientPause(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// A timeout in milliseconds, refused in Redis' words.
+    /// Parses a timeout in milliseconds, with Redis' error texts.
     func timeoutMilliseconds(_ index: Int) throws(CommandError) -> Int64 {
         guard let timeout = arguments[index].canonicalInteger else {
             throw .fixed("ERR timeout is not an integer or out of range")

@@ -1,4 +1,4 @@
-/// Who is there and in which protocol: PING, ECHO, AUTH, HELLO, RESET, QUIT, SELECT.
+/// Connection and handshake commands: PING, ECHO, AUTH, HELLO, RESET, QUIT, SELECT.
 import Base
 import NodeState
 import Options
@@ -75,7 +75,7 @@ private func select(_ call: inout Invocation) throws(CommandError) {
 
 extension Invocation {
     fileprivate mutating func logIn(_ name: ByteView, password: ByteView) throws(CommandError) {
-        // EXEC cannot wait for the next second.
+        // EXEC cannot be delayed to the next second, so a rate-limited attempt fails.
         let isBraked =
             isInTransaction
             && node.users.log.withLock { $0.hasGuessedEnough(session, nowMilliseconds: nowMilliseconds) }
@@ -175,7 +175,7 @@ private func reset(_ call: inout Invocation) throws(CommandError) {
     call.reply.simple("RESET")
 }
 
-/// Whether all bytes show in a CLIENT LIST line without breaking it.
+/// Whether all bytes can appear in a CLIENT LIST line without breaking it.
 func isPrintable(_ bytes: ByteView) -> Bool {
     for index in 0..<bytes.count where bytes[index] < UInt8(ascii: "!") || bytes[index] > UInt8(ascii: "~") {
         return false

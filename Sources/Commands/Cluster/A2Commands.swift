@@ -1,4 +1,4 @@
-/// What Redis has no name for: what a key remembers, what the node has seen, and the state of a partition.
+/// a2's own inspection commands: a key's CRDT metadata, the node's version vectors, and a partition's state.
 import Base
 import CRDT
 import Engine
@@ -31,7 +31,7 @@ let a2Commands: [Command] = [
 ]
 
 extension ReplyWriter {
-    /// Replica and stamp, alternating: a map by replica.
+    /// Writes a map from replica to stamp.
     mutating func versions(_ versions: [Stamp]) {
         map(versions.count)
         for stamp in versions {
@@ -51,8 +51,8 @@ private func export(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(ExportWalk(partition: partition))
 }
 
-/// Writes a partition out in slices, each bounded in buckets and bytes, into blocks that are sent from where they
-/// are: copying them together would hold the loop up.
+/// Exports a partition in slices bounded in buckets and bytes. The output blocks are sent as they are, because
+/// concatenating them would stall the event loop.
 private final class ExportWalk: Walk {
     private var export = StateExport(.everything)
     private var hasHead = false
@@ -60,7 +60,7 @@ private final class ExportWalk: Walk {
     private var byteCount = 0
 
     private static let sliceBuckets = 16
-    /// A copy of this takes well below a millisecond.
+    /// Copying this much takes well under a millisecond.
     private static let visitBytes = 256 * 1024
 
     init(partition: Int) {
@@ -205,7 +205,7 @@ private func meta(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension KeyHandle.Description {
-    /// How the entry keeps its value.
+    /// The entry's storage representation.
     fileprivate var form: StaticString {
         switch entry.kind {
         case .bytes: "bytes"

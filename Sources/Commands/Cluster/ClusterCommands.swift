@@ -1,4 +1,4 @@
-/// CLUSTER, so that clients of Redis Cluster spread their load over a region. No node ever answers MOVED.
+/// CLUSTER, which lets Redis Cluster clients spread their load over a region. No node ever replies MOVED.
 import Base
 import Engine
 import NodeState
@@ -151,7 +151,7 @@ private func keysInSlot(_ call: inout Invocation) throws(CommandError) {
 private final class SlotWalk: Walk {
     private let slot: Int
     private let database: Int
-    /// Nil where the keys are only counted.
+    /// Nil if the keys are only counted.
     private let limit: Int?
     private let listable: ListableKeys?
     private var position: UInt64 = 0

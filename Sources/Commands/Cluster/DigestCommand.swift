@@ -1,4 +1,4 @@
-/// A2.DIGEST: whether two nodes agree, and down to which key they do not.
+/// A2.DIGEST: checks whether two nodes have the same data, and narrows a difference down to keys.
 import Base
 import Engine
 import NodeState
@@ -15,8 +15,7 @@ let digestCommands: [Command] = [
         conflict: "equal on all nodes that have applied the same writes", handler: digest)
 ]
 
-/// The keys that are looked at, and what of them has a digest of its own in the reply. A bucket is one of a partition's
-/// 64 hash slots.
+/// Which keys are digested, and how the reply is subdivided. A bucket is one of a partition's 64 hash slots.
 private enum DigestScope {
     case everything
     case everyPartition
@@ -24,7 +23,7 @@ private enum DigestScope {
     case everyBucket(ofPartition: Int)
     case bucket(Int, ofPartition: Int)
 
-    /// The only partition looked at.
+    /// The partition, if the scope is limited to one.
     var partition: Int? {
         switch self {
         case .everything, .everyPartition: nil
@@ -32,7 +31,7 @@ private enum DigestScope {
         }
     }
 
-    /// Nil: the reply is one digest, and no list of them.
+    /// Nil if the reply is a single digest, not a list.
     var partCount: Int? {
         switch self {
         case .everything, .partition, .bucket: nil
@@ -41,7 +40,7 @@ private enum DigestScope {
         }
     }
 
-    /// The part that a key belongs to; nil where it is not looked at.
+    /// The part that a key belongs to; nil if it is out of scope.
     func part(of name: ByteView) -> Int? {
         switch self {
         case .everything, .partition: 0
@@ -90,7 +89,7 @@ private func digest(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(walk)
 }
 
-/// Adds up the fingerprints of the keys; a sum has no order, so hash seeds and insertion order leave no trace.
+/// Sums the keys' fingerprints. The sum is commutative, so hash seeds and insertion order do not affect it.
 private final class DigestWalk: Walk {
     private struct KeyLine {
         let database: Int
@@ -98,7 +97,7 @@ private final class DigestWalk: Walk {
         var fingerprint: UInt128
     }
 
-    /// What one digest of the reply is about.
+    /// The state of one digest in the reply.
     private struct Part {
         var sum: UInt128 = 0
         var lines: [KeyLine] = []
@@ -112,9 +111,9 @@ private final class DigestWalk: Walk {
     private var database = 0
     private var position: UInt64 = 0
     private var parts: [Part]
-    /// Large collections that the walk has passed, and how far each has been added up.
+    /// Large collections found by the scan, and how far each has been summed.
     private var large: [(line: KeyLine, part: Int, position: UInt64)] = []
-    /// Of the partitions looked at that have any.
+    /// The non-empty version vectors of the scanned partitions.
     private var versions: [(partition: Int, stamps: [Stamp])] = []
 
     init(_ scope: DigestScope, clusterKey: (UInt64, UInt64), databaseCount: Int) {
@@ -177,7 +176,7 @@ private final class DigestWalk: Walk {
         guard scope.partCount != nil else { return write(parts[0], versions, &call) }
         call.reply.array(parts.count)
         for (index, part) in parts.enumerated() {
-            // Buckets have the versions of their partition.
+            // Buckets report their partition's version vector.
             write(part, scope.partition == nil ? versions.filter { $0.partition == index } : versions, &call)
         }
     }

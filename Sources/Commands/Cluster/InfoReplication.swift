@@ -1,5 +1,5 @@
-/// INFO's sections on other nodes. In "replication" peers look like Redis' replicas, "a2" tells everything, and
-/// "crdt" has the names of Redis Enterprise where it has some for what is told.
+/// The INFO sections about peers: "replication" presents them as Redis replicas, "a2" has the full status, and "crdt"
+/// uses Redis Enterprise's field names where they apply.
 import Base
 import Engine
 import NodeState
@@ -7,19 +7,18 @@ import Options
 import Replication
 
 extension ClusterReport.Peer {
-    /// Of its address, which is that of the peer port.
+    /// The host and port of its peer address.
     var hostAndPort: (host: String, port: Int) {
         guard let parsed = try? PeerAddress(address) else { return (address, 0) }
         return (parsed.host, parsed.port)
     }
 
-    /// This node does not hear from the member, and what it has not acknowledged has to be kept until it is back or
-    /// expelled.
+    /// The member is unreachable, so its unacknowledged writes must be retained until it returns or is expelled.
     var isSilent: Bool { isPresent && health != "alive" }
 }
 
 extension Node {
-    /// The peers that have a link from here, as Redis tells of its replicas; the offset is what was acknowledged.
+    /// Peers with an outgoing link, presented as Redis replicas. The offset is the acknowledged backlog position.
     func followers(_ report: ClusterReport) -> [(peer: ClusterReport.Peer, offset: UInt64)] {
         let end = backlog.end
         return report.peers.filter { $0.outgoing == "up" }.map { ($0, end - min($0.pendingBytes, end)) }
@@ -31,7 +30,7 @@ extension InfoReport {
     var backlogBytes: UInt64 { min(node.backlog.end, backlogCapacity) }
     private var presentPeers: [ClusterReport.Peer] { cluster.peers.filter(\.isPresent) }
 
-    /// What other nodes say of themselves stands in fields that "," and "=" divide, in lines of their own.
+    /// Sanitizes text supplied by peers, because ",", "=" and line breaks are separators in INFO.
     private func word(_ text: String) -> String {
         String(text.map { $0 == "," || $0 == "=" || $0.isWhitespace || $0.asciiValue ?? 32 < 32 ? "_" : $0 })
     }
@@ -112,8 +111,7 @@ extension InfoReport {
         }
     }
 
-    /// What each silent member costs; the backlog is one for all, so together they cost what the one furthest behind
-    /// does.
+    /// The backlog retained for each unreachable member. The backlog is shared, so the total is the maximum.
     private var silentLines: Fields {
         let silent = presentPeers.filter(\.isSilent)
         let bytes = silent.map { node.cluster.pendingBytes(of: $0, backlogEnd: node.backlog.end) }
@@ -130,12 +128,12 @@ extension InfoReport {
             }
     }
 
-    /// The age of the cut: whatever is older is on every member. Alone, 0 once everything has settled.
+    /// The age of the stable cut: all members have every older write. Standalone, 0 once everything has settled.
     var stableMilliseconds: Int64 {
         guard cluster.counted.count > 1 else {
             return survey.oldestUnsettledMilliseconds.map { max(nowMilliseconds - $0, 0) } ?? 0
         }
-        // Where nothing is stable yet, nothing has been since the start.
+        // If nothing is stable yet, count from the start of the process.
         let since =
             cluster.stableUnixMilliseconds > 0 ? cluster.stableUnixMilliseconds : node.identity.startMilliseconds
         return max(nowMilliseconds - since, 0)
@@ -161,7 +159,7 @@ extension InfoReport {
             ("crdt_gc_gvc_min", "\(cluster.stableUnixMilliseconds)"),
         ]
         for (number, peer) in peers.enumerated() {
-            // One process has all slots; what it lags behind is counted in frames.
+            // One process has all slots. Its lag is counted in frames.
             fields.append(
                 (
                     "crdt_replica\(number)",

@@ -1,5 +1,5 @@
-/// The node's peers, seen and steered by any client: A2.PEERS tells of them, the others ask the thread that talks
-/// with them for something. What is known of the peers is the last report of replication.
+/// Commands that inspect and control peers. A2.PEERS shows the replicator's latest report; the others send a request to
+/// the peer thread.
 import Base
 import CRDT
 import Engine
@@ -70,7 +70,7 @@ extension CommandError {
 }
 
 extension Invocation {
-    /// The node at an argument index, which must be one that can still be talked with.
+    /// Parses a node id argument, which must name a current peer.
     fileprivate func peer(_ index: Int) throws(CommandError) -> UInt8 {
         let number = try arguments.integer(index)
         guard let node = UInt8(exactly: number), hasPeer({ $0.replica.node == node }) else { throw .noSuchPeer }
@@ -130,7 +130,7 @@ extension ReplyWriter {
         if let value { bulk(value) } else { null() }
     }
 
-    /// Null where there is none, or none is known.
+    /// Writes null for an absent or unknown value.
     mutating func field(_ name: StaticString, _ value: Int64?) {
         bulk(name)
         if let value { integer(value) } else { null() }
@@ -140,7 +140,7 @@ extension ReplyWriter {
 // MARK: Requests
 
 extension Invocation {
-    /// The host replies OK when it hands the request on.
+    /// The server replies OK when it forwards the request.
     fileprivate mutating func ask(_ request: PeerRequest) { effect = .host(.peers(request)) }
 }
 
@@ -162,7 +162,7 @@ private func expel(_ call: inout Invocation) throws(CommandError) {
     if try call.arguments.integer(1) == Int64(call.node.replica.node) {
         throw .fixed("ERR a node cannot expel itself: A2.LEAVE ends its own membership")
     }
-    // An expelled node has a share until it is retired, so DEAD may follow later.
+    // An expelled node keeps its quota shares until it is retired, so DEAD may be given later.
     let number = try arguments.integer(1)
     let holder =
         isDead ? call.node.quotas.roster.members.first { $0.owner.node == number && $0.retirement == nil } : nil

@@ -1,4 +1,4 @@
-/// The living nodes of this region and their slots, as a cluster client is told.
+/// The live nodes of this region and their slots, as reported to cluster clients.
 import Base
 import Engine
 import NodeState

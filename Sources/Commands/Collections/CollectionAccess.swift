@@ -1,16 +1,16 @@
-/// How commands get hold of a hash or a set, and what they have in common.
+/// Helpers shared by the collection commands: key access, argument parsing and iteration.
 import Base
 import CRDT
 import Engine
 import NodeState
 import RESP
 
-/// Of commands that store what they have found.
+/// The conflict note of the STORE commands.
 let storeConflict: StaticString =
     "the result is computed from this node's data and stored as a new write; the elements of concurrent results merge"
 
 extension Invocation {
-    /// The collection that a reading command names, counted as a hit or a miss; nil where there is none.
+    /// Looks up a collection for reading and counts a hit or a miss; nil if the key is missing.
     func collection(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle? {
         try collection(of: key(index), type)
     }
@@ -32,13 +32,13 @@ extension Invocation {
         }
     }
 
-    /// The collection that a command puts elements into. One that is not there yet becomes visible with its first element.
+    /// Looks up or creates a collection to add elements to. A new one becomes visible with its first element.
     func collectionToFill(_ index: Int, _ type: ValueType) throws(CommandError) -> CollectionHandle {
         try collectionToFill(of: key(index), type)
     }
 
-    /// Peers, snapshots and digests hash the key's name once for each element. This bounds the time that one small request
-    /// can cost them.
+    /// Peers, snapshots and digests hash the key name once per element. This bounds the work that one small request can
+    /// cause them.
     @inline(__always)
     func requireShortName(at index: Int, writes: @autoclosure () -> Int) throws(CommandError) {
         let nameBytes = arguments[index].count
@@ -54,7 +54,7 @@ extension Invocation {
 }
 
 extension Arguments {
-    /// The count of SPOP and its like.
+    /// Parses the count of SPOP and similar commands.
     func positiveInteger(_ index: Int) throws(CommandError) -> Int {
         guard let number = self[index].canonicalInteger, number >= 0 else {
             throw .fixed("ERR value is out of range, must be positive")
@@ -62,14 +62,14 @@ extension Arguments {
         return Int(number)
     }
 
-    /// The count of SRANDMEMBER and HRANDFIELD: negative where an element may come several times.
+    /// Parses the count of SRANDMEMBER and HRANDFIELD; a negative count allows repeats.
     func signedCount(_ index: Int) throws(CommandError) -> Int {
         let number = try integer(index)
         guard number > .min else {
             throw .fixed(
                 "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
         }
-        // The loop would be busy with it for ever, and the memory full.
+        // A larger count would block the event loop and exhaust memory.
         guard number >= -repeatsMax else { throw .fixed("ERR value is out of range") }
         return Int(number)
     }
@@ -78,11 +78,11 @@ extension Arguments {
 private let repeatsMax: Int64 = 10_000_000
 
 extension CollectionHandle {
-    /// `count` different elements by chance, all of them where there are no more; valid until the next write.
+    /// Visits up to `wanted` distinct random elements, which are valid until the next write.
     func randomElements(_ wanted: Int, _ body: (CollectionElement) -> Void) {
         let count = count
         if wanted >= count { return forEach(body) }
-        // Where most are wanted, those that stay away are fewer; where few are, a second draw of one is rare.
+        // If many are wanted, select them in one pass. If few are, draw at random, since duplicates are rare.
         if wanted * 3 > count {
             var (left, needed) = (count, wanted)
             forEach { element in
@@ -103,7 +103,7 @@ extension CollectionHandle {
 }
 
 extension Range<Int> {
-    /// The places that LRANGE and ZRANGE mean: both ends belong to them, and either may count from the last.
+    /// The index range of LRANGE and ZRANGE: both ends are inclusive, and negative indexes count from the end.
     init(from start: Int64, through stop: Int64, of count: Int) {
         let count = Int64(count)
         let first = Swift.max(start < 0 ? start + count : start, 0)

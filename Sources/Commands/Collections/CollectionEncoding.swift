@@ -1,4 +1,4 @@
-/// What OBJECT ENCODING says. a2 keeps every value its own way; tools and tests ask for what Redis would have chosen for it.
+/// OBJECT ENCODING reports the encoding that Redis would have chosen, not a2's own, because tools and tests expect it.
 import Base
 import CRDT
 import Engine
@@ -7,10 +7,10 @@ import Options
 
 private let embeddedBytesMax = 44
 
-/// Up to which sizes Redis chooses its compact encodings.
+/// The size limits of Redis' compact encodings.
 struct EncodingThresholds: Sendable {
     fileprivate let integers, setEntries, setBytes, hashEntries, hashBytes, sortedSetEntries, sortedSetBytes: Int
-    /// Of a list: its elements, or where it is negative a power of two of its kilobytes.
+    /// The limit for lists: an element count or, if negative, a power-of-two size class in kilobytes.
     fileprivate let listSize: Int
 
     init(_ settings: Settings) {
@@ -26,7 +26,7 @@ struct EncodingThresholds: Sendable {
 }
 
 extension KeyHandle {
-    /// The integer a string would be kept as in Redis.
+    /// The value, if Redis would encode this string as an integer.
     func encodedInteger(isRaw: Bool) -> Int64? {
         switch peek() {
         case .integer(let number): number
@@ -35,7 +35,7 @@ extension KeyHandle {
         }
     }
 
-    /// Of a key that exists.
+    /// The key must exist.
     func encodingName(isRaw: Bool, _ thresholds: EncodingThresholds) -> StaticString {
         if let collection = peekCollection() { return collection.encodingName(thresholds) }
         if encodedInteger(isRaw: isRaw) != nil { return "int" }
@@ -74,7 +74,7 @@ extension CollectionHandle {
 
     private func isShortList(_ size: Int) -> Bool {
         if size >= 0 { return count <= size }
-        // Each element takes two bytes more than it has, at least.
+        // Each element has at least two bytes of overhead.
         var bytes = 7
         let bytesMax = 2048 << -max(size, -5)
         return allSatisfy { element in

@@ -7,7 +7,7 @@ import RDB
 extension CollectionHandle {
     public var partCount: Int { type.hasPairs ? count * 2 : count }
 
-    /// Shows the parts of all elements, as RDB files and restored values have them: a list's in order.
+    /// Visits the parts of all elements in RDB layout. A list's elements are visited in order.
     public func forEachPart(_ body: (ByteView) -> Void) {
         if type.rules.content == .values {
             return visit(0..<count) { element in
@@ -21,7 +21,7 @@ extension CollectionHandle {
         }
     }
 
-    /// Takes in such parts, as a `NameList` holds them; three for each field where they come with deadlines.
+    /// Fills the collection from parts in `NameList` format. Fields with deadlines have three parts.
     func fill(with parts: ByteView, partsPerElement: Int) {
         var (name, value) = (ByteView.empty, ByteView.empty)
         var place = 0
@@ -46,7 +46,7 @@ extension CollectionHandle {
         }
     }
 
-    /// Of a field whose deadline has passed nothing comes in.
+    /// Skips a field that has already expired.
     private func setField(_ name: ByteView, _ value: ByteView, deadline: Int64) {
         if deadline > 0, deadline <= key.nowMilliseconds { return }
         elementToChange(name).set(.bytes(value), deadline: deadline > 0 ? .at(milliseconds: deadline) : .none)

@@ -1,5 +1,5 @@
-/// SSCAN, HSCAN and ZSCAN: what is there from the first call to the last is returned once, however much the table grows or
-/// shrinks meanwhile.
+/// SSCAN, HSCAN and ZSCAN. An element that is present from the first call to the last is returned exactly once, even if
+/// the table is resized meanwhile.
 import Base
 import CRDT
 import Engine
@@ -42,14 +42,14 @@ private func row(
         tips: "nondeterministic_output", handler: handler)
 }
 
-/// Smaller collections come whole, as those do which Redis keeps in one piece.
+/// Smaller collections are returned in one call, like those that Redis encodes compactly.
 private let wholeCountMax = 128
-/// Buckets looked at for each element asked for, at most: few may match.
+/// Bounds the buckets visited per requested element, since few elements may match.
 private let bucketsPerElementMax = 10
 
 private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandError) {
     guard let cursor = call.arguments[2].scanCursor else { throw .fixed("ERR invalid cursor") }
-    // Redis looks at the options only where there is something to scan.
+    // Redis parses the options only if the key exists.
     guard let collection = try call.collection(1, type) else {
         call.reply.array(2)
         call.reply.bulk("0")

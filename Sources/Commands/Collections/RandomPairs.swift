@@ -1,4 +1,4 @@
-/// HRANDFIELD and ZRANDMEMBER with a count: elements by chance, and what belongs to them if that is asked for.
+/// HRANDFIELD and ZRANDMEMBER with a count: random elements, optionally with their values or scores.
 import Base
 import CRDT
 import Engine
@@ -6,7 +6,7 @@ import NodeState
 import RESP
 
 extension Invocation {
-    /// `option`: the word that asks for values or scores too, which `replySecond` writes.
+    /// `option` is the keyword that requests values or scores, which `replySecond` writes.
     mutating func replyRandomPairs(
         _ type: ValueType, _ option: StaticString, _ replySecond: (inout Invocation, CollectionElement) -> Void
     ) throws(CommandError) {
@@ -15,7 +15,7 @@ extension Invocation {
         guard arguments.count == 3 || withSecond else { throw .syntax }
         if withSecond, !(-(Int.max / 2)...Int.max / 2 ~= wanted) { throw .fixed("ERR value is out of range") }
         guard let collection = try collection(1, type), wanted != 0 else { return reply.array(0) }
-        // Pairs stand in arrays of their own in RESP3, and one behind the other in RESP2.
+        // Pairs are nested arrays in RESP3 and flattened in RESP2.
         let isNested = withSecond && reply.protocolVersion >= 3
         let length = reply.beginDeferredArray()
         var count = 0

@@ -1,12 +1,12 @@
-/// The notation of a row's `arguments`, read into the tree that COMMAND DOCS tells.
+/// Parses the `arguments` notation of a command into the tree that COMMAND DOCS reports.
 ///
 ///     key value [NX | XX] [GET] [EX seconds | KEEPTTL]      words, options, alternatives
 ///     key [key ...]                                          repeated
 ///     [GET pattern [GET pattern ...]]                        repeated with its token
 ///     <a | b>                                                one of them
 ///
-/// Capitals are tokens, small letters name what the caller puts in. Types follow from names, because the
-/// notation has none: a name that means a number in one command means one in all.
+/// Uppercase words are tokens; lowercase words name values. The notation has no types, so they are inferred from the
+/// names: a name that is a number in one command must be a number in all.
 import NodeState
 
 /// One argument or one group of arguments.
@@ -28,7 +28,7 @@ struct ArgumentNode: Equatable {
     var children: [ArgumentNode] = []
 }
 
-/// What the notation says, before it means anything.
+/// The parse tree of the notation, before interpretation.
 private indirect enum SyntaxItem: Equatable {
     case word(String)
     case optional([[SyntaxItem]], repeats: Bool)
@@ -45,7 +45,7 @@ private indirect enum SyntaxItem: Equatable {
     }
 }
 
-/// Reads the notation. A malformed row is a bug of the row: a test reads them all.
+/// Parses the notation. Malformed notation is a programming error; a test parses that of every command.
 private struct SyntaxReader {
     private var words: [String] = []
     private var at = 0
@@ -97,12 +97,11 @@ private struct SyntaxReader {
     }
 }
 
-/// Turns what was read into arguments.
+/// Converts the parse tree into argument nodes.
 struct ArgumentSyntax {
     private let keySpecCount: Int
     private var keysSeen = 0
 
-    /// The arguments of a row.
     static func arguments(of row: CommandSpec) -> [ArgumentNode] {
         parse(row.arguments.description, keySpecCount: row.keys.count)
     }
@@ -117,10 +116,9 @@ struct ArgumentSyntax {
 
     private init(keySpecCount: Int) { self.keySpecCount = keySpecCount }
 
-    /// Items one after the other.
     private mutating func sequence(_ items: [SyntaxItem]) -> [ArgumentNode] {
         var nodes: [ArgumentNode] = []
-        // Where each node's items begin, so that a repetition behind them can be told from an option.
+        // The first item of each node, used to distinguish a following repetition from an option.
         var starts: [Int] = []
         var at = 0
         while at < items.count {
@@ -137,7 +135,7 @@ struct ArgumentSyntax {
         return nodes
     }
 
-    /// Marks the nodes before `end` as repeated if `inner` spells them again.
+    /// Marks the nodes before `end` as repeated if `inner` repeats their items.
     private mutating func repeated(
         _ inner: [SyntaxItem], endingAt end: Int, _ items: [SyntaxItem], _ starts: [Int],
         _ nodes: inout [ArgumentNode]
@@ -154,13 +152,13 @@ struct ArgumentSyntax {
             nodes[first].repeatsToken = nodes[first].token != nil
             return true
         }
-        // The token stands once, what follows it repeats.
+        // The token appears once; only its value repeats.
         guard let last = starts.last, last == start - 1, nodes[nodes.count - 1].token != nil else { return false }
         nodes[nodes.count - 1].isMultiple = true
         return true
     }
 
-    /// The argument that begins at `at`, which moves behind it.
+    /// Parses the argument at `at` and advances past it.
     private mutating func node(_ items: [SyntaxItem], _ at: inout Int) -> ArgumentNode {
         let item = items[at]
         at += 1
@@ -185,7 +183,7 @@ struct ArgumentSyntax {
         }
     }
 
-    /// A sequence as one argument: itself, or a block of several, led by its token if one leads it.
+    /// Converts a sequence to one argument: its only node, or a block that takes over a leading token.
     private mutating func single(_ items: [SyntaxItem]) -> ArgumentNode {
         if case .optional(let inner, repeats: true) = items[items.count - 1], inner == [items.dropLast()] {
             var node = single(Array(items.dropLast()))
@@ -210,7 +208,7 @@ struct ArgumentSyntax {
         let seen = keysSeen
         var children: [ArgumentNode] = []
         for alternative in alternatives {
-            // Alternatives stand in the same place: their keys share a key spec.
+            // Alternatives occupy the same position, so their keys share a key spec.
             keysSeen = seen
             children.append(single(alternative))
         }
@@ -254,7 +252,7 @@ extension ArgumentSyntax {
         token.lowercased()
     }
 
-    /// Redis names its alternatives one by one; the common ones are known by what they contain.
+    /// Redis names each choice by hand; the common ones are recognized by their tokens.
     private static func name(ofChoice children: [ArgumentNode]) -> String {
         let tokens = children.compactMap(\.token)
         if tokens.contains("EX") || tokens.contains("PX") { return "expiration" }

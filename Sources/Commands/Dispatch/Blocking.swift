@@ -6,12 +6,12 @@ import NodeState
 import RESP
 import Replication
 
-/// A command runs again for its blocked client.
+/// The state of a command that is rerun for a blocked client.
 public struct Serving {
     public let waiter: Waiter
-    /// The keys in other partitions are not to be looked at.
+    /// The locked partitions. Keys in other partitions must not be accessed.
     let held: PartitionSet
-    /// This run has claimed the waiter: its reply is the client's.
+    /// This run has claimed the waiter, so its reply goes to the client.
     public fileprivate(set) var hasClaimed = false
 
     public init(_ waiter: Waiter, held: PartitionSet) {
@@ -21,7 +21,7 @@ public struct Serving {
 }
 
 extension Invocation {
-    /// The command has found nothing. `command` is what runs when the keys change, where that is not the call as it came.
+    /// Blocks the client. `command` is what to run when the keys change, if it differs from the original call.
     mutating func block(
         on keys: Range<Int>, _ type: ValueType, timeoutMilliseconds: Int64, destination: Int? = nil,
         running command: Transaction? = nil
@@ -35,25 +35,25 @@ extension Invocation {
                 timeoutMilliseconds: timeoutMilliseconds, destination: destination))
     }
 
-    /// Whether the partition of the key at an argument index is held.
+    /// Whether the partition of the key at an argument index is locked.
     func mayLook(at index: Int) -> Bool {
         serving?.pointee.held.contains(Slots.partition(of: arguments[index])) ?? true
     }
 
-    /// To be called before a blocking command takes anything. False where its client no longer waits.
+    /// Must be called before a blocking command consumes anything. Returns false if the client is no longer waiting.
     public func claim() -> Bool {
         guard let serving else { return true }
         if !serving.pointee.hasClaimed { serving.pointee.hasClaimed = serving.pointee.waiter.claim() }
         return serving.pointee.hasClaimed
     }
 
-    /// The key holds something that time alone will free for a blocked client.
+    /// Schedules a recheck of a key that will become ready for a blocked client without another write.
     func lookAgain(at key: KeyHandle) {
         node.listeners[key.partitionIndex].stalled.insert(
             WaitedKey(database: key.database, name: key.name.array))
     }
 
-    /// Tells peers that this node hands a queue out. Returns the turns where any of them does too.
+    /// Announces to peers that this node consumes a queue. Returns the turn schedule if a peer consumes it too.
     func turns(of key: KeyHandle, group: ByteView = .empty) -> Turns? {
         let waited = WaitedKey(database: key.database, name: key.name.array)
         let queue = Topic(.queue, [UInt8(key.database)] + waited.name + [0] + group.raw)

@@ -37,14 +37,14 @@ extension CommandSpec {
         for tip in tips { reply.bulk(String(tip)) }
         reply.set(keys.count)
         for spec in keys { spec.describe(into: &reply) }
-        // A set as long as it is empty, in Redis' own words.
+        // Redis replies with a set if there are no subcommands, and with an array otherwise.
         if subcommands.isEmpty { reply.set(0) } else { reply.array(subcommands.count) }
         for row in subcommands { row.describe(into: &reply) }
     }
 }
 
 extension KeySpec {
-    /// Redis spells the access in capitals and the rest in small letters.
+    /// Redis spells the access mode in uppercase and the other flags in lowercase.
     var flagNames: [String] {
         flags.description.split(separator: " ").map { word in
             ["RW", "RO", "OW", "RM"].contains(String(word)) ? String(word) : word.lowercased()
@@ -100,7 +100,7 @@ extension KeySpec {
             "For the optional BY/GET keyword. It is marked 'unknown' because the key names derive from the content of the key we sort"
     }
 
-    /// The first half of a map of two, whose other half is the "spec".
+    /// Begins a two-entry map; the caller writes the value of its "spec" entry.
     private func describe(_ key: StaticString, _ value: StaticString, into reply: inout ReplyWriter) {
         reply.map(2)
         reply.bulk(key)

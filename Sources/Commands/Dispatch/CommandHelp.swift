@@ -1,4 +1,4 @@
-/// The HELP of a command with subcommands: its lines as Redis lays them out.
+/// HELP replies for container commands, in Redis' layout.
 import Base
 import NodeState
 import RESP
@@ -16,7 +16,7 @@ extension Invocation {
 }
 
 extension Invocation {
-    /// HELP of the command that this is a subcommand of, from the rows of its subcommands.
+    /// Replies with the parent command's HELP, generated from its subcommands' rows.
     func replyHelpFromRows() {
         let rows = CommandTable.shared.find(arguments[0])?.pointee.subcommands ?? []
         let lines = rows.flatMap {

@@ -1,4 +1,4 @@
-/// What a handler leaves to be done by the executor or the loop.
+/// Work that a handler leaves to the executor or the event loop.
 import Base
 import NodeState
 
@@ -11,33 +11,31 @@ public enum Effect {
     /// WATCH the keys of the call; UNWATCH all.
     case watch
     case unwatch
-    /// Something only the process around the node can do.
+    /// A request that only the server can carry out.
     case host(HostRequest)
-    /// What the commands of a transaction asked for, in order.
+    /// The server requests made by a transaction's commands, in order.
     case hostList([OrderedRequest])
-    /// Nothing has happened: a script or a copy takes long, or needs a reserved partition. The script thread is to run the command.
+    /// Nothing was executed. A script or copy is slow or needs a reserved partition, so the script thread must run it.
     indirect case handOver(PartitionSet)
-    /// The client waits for keys.
+    /// Block the client on keys.
     case block(Waiter)
-    /// Nothing has been spent or replied: the command is to run again.
+    /// No tokens were spent and nothing was replied: run the command again later.
     indirect case awaitTokens(TokenWait)
-    /// Close the connection once the reply is out.
+    /// Close the connection once the reply is sent.
     case close
 }
 
-/// A command that looks at every partition, a slice at a time: KEYS, SCAN, FLUSHALL, DBSIZE, RANDOMKEY.
+/// A command that scans all partitions in slices: KEYS, SCAN, FLUSHALL, DBSIZE, RANDOMKEY.
 ///
-/// The executor lends it one partition after the other, and between two slices each other client gets its
-/// turn; inside MULTI all partitions are lent at once and it runs whole. It must therefore not assume that
-/// nothing changed between two visits.
+/// The executor locks one partition at a time and serves other clients between slices, so the data may change between
+/// visits. Inside MULTI all partitions are locked and the scan runs to completion.
 open class Walk {
     /// The partition to visit next, nil when done.
     public var partition: Int? = 0
 
     public init() {}
 
-    /// Works on the lent partition for a slice of about `bucketsMax` buckets and sets `partition` to the one
-    /// to visit next.
+    /// Processes about `bucketsMax` buckets of the locked partition and sets `partition` to the one to visit next.
     open func visit(_ partition: inout PartitionVisit) {}
 
     /// Writes the reply once `partition` is nil.

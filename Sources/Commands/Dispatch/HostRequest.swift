@@ -1,5 +1,5 @@
-/// What a command asks of the process around the node, which alone knows connections, files and clocks. The
-/// handler has checked the arguments; the loop carries the request out and writes the reply.
+/// A command's request to the server, which owns connections, files and clocks. The handler has validated the
+/// arguments; the event loop carries out the request and writes the reply.
 import Base
 import NodeState
 
@@ -12,40 +12,39 @@ public enum HostRequest {
     case clientUnpause
     case clientUnblock(id: UInt64, withError: Bool)
     case monitor
-    /// RESET of a monitor or a subscriber: it hears and watches nothing any more. The reply is written.
+    /// RESET of a monitor or subscriber: stop all subscriptions and monitoring. The reply is already written.
     case stopListening
     indirect case subscribe(SubscriptionRequest)
-    /// DEBUG SLEEP: this client's connection rests.
+    /// DEBUG SLEEP: pause this connection only.
     case sleep(milliseconds: Int)
     /// WAIT and WAITAOF.
     case waitForPeers(PeerWaitRequest)
-    /// For the thread that talks with the peers. The reply is OK.
+    /// A request for the peer thread. The reply is OK.
     case peers(PeerRequest)
-    /// SAVE and BGSAVE. The reply is written, unless the client waits for the end of it.
+    /// SAVE and BGSAVE. The reply is already written, unless the client waits for completion.
     case save(SaveRequest)
     case shutdown(ShutdownMode)
     /// CONFIG REWRITE.
     case rewriteConfiguration
 }
 
-/// So many peers have everything written so far, or the time is over.
+/// Waits until `peerCount` peers have all writes made so far, or until the timeout.
 public struct PeerWaitRequest: Sendable {
     public let kind: PeerAcknowledgements.Kind
     public let peerCount: Int
-    /// 0: never.
+    /// 0 means no timeout.
     public let timeoutMilliseconds: Int
-    /// And this node's own disk has it.
+    /// Also wait until the writes are durable on this node.
     public let waitsForDisk: Bool
 }
 
 public enum SaveRequest: Sendable {
     case background
-    /// The client is answered when the snapshot is there.
+    /// Reply when the snapshot is complete.
     case andWait
 }
 
-/// A request of a transaction, whose reply stands among others: what follows it in EXEC's reply is kept back
-/// until it is answered.
+/// A server request inside a transaction. The rest of EXEC's reply is held back until the request is answered.
 public struct OrderedRequest {
     public let request: HostRequest
     public let following: [UInt8]
@@ -61,13 +60,13 @@ public struct ShutdownMode: Sendable {
     public var isImmediate = false
     /// FORCE: ignore errors on the way.
     public var isForced = false
-    /// ABORT: take back a shutdown under way.
+    /// ABORT: cancel a shutdown in progress.
     public var isAbort = false
 
     public init() {}
 }
 
-/// Which clients a CLIENT LIST or KILL means; nil fields match every client.
+/// Selects clients for CLIENT LIST or KILL; a nil field matches every client.
 public struct ClientFilter: Sendable {
     public var ids: [UInt64]?
     public var type: ClientType?
@@ -78,7 +77,7 @@ public struct ClientFilter: Sendable {
     public var ageSecondsMin: Int64?
     /// Do not kill the caller.
     public var skipsCaller = false
-    /// What the caller speaks when it asks: within a transaction HELLO may come before the answer.
+    /// The caller's protocol at the time of the request; a later HELLO in the same transaction may change it.
     public var protocolVersion: UInt8 = 2
 
     public init() {}

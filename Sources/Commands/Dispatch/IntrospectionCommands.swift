@@ -1,4 +1,4 @@
-/// COMMAND: the rows, told to whoever asks. Completion, hints and `help` of redis-cli come from here.
+/// The COMMAND command, which redis-cli uses for completion, hints and `help`.
 import Base
 import NodeState
 import RESP
@@ -97,7 +97,7 @@ private func commandDocs(_ call: inout Invocation) throws(CommandError) {
         }
         return
     }
-    // Names nobody knows are left out.
+    // Unknown names are omitted.
     let reply = call.reply.beginDeferred(.map)
     var count = 0
     for index in 2..<call.arguments.count {
@@ -134,7 +134,7 @@ private func commandList(_ call: inout Invocation) throws(CommandError) {
     func passes(_ row: CommandSpec) -> Bool {
         switch filter {
         case .all: true
-        // No row comes from a module.
+        // There are no modules.
         case .module: false
         case .category(let category): category.map { row.aclCategories.contains($0) } ?? false
         case .pattern(let pattern): row.fullName.withBytes { GlobPattern(pattern, ignoresCase: true).matches($0) }
@@ -193,7 +193,7 @@ private func namedCall(_ call: inout Invocation) throws(CommandError) -> (row: C
 }
 
 extension CommandSpec {
-    /// Where the access depends on the options, the access this call asks for.
+    /// The key flags for this call, if the access depends on the options.
     fileprivate func flags(of spec: KeySpec, in arguments: Arguments) -> [String] {
         guard spec.use == nil else { return spec.flagNames }
         let use = use(of: spec, in: arguments)

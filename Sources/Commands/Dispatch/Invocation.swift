@@ -1,7 +1,7 @@
-/// One call of one command: its arguments, who calls, where the reply goes, what it may touch.
+/// One command call: its arguments, session, reply writer and execution context.
 ///
-/// Lives on the stack of the executor and is passed `inout`; everything behind its pointers outlives it. The
-/// partitions of the command's keys are lent to it while the handler runs, and no others.
+/// Lives on the executor's stack and is passed `inout`; everything it points to outlives it. Only the partitions of the
+/// command's keys are locked while the handler runs.
 import Base
 import Engine
 import NodeState
@@ -14,17 +14,17 @@ public struct Invocation: ~Copyable {
     public let sessionPointer: UnsafeMutablePointer<Session>
     public let context: UnsafeMutablePointer<ExecutionContext>
     public let partitions: PartitionArray
-    /// The process around the command: configuration, statistics, logs.
+    /// Node-wide state: configuration, statistics, logs.
     public unowned(unsafe) let node: Node
-    /// What remains to be done when the handler has returned.
+    /// Work that remains after the handler returns.
     public var effect = Effect.none
-    /// Part of a MULTI: nothing may wait, and what follows the reply is decided after EXEC.
+    /// Inside MULTI: the command must not block, and its effect is deferred until after EXEC.
     public var isInTransaction = false
-    /// For a command that `managesScripts`; nil where scripts are turned off.
+    /// For a command that `managesScripts`; nil if scripting is disabled.
     public var scriptState: Unmanaged<ScriptState>?
-    /// Where the command runs again for a blocked client.
+    /// Set when the command is rerun for a blocked client.
     public var serving: UnsafeMutablePointer<Serving>?
-    /// The hash of the first key where the executor has worked it out already.
+    /// The hash of the first key, if the executor has already computed it.
     @usableFromInline let firstKeyHash: UInt64
     @usableFromInline let firstKeyPartition: Int
 
@@ -49,7 +49,7 @@ public struct Invocation: ~Copyable {
     public var reply: ReplyWriter {
         _read { yield replyPointer.pointee }
         nonmutating _modify {
-            // In two steps: for ThreadSanitizer the compiler gets the address wrong otherwise.
+            // Two steps, because the compiler miscomputes the address under ThreadSanitizer otherwise.
             let place = replyPointer
             yield &place.pointee
         }
@@ -88,7 +88,7 @@ public struct Invocation: ~Copyable {
     /// Listeners get it after the commit.
     func announce(_ announcement: Announcement) { context.pointee.announcements.append(announcement) }
 
-    /// The keyspace notification of the key at an argument index.
+    /// Emits a keyspace notification for the key at an argument index.
     @inline(__always)
     func notify(_ kind: KeyEvents, _ event: StaticString, at index: Int = 1) {
         if !context.pointee.audience.events.isEmpty { notifyNow(kind, event, index) }
@@ -99,7 +99,7 @@ public struct Invocation: ~Copyable {
         context.pointee.notify(kind, event, session.database, arguments[index])
     }
 
-    /// Whether the key exists, counted as a hit or a miss but not as a use of the key.
+    /// Whether the key exists. Counts a hit or a miss, but not an access for eviction.
     func looksUp(_ key: KeyHandle) -> Bool {
         let before = context.pointee.leavesAccessAlone
         context.pointee.leavesAccessAlone = true
@@ -107,7 +107,7 @@ public struct Invocation: ~Copyable {
         return key.touch()
     }
 
-    /// The grip on the key at an argument index, in the session's database.
+    /// A handle for the key at an argument index, in the session's database.
     @inline(__always)
     public func key(_ index: Int) -> KeyHandle {
         if index == command.pointee.firstKey, firstKeyPartition >= 0 {
@@ -125,7 +125,7 @@ public struct Invocation: ~Copyable {
             hash: partition.pointee.hash(of: name), name: name)
     }
 
-    /// Shows every `step`th argument as a key, in order. The cache misses of sixteen keys overlap, as those of a pipeline do.
+    /// Visits every `step`th argument as a key, in order. Prefetches sixteen keys at a time to overlap cache misses.
     @inline(__always)
     func forEachKey<Failure: Error>(
         step: Int = 1, _ body: (_ index: Int, _ key: KeyHandle) throws(Failure) -> Void
@@ -153,7 +153,7 @@ public struct Invocation: ~Copyable {
         }
     }
 
-    /// The command's name in lower case, with its parent's: `client|kill` is "client|kill".
+    /// The lowercase command name, including its parent's, as in "client|kill".
     public var commandName: String { command.pointee.fullName }
 }
 

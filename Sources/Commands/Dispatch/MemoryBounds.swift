@@ -3,7 +3,7 @@ import Base
 import NodeState
 
 extension Invocation {
-    /// By how much this command may let the data grow. Its arguments count among the clients' bytes already.
+    /// How much this command may grow the data. Its arguments are already counted as client memory.
     var valueBytesMax: Int { min(RequestMemory(node).valueBytesMax, .max / 2) + arguments.totalBytes }
 
     /// To be called before a value grows by more than its arguments.
@@ -18,9 +18,9 @@ extension Invocation {
         }
     }
 
-    /// How many pending entries this command may write. Each has the names of its group and its consumer.
+    /// How many pending entries this command may write. Each stores its group and consumer names.
     func pendingEntriesMax(nameBytes: Int) -> Int { max(valueBytesMax / max(nameBytes, 1), 1) }
 
-    /// For the parts of a collection that will be stored.
+    /// A size-limited list for the parts of a collection that will be stored.
     func boundedList() -> NameList { NameList(bytesMax: valueBytesMax, overheadBytes: 32) }
 }

@@ -41,7 +41,7 @@ public struct PartitionVisit {
         context.pointee.announcements.append(.flushed(partition: partition.pointee.index))
     }
 
-    /// The keys from a position to the end of its bucket that are there now, and where the next begins.
+    /// Visits the live keys from a position to the end of its bucket. Returns the position of the next bucket.
     @inline(__always)
     func visitKeys(_ database: Int, from position: UInt64, _ body: (WalkedKey) -> Void) -> UInt64? {
         partition.pointee.visitKeys(

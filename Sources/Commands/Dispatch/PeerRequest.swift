@@ -1,27 +1,27 @@
-/// What clients and the process ask of the thread that talks with the peers.
+/// Requests from clients and from the server to the peer thread.
 import Base
 import NodeState
 
 public enum PeerRequest: Sendable, Equatable {
     /// A2.SYNC: compare all data now, with one node or with all.
     case sync(node: UInt8?)
-    /// A2.LINK: how the links with a node are to behave.
+    /// A2.LINK: set the policy for the links with a node.
     case link(node: UInt8, LinkPolicy)
-    /// A member will not come back; forced, without asking the others; dead, it is known to be off.
+    /// Expel a member. Forced: without asking the others. Dead: it is known to be stopped.
     case expel(node: UInt8, isForced: Bool, isDead: Bool = false)
-    /// This node gives up its membership for good.
+    /// Leave the cluster permanently.
     case leave
-    /// A2.INIT: found a cluster, unless a member answers.
+    /// A2.INIT: create a cluster, unless an existing member answers.
     case initialize
-    /// The process is about to end, and no client writes any more: linked peers are to get all that was written.
+    /// Shutdown has begun and client writes have stopped: send all remaining writes to the linked peers.
     case handOver
-    /// The process ends: peers are to know that this is meant.
+    /// The process is exiting: inform the peers that the shutdown is deliberate.
     case goodbye
 }
 
 public enum LinkPolicy: Sendable, Equatable {
     case up
     case down
-    /// What comes from the node is taken in this much later.
+    /// Delays everything received from the node.
     case delay(milliseconds: Int)
 }

@@ -73,7 +73,7 @@ extension Transaction {
     }
 }
 
-/// The handler of a command that only exists through its subcommands, called without one.
+/// The handler of a container command that is called without a subcommand.
 @Sendable
 public func unknownSubcommand(_ call: inout Invocation) throws(CommandError) {
     throw .wrongArity(call.commandName)

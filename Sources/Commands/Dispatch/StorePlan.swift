@@ -1,20 +1,19 @@
-/// What a command that `copiesElements` is about to do, as far as its arguments and the sizes of its keys tell.
-///
-/// A wrong guess costs only time: the handler decides, and takes a `PreparedStore` only for the key that it writes.
+/// Predicts the work of a `copiesElements` command from its arguments and key sizes. A wrong prediction only costs
+/// time: the handler decides, and uses a `PreparedStore` only if it is for the key being written.
 import Base
 import Engine
 import NodeState
 import RESP
 
 public struct StorePlan {
-    /// Indexes of arguments.
+    /// Argument indexes.
     public private(set) var sources: [Int] = []
-    /// Nil where the result cannot be prepared.
+    /// Nil if the result cannot be prepared.
     public private(set) var destination: KeyHandle?
-    /// The result is the source as it is.
+    /// The result is an unchanged copy of the source.
     public private(set) var isCopy = false
 
-    /// Looks at no key, so no partition has to be lent.
+    /// Accesses no key, so it needs no partition lock.
     public init(_ call: borrowing Invocation) {
         let name = ByteView(call.command.pointee.name)
         call.command.pointee.forEachKey(call.arguments) { index, spec in
@@ -39,7 +38,7 @@ public struct StorePlan {
         }
     }
 
-    /// Refuses to write many elements under a very long name. The partitions are lent.
+    /// Refuses to write many elements under a very long key name. The caller holds the partition locks.
     public static func requireShortName(for call: borrowing Invocation) throws(CommandError) {
         var destination = 0
         call.command.pointee.forEachKey(call.arguments) { index, spec in
@@ -48,7 +47,7 @@ public struct StorePlan {
         try call.requireShortName(at: destination, writes: elements(of: call))
     }
 
-    /// About how many elements the command looks at. Its partitions are lent.
+    /// Estimates how many elements the command reads. The caller holds the partition locks.
     public static func elements(of call: borrowing Invocation) -> Int {
         var (first, fewest, all) = (-1, Int.max, 0)
         call.command.pointee.forEachKey(call.arguments) { index, spec in
@@ -64,7 +63,7 @@ public struct StorePlan {
 }
 
 extension Invocation {
-    /// The whole of a STORE command whose result has been prepared. Returns whether there was one.
+    /// Completes a STORE command from its prepared result. Returns false if there is none.
     func storesPrepared(in index: Int, event: StaticString? = nil) -> Bool {
         guard hasPreparedStore else { return false }
         let destination = key(index)

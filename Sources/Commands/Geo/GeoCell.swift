@@ -1,5 +1,5 @@
-/// Places on the earth as scores of a sorted set: the bits of longitude and latitude take turns, so that near places mostly have
-/// near scores. Every rounding is that of Redis, because applications compare the numbers and move them between servers.
+/// Geohash encoding of locations as scores. Longitude and latitude bits are interleaved, so nearby locations usually
+/// have close scores. Rounding matches Redis, because applications compare scores and move them between servers.
 import Base
 import CIntrinsics
 
@@ -34,13 +34,13 @@ extension Double {
     var degrees: Double { self / (.pi / 180) }
 }
 
-/// A part of the earth: 2^step columns and as many rows.
+/// A cell of a grid with 2^step columns and 2^step rows.
 struct GeoCell: Equatable {
     /// Longitude has the odd bits, latitude the even ones.
     let bits: UInt64
     let step: Int
 
-    /// What scores have.
+    /// The precision of scores.
     static let stepMax = 26
 
     private init(column: UInt64, row: UInt64, step: Int) {
@@ -48,7 +48,7 @@ struct GeoCell: Equatable {
         self.step = step
     }
 
-    /// The cell of a point. One on the eastern or northern edge of the earth has a cell behind the last, as in Redis.
+    /// The cell containing a point. As in Redis, a point on the eastern or northern edge is one past the last cell.
     init(_ point: GeoPoint, step: Int, latitudeMax: Double = GeoPoint.latitudeMax) {
         let scale = Double(1 << step)
         let column = (point.longitude + 180) / 360 * scale
@@ -56,15 +56,15 @@ struct GeoCell: Equatable {
         self.init(column: UInt64(column), row: UInt64(row), step: step)
     }
 
-    /// The smallest cell that has this score. For what is no score of a place it is where Redis sees one.
+    /// The smallest cell with this score. A score that is not a geohash maps to the same cell as in Redis.
     init(score: Double) {
         bits = Int64(exactly: score.rounded(.towardZero)).map { UInt64(bitPattern: $0) } ?? 0
         step = Self.stepMax
     }
 
-    /// The cells around: `columns` to the east, `rows` to the north.
+    /// The cell `columns` to the east and `rows` to the north.
     func neighbour(columns: Int, rows: Int) -> GeoCell {
-        // Behind the last column comes the first. As in Redis, a cell behind the last stays there on the axis that does not move.
+        // Coordinates wrap around. As in Redis, a cell past the edge stays there on an axis that does not move.
         let mask = UInt64(1) << UInt64(step) - 1
         return GeoCell(
             column: columns == 0 ? column : (column &+ UInt64(bitPattern: Int64(columns))) & mask,
@@ -74,7 +74,7 @@ struct GeoCell: Equatable {
     private var column: UInt64 { Self.gather(bits >> 1) }
     private var row: UInt64 { Self.gather(bits) }
 
-    /// Scores in the cell: from the first to below the second.
+    /// The half-open range of scores in the cell.
     var scores: (Double, Double) {
         let shift = UInt64(2 * (Self.stepMax - step))
         return (Double(bits << shift), Double((bits + 1) << shift))
@@ -93,7 +93,7 @@ struct GeoCell: Equatable {
             latitude: min(max((south + north) / 2, -GeoPoint.latitudeMax), GeoPoint.latitudeMax))
     }
 
-    /// Puts a zero in front of each of 32 bits.
+    /// Interleaves the low 32 bits with zeros.
     private static func spread(_ number: UInt64) -> UInt64 {
         var bits = number & 0xFFFF_FFFF
         bits = (bits | bits << 16) & 0x0000_FFFF_0000_FFFF

@@ -1,4 +1,4 @@
-/// Places in a sorted set, whose scores say where they are. Searches stand in GeoSearchCommands.
+/// Geospatial commands other than searches. Locations are members of a sorted set, with geohashes as scores.
 import Base
 import CRDT
 import Engine
@@ -32,7 +32,7 @@ let geoCommands: [Command] = [
 ]
 
 extension Arguments {
-    /// Longitude and latitude, from an argument on.
+    /// Parses a longitude and a latitude starting at `index`.
     func point(_ index: Int) throws(CommandError) -> GeoPoint {
         guard let longitude = Double(text: self[index]), let latitude = Double(text: self[index + 1]) else {
             throw .notFloat
@@ -49,7 +49,7 @@ extension Arguments {
         return point
     }
 
-    /// The metres of a unit.
+    /// Parses a unit and returns its length in metres.
     func unitMetres(_ index: Int) throws(CommandError) -> Double {
         if isWord(index, "m") { return 1 }
         if isWord(index, "km") { return 1000 }
@@ -139,7 +139,7 @@ private func hashes(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension GeoPoint {
-    /// As geohash.org spells a place: there rows reach to the poles. Of the eleventh letter 52 bits say nothing.
+    /// The geohash.org form, whose latitudes extend to the poles. 52 bits fill ten characters; the eleventh is "0".
     fileprivate var hashText: String {
         let letters = Array("0123456789bcdefghjkmnpqrstuvwxyz")
         let bits = GeoCell(self, step: GeoCell.stepMax, latitudeMax: 90).bits

@@ -1,4 +1,4 @@
-/// Which members of a geospatial index are in a circle or a box.
+/// Geospatial searches within a circle or a box.
 import Base
 import CRDT
 import Engine
@@ -88,12 +88,12 @@ private struct GeoRequest {
     private(set) var order = Order.none
     /// 0 for all.
     private(set) var count = 0
-    /// Any that are found first will do.
+    /// ANY: stop at the first `count` matches.
     private(set) var takesAny = false
     private(set) var withDistance = false
     private(set) var withHash = false
     private(set) var withPoint = false
-    /// The argument that names the key to store in.
+    /// The argument index of the destination key.
     private(set) var destination: Int?
     private(set) var storesDistance = false
 
@@ -147,7 +147,7 @@ private struct GeoRequest {
         if count > 0, order == .none, !takesAny { order = .nearestFirst }
     }
 
-    /// Returns how many words the option has; 0 for something else.
+    /// Returns the number of arguments consumed; 0 if this is not a reply option.
     private mutating func readReplyOption(
         _ arguments: borrowing Arguments, _ index: Int, _ kind: Kind
     ) throws(CommandError) -> Int {
@@ -182,7 +182,7 @@ private struct GeoRequest {
         return 1
     }
 
-    /// The same for what GEOSEARCH alone has. A shape may be given twice, but not both ways.
+    /// The same for GEOSEARCH's own options. A shape option may be repeated, but its alternatives are exclusive.
     private mutating func readShapeOption(
         _ arguments: borrowing Arguments, _ index: Int
     ) throws(CommandError) -> Int {

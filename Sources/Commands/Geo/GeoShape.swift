@@ -1,4 +1,4 @@
-/// The circle or box that a search looks into, and the cells that cover it.
+/// The circle or box of a search, and the cells that cover it.
 import Base
 import CIntrinsics
 
@@ -27,7 +27,7 @@ struct GeoShape {
         }
     }
 
-    /// Half its width and height, and how far its farthest point is, in metres.
+    /// The half width, the half height and the distance to the farthest point, in metres.
     private var extent: (width: Double, height: Double, reach: Double) {
         switch outline {
         case .circle(let radius):
@@ -54,8 +54,8 @@ struct GeoShape {
             north: center.latitude + up)
     }
 
-    /// The centre's cell and those around it, as large as needed for them to cover the shape, without those that it does not
-    /// touch. In Redis' order, in which a search without an order replies.
+    /// The centre's cell and its neighbours, sized to cover the shape, except those that the shape does not touch. The
+    /// order matches Redis, because an unsorted search replies in this order.
     var cells: [GeoCell] {
         let bounds = bounds
         var cell = GeoCell(center, step: stepEstimate)
@@ -75,7 +75,7 @@ struct GeoShape {
             if rows == 1 && !touches.north || rows == -1 && !touches.south { continue }
             if columns == 1 && !touches.east || columns == -1 && !touches.west { continue }
             let neighbour = cell.neighbour(columns: columns, rows: rows)
-            // Where there are few columns the next to the east is the next to the west.
+            // With few columns, the eastern and western neighbours can be the same cell.
             if !cells.contains(neighbour) { cells.append(neighbour) }
         }
         return cells
@@ -95,6 +95,6 @@ struct GeoShape {
         return min(max(step, 1), GeoCell.stepMax)
     }
 
-    /// Half the length of the equator on Mercator's map.
+    /// Half the length of the equator in the Mercator projection.
     private static let projectionMetres = 20037726.37
 }

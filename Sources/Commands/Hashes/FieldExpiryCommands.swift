@@ -1,4 +1,4 @@
-/// When fields of a hash end: HEXPIRE and its kin as Redis 7.4 has them, HGETEX, HSETEX and HGETDEL as 8.0.
+/// Hash field expiration: the HEXPIRE family as in Redis 7.4, and HGETEX, HSETEX and HGETDEL as in Redis 8.0.
 import Base
 import CRDT
 import Engine
@@ -95,14 +95,14 @@ private func deadlineRow(_ name: StaticString, _ summary: StaticString, handler:
         complexity: "O(1) per field.", tips: "nondeterministic_output", handler: handler)
 }
 
-/// How a time is given.
+/// The unit and origin of a time argument.
 private enum FieldTime {
     case seconds, milliseconds, unixSeconds, unixMilliseconds
 
     var isRelative: Bool { self == .seconds || self == .milliseconds }
     var unitMilliseconds: Int64 { self == .seconds || self == .unixSeconds ? 1000 : 1 }
 
-    /// In Unix milliseconds, of the time at an argument.
+    /// Converts the time at an argument index to Unix milliseconds.
     func deadline(_ call: borrowing Invocation, at index: Int) throws(CommandError) -> Int64 {
         let time = try call.arguments.integer(index)
         if time < 0 { throw .fixed("ERR invalid expire time, must be >= 0") }
@@ -114,7 +114,7 @@ private enum FieldTime {
 }
 
 extension Invocation {
-    /// The arguments behind `FIELDS numfields`, which begins at `index` and ends the command.
+    /// The arguments after `FIELDS numfields`, which starts at `index` and ends the command.
     fileprivate borrowing func fields(
         from index: Int, _ badCount: StaticString = "ERR Number of fields must be a positive integer"
     ) throws(CommandError) -> Range<Int> {
@@ -155,13 +155,13 @@ private func expire(_ call: inout Invocation, _ time: FieldTime) throws(CommandE
 }
 
 extension CollectionHandle {
-    /// Nil where there is none.
+    /// Nil if the field does not exist.
     fileprivate func fieldToChange(_ name: ByteView) -> KeyHandle? {
         let field = expiringField(name)
         return field.exists ? field : nil
     }
 
-    /// Returns whether the deadline has passed, and with it the field.
+    /// Sets the field's deadline, or deletes the field and returns true if the deadline has passed.
     fileprivate func end(_ field: KeyHandle, at deadline: Int64, _ now: Int64) -> Bool {
         if deadline <= now { return remove(field.name) }
         field.setDeadline(milliseconds: deadline)
@@ -221,12 +221,12 @@ private func take(_ call: inout Invocation) throws(CommandError) {
     }
 }
 
-/// The time that HGETEX and HSETEX may have.
+/// The expiration option of HGETEX and HSETEX.
 private enum FieldExpiry {
     case none, keep, persist
     case at(Int64)
 
-    /// Nil for another word. A time is read from the argument behind it.
+    /// Nil if the argument is not an expiration option. A time is read from the next argument.
     init?(_ call: borrowing Invocation, _ index: Int) throws(CommandError) {
         let time: FieldTime
         if call.arguments.isWord(index, "ex") {
@@ -282,7 +282,7 @@ private struct FieldSetting {
 
     private(set) var condition = Condition.none
     private(set) var expiry = FieldExpiry.none
-    /// Fields and their values in turns.
+    /// Alternating fields and values.
     private(set) var pairs = 0..<0
 
     init(_ call: borrowing Invocation) throws(CommandError) {

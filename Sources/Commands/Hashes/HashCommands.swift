@@ -1,7 +1,5 @@
-/// Hashes. A field is a cell of its own, as a string key is: HSET is its SET, HINCRBY its INCR, HDEL its DEL, and
-/// concurrent uses merge by the rules of those.
-///
-/// What looks at many fields at once stands in HashReadingCommands, deadlines of fields in FieldExpiryCommands.
+/// Single-field hash commands. Each field is a cell, like a string key: HSET, HINCRBY and HDEL merge by the same rules
+/// as SET, INCR and DEL.
 import Base
 import CRDT
 import Engine
@@ -79,7 +77,7 @@ let hashCommands: [Command] = [
         handler: incrementFloat),
 ]
 
-/// Returns how many of the fields were not there.
+/// Returns the number of new fields.
 private func set(_ call: inout Invocation) throws(CommandError) -> Int {
     guard call.arguments.count % 2 == 0 else { throw .wrongArity(call.commandName) }
     let pairs = 1..<call.arguments.count / 2

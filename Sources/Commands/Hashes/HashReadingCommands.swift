@@ -1,4 +1,4 @@
-/// Many fields of a hash at once.
+/// Commands that read many fields of a hash.
 import Base
 import CRDT
 import Engine

@@ -1,6 +1,6 @@
-/// HyperLogLogs: how many different elements there have been, in 12 KB at most.
+/// HyperLogLog commands: cardinality estimates in at most 12 KB.
 ///
-/// One is a string, as in Redis. PFADD changes it by a patch that raises registers, so additions of two regions add up.
+/// The value is a string, as in Redis. PFADD writes a patch that raises registers, so concurrent additions merge.
 import Base
 import CRDT
 import Engine
@@ -53,7 +53,7 @@ extension CommandError {
 }
 
 extension KeyHandle {
-    /// The key's HyperLogLog, nil where there is no key. Valid until the next such call or write.
+    /// The key's HyperLogLog; nil if the key is missing. Valid until the next such call or write.
     fileprivate func hyperLogLog(_ value: StringValue) throws(CommandError) -> ByteView? {
         if value.isMissing { return nil }
         let text = try text(of: value)
@@ -64,11 +64,11 @@ extension KeyHandle {
     }
 }
 
-/// What all registers hold, one byte for each.
+/// The values of all registers, one byte each.
 private struct Registers {
     fileprivate(set) var held = [UInt8](repeating: 0, count: HyperLogLog.registerCount)
 
-    /// Raises them to those of a HyperLogLog.
+    /// Takes the register-wise maximum with a HyperLogLog.
     mutating func merge(_ value: ByteView) throws(CommandError) {
         let isWhole = held.withUnsafeMutableBufferPointer { registers in
             HyperLogLog.forEachRun(value) { first, count, held in
@@ -86,7 +86,7 @@ private struct Registers {
 }
 
 extension ByteBuffer {
-    /// A register as a raise has it.
+    /// Appends one register in the format of a raise patch.
     fileprivate mutating func append(register index: Int, _ held: UInt8) {
         append(UInt8(index >> 8))
         append(UInt8(index & 0xFF))
@@ -184,7 +184,7 @@ private func debug(_ call: inout Invocation) throws(CommandError) {
     }
 }
 
-/// Adds a million elements, and looks at the estimate on the way.
+/// Adds a million elements and checks the estimate along the way.
 @Sendable
 private func test(_ call: inout Invocation) throws(CommandError) {
     let seed = call.randomWord()
@@ -197,7 +197,7 @@ private func test(_ call: inout Invocation) throws(CommandError) {
         let (index, held) = HyperLogLog.register(of: element.view)
         registers.raise(index, held)
         guard number == checkpoint else { continue }
-        // All registers as they are now, in the form that keys have.
+        // Round-trip the registers through the stored format.
         value = registers.value
         var repeated = Registers()
         try value.withView { (view) throws(CommandError) in try repeated.merge(view) }

@@ -1,11 +1,11 @@
-/// What KEYS and SCAN find.
+/// The result list of KEYS and SCAN.
 import Base
 import Engine
 import NodeState
 import RESP
 
-/// Bulk strings collected for an array whose length is known at the end. Millions of them are sent from the
-/// blocks they were collected in: copying them together would hold the loop up.
+/// Collects bulk strings for an array whose length is known only at the end. They are sent directly from the blocks,
+/// because concatenating millions of them would stall the event loop.
 final class BulkList {
     private(set) var count = 0
     private var blocks: [CountedBlock] = []
@@ -50,7 +50,7 @@ final class BulkList {
 }
 
 extension PartitionVisit {
-    /// The same as `visitKeys`, without the keys that lie outside a user's patterns.
+    /// Like `visitKeys`, but skips keys outside the user's ACL patterns.
     func listKeys(_ database: Int, from position: UInt64, among listable: ListableKeys?, _ body: (WalkedKey) -> Void)
         -> UInt64?
     {

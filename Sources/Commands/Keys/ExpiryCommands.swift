@@ -1,4 +1,4 @@
-/// When keys end: EXPIRE and its kin, TTL and its kin, PERSIST.
+/// Key expiration: the EXPIRE and TTL families, and PERSIST.
 import Base
 import Engine
 import NodeState
@@ -114,7 +114,7 @@ struct ExpiryConditions: OptionSet {
         self = conditions
     }
 
-    /// One word, of HEXPIRE; empty for any other.
+    /// Parses HEXPIRE's single condition; empty for any other word.
     init(word arguments: Arguments, _ index: Int) {
         if arguments.isWord(index, "nx") {
             self = .onlyIfNone
@@ -127,7 +127,7 @@ struct ExpiryConditions: OptionSet {
         }
     }
 
-    /// No deadline counts as one that never comes.
+    /// A missing deadline counts as infinite.
     func allow(_ deadline: Int64, after present: Int64?) -> Bool {
         if contains(.onlyIfNone), present != nil { return false }
         if contains(.onlyIfSome), present == nil { return false }
@@ -143,7 +143,7 @@ private func expire(_ call: inout Invocation, _ unit: TimeUnit, isRelative: Bool
     let scaled = moment.multipliedReportingOverflow(by: unit == .seconds ? 1000 : 1)
     let sum = scaled.partialValue.addingReportingOverflow(isRelative ? call.nowMilliseconds : 0)
     if scaled.overflow || sum.overflow { throw .invalidExpireTime(call) }
-    // The very last moment means "never" in a record.
+    // `Int64.max` means "never" in a record.
     let deadline = min(sum.partialValue, .max - 1)
     let key = call.key(1)
     guard key.exists, conditions.allow(deadline, after: key.deadlineMilliseconds) else {
@@ -165,7 +165,7 @@ private func persist(_ call: inout Invocation) throws(CommandError) {
     call.reply.integer(1)
 }
 
-// MARK: Asking
+// MARK: Queries
 
 private func replyDeadline(_ call: inout Invocation, _ unit: TimeUnit, isRelative: Bool) {
     let key = call.key(1)

@@ -1,4 +1,4 @@
-/// The option of SET and GETEX that says when the key ends.
+/// The expiration option of SET and GETEX.
 import Base
 import Engine
 import NodeState
@@ -6,9 +6,9 @@ import NodeState
 struct ExpiryOption {
     enum Kind {
         case none
-        /// From now on.
+        /// Relative to now.
         case seconds, milliseconds
-        /// Since 1970.
+        /// Absolute Unix time.
         case unixSeconds, unixMilliseconds
         case keep, persist
     }
@@ -16,8 +16,8 @@ struct ExpiryOption {
     private(set) var kind = Kind.none
     private var timeIndex = 0
 
-    /// Takes the option at `index`, and its time with it. An option may stand twice, the last one counting,
-    /// but not beside another one. `alternative` is the word without a time that the command knows.
+    /// Consumes the option at `index` and its time. An option may be repeated (the last one counts) but not combined
+    /// with another. `alternative` is the command's option that takes no time.
     mutating func take(
         _ arguments: Arguments, _ index: inout Int, alternative: (word: StaticString, kind: Kind)
     ) throws(CommandError) {
@@ -43,7 +43,7 @@ struct ExpiryOption {
         timeIndex = index
     }
 
-    /// What SET makes of it.
+    /// The deadline change for SET.
     func change(_ call: borrowing Invocation) throws(CommandError) -> DeadlineChange {
         switch kind {
         case .none, .persist: .none
@@ -56,7 +56,7 @@ struct ExpiryOption {
         try Self.deadline(call, at: timeIndex, kind)
     }
 
-    /// The moment that the time at an argument index means, in Unix milliseconds.
+    /// Converts the time at an argument index to Unix milliseconds.
     static func deadline(
         _ call: borrowing Invocation, at index: Int, _ kind: Kind
     ) throws(CommandError) -> Int64 {
@@ -73,7 +73,7 @@ struct ExpiryOption {
             if overflow { throw .invalidExpireTime(call) }
             milliseconds = sum
         }
-        // The very last millisecond stands for "never" in records.
+        // `Int64.max` means "never" in a record.
         return min(milliseconds, .max - 1)
     }
 }

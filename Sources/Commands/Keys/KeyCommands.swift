@@ -1,5 +1,4 @@
-/// Keys whatever they hold: deleting, naming, describing them. Deadlines stand in ExpiryCommands, payloads in
-/// PayloadCommands, what looks at all keys in WalkCommands.
+/// Commands that delete, rename and describe keys of any type.
 import Base
 import CRDT
 import Engine
@@ -151,7 +150,7 @@ private func type(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// The database an argument names: a 32-bit integer first, as Redis reads it, then one that exists.
+    /// Parses a database index. As in Redis, it is checked first as a 32-bit integer and then for range.
     func database(at index: Int) throws(CommandError) -> Int {
         let number = try arguments.integer(index)
         guard let narrow = Int32(exactly: number) else {
@@ -179,18 +178,18 @@ private func renameIfAbsent(_ call: inout Invocation) throws(CommandError) {
     let source = call.key(1)
     guard source.exists else { throw .noSuchKey }
     let destination = call.key(2)
-    // The key itself counts as present.
+    // Also covers a destination that equals the source.
     guard !destination.exists else { return call.reply.integer(0) }
     try moveValue(of: source, to: destination)
     call.reply.integer(1)
 }
 
-/// The executor notices keys that appear in the client's own database. Redis also calls a replaced destination new.
+/// The executor only detects new keys in the client's database. Redis also reports a replaced destination as new.
 private func notifyOfNew(_ destination: KeyHandle, from source: KeyHandle) {
     if destination.database != source.database || destination.exists { destination.notify(.new, "new") }
 }
 
-/// The destination is written before the source goes: a peer that sees only half of it sees two keys, not none.
+/// Writes the destination before deleting the source, so a peer that has applied half sees both keys, not neither.
 private func moveValue(of source: KeyHandle, to destination: KeyHandle) throws(CommandError) {
     guard source.type != .quota else { throw .quotaName }
     let accessWord = source.describe()?.accessWord
@@ -244,11 +243,11 @@ private func move(_ call: inout Invocation) throws(CommandError) {
 
 // MARK: OBJECT
 
-/// Redis keeps one object for each of the small integers and says so in OBJECT REFCOUNT.
+/// Redis shares one object for each small integer, which OBJECT REFCOUNT reveals.
 private let sharedIntegers: Range<Int64> = 0..<10_000
 
 extension Invocation {
-    /// The description of the key a subcommand of OBJECT names; nil, and a null replied, where there is none.
+    /// Describes the key of an OBJECT subcommand. If it is missing, replies null and returns nil.
     fileprivate func describedKey() -> KeyHandle.Description? {
         let key = key(2)
         if looksUp(key), let description = key.describe() { return description }
@@ -267,7 +266,7 @@ private func objectEncoding(_ call: inout Invocation) throws(CommandError) {
 private func objectReferenceCount(_ call: inout Invocation) throws(CommandError) {
     guard let description = call.describedKey() else { return }
     let number = call.key(2).encodedInteger(isRaw: description.isRaw)
-    // Access words belong to an object, so Redis does not share where an eviction policy reads them.
+    // Access data is per object, so Redis does not share integers if the eviction policy uses it.
     let sharesIntegers =
         call.node.memory.limitBytes == 0 || !call.node.memory.evictionPolicy.readsAccess
     let isShared = number.map { sharedIntegers.contains($0) } ?? false

@@ -38,7 +38,7 @@ let payloadCommands: [Command] = [
 ]
 
 extension DumpPayload {
-    /// The value in a checked body. Like Redis it does not mind what follows the value.
+    /// Decodes the value in a verified body. Like Redis, it ignores trailing bytes.
     static func read(_ body: ByteView, for call: borrowing Invocation) throws(CommandError) -> RestoredValue {
         var reader = ByteReader(body)
         var expandableBytes = call.valueBytesMax
@@ -84,7 +84,7 @@ extension DumpPayload {
 enum RestoredValue: ~Copyable {
     case string(ByteBuffer)
     case quota(QuotaImage)
-    /// As `forEachPart` shows them.
+    /// The parts in the order of `forEachPart`.
     case collection(ValueType, partsPerElement: Int, NameList)
 }
 
@@ -164,8 +164,7 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
     var deadline: Int64?
     if lifetime > 0 {
         let sum = lifetime.addingReportingOverflow(options.isAbsolute ? 0 : call.nowMilliseconds)
-        // The very last moment means "never" in a record.
-        // Past the end of time Redis comes out at its beginning: such a key has expired.
+        // `Int64.max` means "never" in a record. On overflow the deadline wraps as in Redis, so the key is expired.
         deadline = min(sum.partialValue, .max - 1)
     }
     if let deadline, deadline <= call.nowMilliseconds {
@@ -179,7 +178,7 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
     call.reply.ok()
 }
 
-/// The mark holds for a whole draft, so the command shares none with others: not in MULTI, not in scripts.
+/// The yield flag applies to a whole draft, so this command is not allowed in MULTI or scripts.
 @Sendable
 private func restoreYielding(_ call: inout Invocation) throws(CommandError) {
     call.key(1).yieldToConcurrentWrites()
@@ -187,7 +186,7 @@ private func restoreYielding(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension KeyHandle {
-    /// Puts a restored value in the place of whatever is there.
+    /// Replaces the key's value with a restored one.
     fileprivate func write(_ value: consuming RestoredValue, deadline: Int64?, for call: borrowing Invocation)
         throws(CommandError)
     {

@@ -1,4 +1,4 @@
-/// SCAN: what is there from the first call to the last is returned once, however much the table grows or shrinks
+/// SCAN. A key that is present from the first call to the last is returned exactly once, even if the table is resized
 /// meanwhile.
 import Base
 import CRDT
@@ -18,8 +18,8 @@ let scanCommands: [Command] = [
         tips: "nondeterministic_output request_policy:special", handler: scan)
 ]
 
-/// A cursor is a partition above the bits of a position in it: below 2^53, so that clients which keep numbers as
-/// doubles keep it whole. Zero is both the beginning and the end.
+/// A cursor has the partition in its high bits and the position in its low bits. It is below 2^53, so clients that
+/// store numbers as doubles keep it exact. Zero is both the start and the end.
 private struct ScanCursor {
     private static let positionBits = Partition.positionBits
 
@@ -31,7 +31,7 @@ private struct ScanCursor {
         self.position = position
     }
 
-    /// Nil for a number that no SCAN has returned and that lies behind everything.
+    /// Nil if the number is past the last partition.
     init?(_ number: UInt64) {
         guard number < UInt64(Slots.partitionCount) << Self.positionBits else { return nil }
         partition = Int(number >> Self.positionBits)
@@ -47,7 +47,7 @@ struct ScanOptions {
     var type: [UInt8]?
     var showsValues = true
 
-    /// `scanned`: nil for keys.
+    /// `scanned` is the collection type, or nil for SCAN.
     init(_ arguments: Arguments, from first: Int, of scanned: ValueType?) throws(CommandError) {
         var index = first
         while index < arguments.count {
@@ -83,7 +83,7 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension ByteView {
-    /// The unsigned number, as lenient as Redis: leading zeroes, a sign, nothing at all.
+    /// Parses a cursor as leniently as Redis does: leading zeros, a sign and the empty string are accepted.
     var scanCursor: UInt64? {
         let isNegative = count > 1 && self[0] == UInt8(ascii: "-")
         let digits = isNegative || count > 1 && self[0] == UInt8(ascii: "+") ? dropFirst(1) : self
@@ -110,7 +110,7 @@ private final class ScanWalk: Walk {
     private var found = BulkList()
     private var nextCursor: UInt64 = 0
 
-    /// Buckets looked at for each key asked for, at most: keys may stand thin, or match rarely.
+    /// Bounds the buckets visited per requested key, since the table may be sparse or few keys may match.
     private static let bucketsPerKeyMax: Int64 = 10
 
     init(database: Int, options: ScanOptions, listable: ListableKeys?) {
@@ -130,7 +130,7 @@ private final class ScanWalk: Walk {
 
     override func visit(_ visit: inout PartitionVisit) {
         guard let partition else { return }
-        // An empty partition costs nothing of what the caller asked for.
+        // An empty partition does not count against COUNT.
         if visit.keyCount(database: database) == 0 { return leave(partition) }
         var bucketsLeft = visit.bucketsMax
         while bucketsLeft > 0 {

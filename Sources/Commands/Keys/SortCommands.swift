@@ -1,4 +1,4 @@
-/// SORT: the elements of a list, a set or a sorted set in an order, by themselves or by the values of other keys.
+/// SORT: sorts the elements of a list, set or sorted set, by their own values or by those of other keys.
 import Base
 import CRDT
 import Engine
@@ -32,16 +32,16 @@ let sortCommands: [Command] = [
 
 private struct SortRequest {
     private(set) var isDescending = false
-    /// By bytes instead of numbers.
+    /// ALPHA: compare as bytes, not as numbers.
     private(set) var isAlphabetic = false
     private(set) var offset: Int64 = 0
     /// Negative for all.
     private(set) var limit: Int64 = -1
     private(set) var by: SortPattern?
-    /// BY without an asterisk: the elements stay as they are.
+    /// BY without an asterisk: do not sort.
     private(set) var keepsOrder = false
     private(set) var gets: [SortPattern] = []
-    /// The argument that names the key to store in.
+    /// The argument index of the destination key.
     private(set) var destination: Int?
 
     init(_ arguments: Arguments, stores: Bool) throws(CommandError) {
@@ -76,14 +76,14 @@ private struct SortRequest {
         }
     }
 
-    /// Members of a set come in no order, and what is stored has to be the same each time.
+    /// Sets are unordered, but a stored result must be deterministic.
     mutating func sortAlphabetically() {
         keepsOrder = false
         isAlphabetic = true
         by = nil
     }
 
-    /// The places of what is wanted among `count` elements.
+    /// The index range that LIMIT selects from `count` elements.
     func places(of count: Int) -> Range<Int> {
         let first = min(max(offset, 0), Int64(count))
         let wanted = limit < 0 ? Int64(count) - first : min(limit, Int64(count) - first)
@@ -91,11 +91,11 @@ private struct SortRequest {
     }
 }
 
-/// `weight_*`, `user:*->name`: the element takes the place of the asterisk. `#` is the element itself.
+/// A pattern such as `weight_*` or `user:*->name`. The element replaces the asterisk; `#` is the element itself.
 private struct SortPattern {
     private let text: ByteView
     private let asterisk: Int?
-    /// Where the name of a hash's field begins.
+    /// The offset of the hash field name.
     private let field: Int?
 
     init(_ text: ByteView) {
@@ -114,7 +114,7 @@ private struct SortPattern {
 
     var isConstant: Bool { asterisk == nil }
 
-    /// Shows what an element stands for, nil where there is nothing.
+    /// Passes the value that the pattern yields for an element, or nil if there is none.
     func value(_ call: borrowing Invocation, _ element: ByteView, _ body: (ByteView?) -> Void) {
         if text.count == 1, text[0] == UInt8(ascii: "#") { return body(element) }
         guard let asterisk else { return body(nil) }
@@ -133,7 +133,7 @@ private struct SortPattern {
 private struct SortedElement {
     let bytes: [UInt8]
     var score = 0.0
-    /// What the element is compared by where that is not itself.
+    /// The sort key, if it is not the element itself.
     var text: [UInt8]?
 }
 
@@ -217,7 +217,7 @@ private func sort(
     elements.sort { left, right in
         let (left, right) = request.isDescending ? (right, left) : (left, right)
         if request.isAlphabetic, isByOthers {
-            // What there is no value for comes first.
+            // Elements without a sort key come first.
             guard let one = left.text, let other = right.text else { return left.text == nil && right.text != nil }
             return one.lexicographicallyPrecedes(other)
         }

@@ -1,21 +1,20 @@
-/// Numbers of all partitions, read one by one as each is lent: what INFO and MEMORY tell of the keyspace.
+/// Collects keyspace statistics for INFO and MEMORY, locking one partition at a time.
 import Base
 import Engine
 import NodeState
 
-/// What a survey has added up.
 struct KeyspaceSurvey {
     struct Database {
         var keys = 0
         var volatileKeys = 0
-        /// The mean of the partitions whose keys' deadlines have been looked at, and how many keys they have.
+        /// The mean deadline over the partitions that have sampled one, and their number of keys.
         private(set) var meanDeadlineMilliseconds: Int64?
         private var sampledKeys = 0
 
         mutating func add(meanDeadlineMilliseconds mean: Int64, keys: Int) {
             sampledKeys += keys
             let known = meanDeadlineMilliseconds ?? mean
-            // Moved towards the new mean by its share: a sum of deadlines would overflow.
+            // A running weighted mean, because a sum of deadlines would overflow.
             meanDeadlineMilliseconds = known + Int64(Double(mean - known) * Double(keys) / Double(sampledKeys))
         }
     }
@@ -23,9 +22,9 @@ struct KeyspaceSurvey {
     var databases: [Database]
     var spanBytes = 0
     var quotas = QuotaCounts()
-    /// The oldest settle cut of a partition with writes that not every member has.
+    /// The oldest settle cut among partitions with writes that are not yet stable.
     var oldestUnsettledMilliseconds: Int64?
-    /// Of each replica the latest write that has been applied anywhere.
+    /// For each replica, its latest write applied in any partition.
     var latest = VersionVector()
 
     var keyCount: Int { databases.reduce(0) { $0 + $1.keys } }
@@ -54,7 +53,7 @@ final class SurveyWalk: Walk {
     private var survey: KeyspaceSurvey
     private let reply: (inout Invocation, KeyspaceSurvey) -> Void
 
-    /// `reply` writes the reply once every partition has been looked at.
+    /// `reply` is called after all partitions have been visited.
     init(_ node: Node, reply: @escaping (inout Invocation, KeyspaceSurvey) -> Void) {
         self.node = node
         self.reply = reply

@@ -1,5 +1,5 @@
-/// Commands that look at every partition, slice by slice: other clients get their turn in between, so KEYS,
-/// DBSIZE and FLUSHALL are not one moment's picture outside MULTI.
+/// Commands that scan all partitions in slices. Other clients run between slices, so KEYS, DBSIZE and FLUSHALL are not
+/// atomic outside MULTI.
 import Base
 import CRDT
 import Engine
@@ -50,8 +50,8 @@ let walkCommands: [Command] = [
         categories: "@keyspace @dangerous", handler: swapDatabases),
 ]
 
-/// Nodes would exchange the databases at different moments, and a write that was on its way then is stamped with a number
-/// that means the one database here and the other there.
+/// Nodes would swap at different times, so the database number of a write in flight would mean different databases on
+/// different nodes.
 @Sendable
 private func swapDatabases(_ call: inout Invocation) throws(CommandError) {
     throw .built(
@@ -105,9 +105,8 @@ private func randomKey(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(RandomKeyWalk(database: call.session.database, listable: call.listableKeys))
 }
 
-/// Counts its way through the partitions, keeping each with the odds of its share, and then looks at random
-/// places of the one it kept. Where those show only expired keys it starts over, and in the end takes what it
-/// finds first.
+/// Picks a partition by weighted reservoir sampling, then probes random positions in it. If those hold only expired
+/// keys it starts over, and finally falls back to the first key it finds.
 private final class RandomKeyWalk: Walk {
     private enum Phase {
         case counting, sampling, searching
@@ -174,7 +173,7 @@ private final class RandomKeyWalk: Walk {
                 total += 1
                 if visit.randomNumber(below: total) == 0 { key = candidate.name.array }
             }
-            // A user with few of the keys gets here at every call, and would always be given the same one.
+            // A user limited to a few keys always reaches this phase, and would get the same key every time.
             if key != nil, listable == nil {
                 partition = nil
                 return
@@ -224,7 +223,7 @@ private func flushAll(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Both modes come to the same here: memory is given back partition by partition.
+    /// SYNC and ASYNC are equivalent: memory is freed one partition at a time.
     fileprivate func checkFlushMode() throws(CommandError) {
         guard arguments.count > 1 else { return }
         guard arguments.count == 2, arguments.isWord(1, "async") || arguments.isWord(1, "sync") else {

@@ -1,4 +1,4 @@
-/// Pops that wait. The same handler runs when the command comes and, for the blocked client, whenever one of its keys changes.
+/// Blocking pops. The same handler runs when the command arrives and whenever a key of the blocked client changes.
 import Base
 import CRDT
 import Engine
@@ -113,7 +113,7 @@ extension Invocation {
         return Int64((seconds * 1000).rounded(.up))
     }
 
-    /// The first of the keys that has elements whose turn it is here, and their places from one end on.
+    /// Finds the first key with elements that this node may take in its turn, and returns their indexes from `end`.
     fileprivate func claimElements(
         _ wanted: Int, of keys: Range<Int>, _ type: ValueType, _ end: ListEnd
     ) throws(CommandError) -> (CollectionHandle, [Int])? {

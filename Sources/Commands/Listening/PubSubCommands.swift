@@ -1,4 +1,4 @@
-/// Publish and subscribe. A connection's loop keeps its subscriptions; a message leaves when its command has committed.
+/// Pub/sub commands. Each event loop keeps its connections' subscriptions. A message is sent after its command commits.
 import Base
 import Engine
 import NodeState
@@ -57,13 +57,13 @@ let pubSubCommands: [Command] = [
         ]),
 ]
 
-/// SUBSCRIBE, UNSUBSCRIBE and their kin, for the connection's loop.
+/// A subscribe or unsubscribe request for the connection's event loop.
 public struct SubscriptionRequest {
     public let kind: Topic.Kind
     public let begins: Bool
-    /// None, where it does not begin: all.
+    /// Empty when unsubscribing from everything.
     public let names: [[UInt8]]
-    /// What each confirmation starts with.
+    /// The first element of each confirmation.
     public let word: String
 }
 

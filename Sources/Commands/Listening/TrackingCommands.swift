@@ -1,4 +1,4 @@
-/// CLIENT TRACKING and its kin; their rows stand with those of CLIENT.
+/// Handlers of CLIENT TRACKING and related subcommands. Their rows are defined with CLIENT.
 import Base
 import NodeState
 import RESP

@@ -1,7 +1,7 @@
-/// Lists, one end or one place at a time. What takes elements from one list to another stands in ListMoveCommands.
+/// Commands on a single list.
 ///
-/// An element is a cell whose name says where it stands. So a push adds a cell, a pop removes the one that it has seen, and
-/// concurrent uses merge by the rules of a hash's fields.
+/// Each element is a cell whose name encodes its position. A push adds a cell and a pop removes the cell it observed,
+/// so concurrent operations merge like those on hash fields.
 import Base
 import CRDT
 import Engine
@@ -127,7 +127,7 @@ private func pop(_ call: inout Invocation, _ end: ListEnd) throws(CommandError) 
 }
 
 extension Invocation {
-    /// Replies an array of elements from one end, and removes them.
+    /// Removes elements from one end and replies with them as an array.
     func pop(_ count: Int, _ end: ListEnd, from list: CollectionHandle) {
         let places = end == .left ? 0..<count : list.count - count..<list.count
         reply.array(count)
@@ -145,7 +145,7 @@ private func length(_ call: inout Invocation) throws(CommandError) {
     call.reply.integer(try call.collection(1, .list)?.count ?? 0)
 }
 
-/// The place of an index that may count from the end; nil where there is none.
+/// Resolves an index that may count from the end; nil if it is out of range.
 private func place(_ index: Int64, in list: CollectionHandle) -> Int? {
     let place = index < 0 ? index + Int64(list.count) : index
     return place >= 0 && place < Int64(list.count) ? Int(place) : nil
@@ -196,7 +196,7 @@ private func remove(_ call: inout Invocation) throws(CommandError) {
     guard let list = try call.collectionToChange(1, .list) else { return call.reply.integer(0) }
     let limit = count == 0 ? Int.max : Int(clamping: count.magnitude)
     let places = list.places(of: call.arguments[3], limit: limit, reversed: count < 0).sorted(by: >)
-    // From the end on, so that the places before stay true.
+    // Remove from the back, so that earlier indexes stay valid.
     for index in list.batch(places.indices) { list.remove(places[index]..<places[index] + 1) }
     if !places.isEmpty { list.notify("lrem") }
     call.reply.integer(places.count)

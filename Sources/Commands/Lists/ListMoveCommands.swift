@@ -1,4 +1,4 @@
-/// Elements that go from one list to another, or come from the first of several lists.
+/// Commands that move elements between lists or pop from the first non-empty of several lists.
 import Base
 import CRDT
 import Engine
@@ -55,15 +55,15 @@ private func move(_ call: inout Invocation, _ from: ListEnd, _ to: ListEnd) thro
 }
 
 extension Invocation {
-    /// Replies the element at a place of the first key's list, and moves it to the second key's.
+    /// Moves the element at an index of the first key's list to the second key's list, and replies with it.
     func move(_ place: Int, of source: CollectionHandle, _ from: ListEnd, _ to: ListEnd) throws(CommandError) {
-        // The type of the destination is looked at before anything changes.
+        // Check the destination's type before changing anything.
         if case .wrongType = key(2).peekCollection(.list) { throw .wrongType }
         let element = source.element(at: place)
         replyValue(element.value)
         var value = ByteBuffer(capacity: 64)
         element.withBytes { value.append($0) }
-        // A peer that has applied only half of it shows the element in both lists, not in none.
+        // Push first, so that a peer that has applied half of the move sees the element in both lists, not neither.
         let destination = try collectionToFill(2, .list)
         destination.push(.bytes(value.view), to)
         destination.notifyPush(to)
@@ -87,7 +87,7 @@ private func popFirst(_ call: inout Invocation) throws(CommandError) {
     call.reply.nullArray()
 }
 
-/// `numkeys key [key …] where [COUNT count]`, of LMPOP and ZMPOP.
+/// The arguments of LMPOP and ZMPOP: `numkeys key [key …] where [COUNT count]`.
 struct PopOptions {
     let keys: Range<Int>
 
@@ -95,7 +95,7 @@ struct PopOptions {
         guard let count = arguments[1].canonicalInteger, count > 0 else {
             throw .fixed("ERR numkeys should be greater than 0")
         }
-        // Behind the keys stands at least which end is meant.
+        // The keys must be followed at least by the direction.
         guard count < Int64(arguments.count - 2) else { throw .syntax }
         keys = 2..<2 + Int(count)
     }

@@ -1,4 +1,4 @@
-/// Finding elements of a list by their value: LPOS, and what LINSERT and LREM go by.
+/// Searches a list by value, for LPOS, LINSERT and LREM.
 import Base
 import CRDT
 import Engine
@@ -17,8 +17,8 @@ let listSearchCommands: [Command] = [
 ]
 
 extension CollectionHandle {
-    /// The places of elements with a value, in the order of the search. `skipping`: so many matches first; `looksAt`: at most so
-    /// many elements.
+    /// The indexes of the elements equal to `value`, in search order. Skips the first `skipping` matches and examines
+    /// at most `looksAt` elements.
     func places(
         of value: ByteView, limit: Int, reversed: Bool = false, skipping: Int = 0, looksAt: Int = .max
     ) -> [Int] {
@@ -53,7 +53,7 @@ extension StringValue {
 
 private struct SearchOptions {
     var rank: Int64 = 1
-    /// Nil where one place is asked for, not an array.
+    /// Nil if the reply is a single index, not an array.
     var count: Int?
     var looksAt = 0
 

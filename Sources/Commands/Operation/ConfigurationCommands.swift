@@ -1,4 +1,4 @@
-/// CONFIG: the settings of the running node, by the one table of options.
+/// CONFIG: reads and changes the running node's settings through the option table.
 import Base
 import Engine
 import NodeState
@@ -52,7 +52,7 @@ private func configGet(_ call: inout Invocation) throws(CommandError) {
     }
     call.reply.map(found.count)
     for (name, value) in found {
-        // What is asked for by name and not by pattern keeps the asker's spelling.
+        // An option requested by name, not by pattern, is reported in the caller's spelling.
         let first = (2..<arguments.count).first { index in
             name.withBytes { GlobPattern(arguments[index], ignoresCase: true).matches($0) }
         }
@@ -80,7 +80,7 @@ private func configSet(_ call: inout Invocation) throws(CommandError) {
     } catch {
         throw .built(error.reply)
     }
-    // Other loops follow with their next tick.
+    // Other loops pick up the change on their next tick.
     call.node.memory.refresh(&call.accessClock)
     call.reply.ok()
 }

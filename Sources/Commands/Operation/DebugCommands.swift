@@ -1,4 +1,4 @@
-/// DEBUG, as far as tests of Redis clients use it, and only where the operator allows it.
+/// The DEBUG subcommands that Redis client tests use. Available only if the operator enables them.
 import Base
 import Engine
 import NodeState
@@ -39,7 +39,7 @@ private func debug(_ call: inout Invocation) throws(CommandError) {
     }
 }
 
-/// Only this client sleeps: the loop it lives on serves others.
+/// Only this client sleeps; its event loop keeps serving others.
 private func debugSleep(_ call: inout Invocation) throws(CommandError) {
     let seconds = call.arguments[2].string
     let milliseconds = (Double(seconds) ?? 0) * 1000
@@ -47,7 +47,7 @@ private func debugSleep(_ call: inout Invocation) throws(CommandError) {
     call.effect = .host(.sleep(milliseconds: Int(min(milliseconds.rounded(.up), 1e12))))
 }
 
-/// DEBUG OBJECT names its key where no key spec says so: it visits the one partition of the key.
+/// DEBUG OBJECT has no key spec, so it runs as a scan of the key's partition alone.
 private final class ObjectWalk: Walk {
     private let key: [UInt8]
     private let database: Int
@@ -86,7 +86,7 @@ private final class ObjectWalk: Walk {
     }
 }
 
-/// One reply of each kind the protocols have, for tests of clients.
+/// Replies with a sample of the requested RESP type, for client tests.
 private func debugProtocol(_ call: inout Invocation) throws(CommandError) {
     if call.arguments.isWord(2, "string") {
         call.reply.bulk("Hello World")

@@ -1,4 +1,4 @@
-/// SLOWLOG and LATENCY: what took long.
+/// SLOWLOG and LATENCY.
 import Base
 import NodeState
 import Options
@@ -134,7 +134,6 @@ private func slowLogHelp(_ call: inout Invocation) throws(CommandError) {
 
 // MARK: LATENCY
 
-/// The event an argument names.
 private func event(_ name: ByteView) -> LatencyMonitor.Event? {
     LatencyMonitor.Event.allCases.first { $0.name.withBytes { $0 == name } }
 }
@@ -253,7 +252,7 @@ private func latencyHistogram(_ call: inout Invocation) throws(CommandError) {
             call.reply.integer(Int64(bucket.cumulated))
         }
     }
-    // A container's name stands for its subcommands too.
+    // A container's name includes its subcommands.
     if call.arguments.count == 2 {
         for row in CommandTable.shared.commands { ([row] + row.subcommands).forEach(add) }
     } else {

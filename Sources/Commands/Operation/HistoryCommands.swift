@@ -1,4 +1,4 @@
-/// What has happened on this node: its figures, its notices, and the keys that were used most. A restart forgets them.
+/// Commands that show this node's recent history: metrics, log events and hot keys. None of it survives a restart.
 import Base
 import NodeState
 import RESP

@@ -1,5 +1,5 @@
-/// INFO: the node in sections of "field:value" lines, in Redis' order and names, so that every exporter and
-/// dashboard finds what it reads. What a2 does not have is told as the constant it always is.
+/// INFO, with Redis' sections, field names and order, so that existing exporters and dashboards work. Fields for
+/// features that a2 lacks are reported as constants.
 import Base
 import Engine
 import NodeState
@@ -17,13 +17,13 @@ let infoCommands: [Command] = [
         tips: "nondeterministic_output request_policy:all_shards response_policy:special", handler: info)
 ]
 
-/// In the order in which they are told, whatever the order they are asked for in.
+/// In output order, which does not depend on the order of the arguments.
 enum InfoSection: String, CaseIterable {
     case server, clients, memory, persistence, stats, replication, a2, crdt, quotas, cpu, modules, commandstats,
         errorstats
     case latencystats, cluster, keyspace
 
-    /// Told by INFO without arguments.
+    /// Included in INFO without arguments.
     var isDefault: Bool { self != .crdt && self != .quotas && self != .commandstats && self != .latencystats }
 
     var title: String {
@@ -62,7 +62,7 @@ private func info(_ call: inout Invocation) throws(CommandError) {
         })
 }
 
-/// One moment of the node, from which all sections are told.
+/// One snapshot of the node's state, from which all sections are generated.
 struct InfoReport {
     typealias Fields = [(String, String)]
 
@@ -275,7 +275,7 @@ struct InfoReport {
         }
     }
 
-    /// By code, over all loops.
+    /// Error replies by code, summed over all event loops.
     private var errorCounts: [(code: String, count: UInt64)] {
         var sums: [(code: String, count: UInt64)] = []
         for loop in node.statistics.loops {

@@ -1,4 +1,4 @@
-/// MEMORY: what keys cost, and all of it together.
+/// MEMORY: memory use per key and in total.
 import Base
 import Engine
 import NodeState
@@ -60,7 +60,7 @@ private func memoryUsage(_ call: inout Invocation) throws(CommandError) {
         index += 2
     }
     guard let description = call.key(2).describe() else { return call.reply.null() }
-    // The key's share of its table: a slot, and what stays free.
+    // Add the key's share of its table: one slot plus spare capacity.
     call.reply.integer(description.footprintBytes + 10)
 }
 

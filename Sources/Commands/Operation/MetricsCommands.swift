@@ -1,6 +1,6 @@
-/// A2.METRICS and A2.READY, which /metrics and /ready stand for. Neither tells a key, a value or a client's address.
+/// A2.METRICS and A2.READY, which also serve /metrics and /ready. Neither reveals keys, values or client addresses.
 ///
-/// Names that begin with redis_ are redis_exporter's, so that its dashboards and alerts fit.
+/// Names that begin with redis_ match redis_exporter, so that its dashboards and alerts work.
 import Base
 import Engine
 import NodeState
@@ -44,7 +44,7 @@ private func ready(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension ClusterReport.Peer {
-    /// How old the peer's writes may be that this node lacks; nil where the peer has never been heard.
+    /// The maximum age of the peer's writes that this node may lack; nil if the peer has never been heard from.
     fileprivate var behindMilliseconds: Int64? {
         health == "alive" ? lagMilliseconds ?? silentMilliseconds : silentMilliseconds
     }
@@ -53,7 +53,7 @@ extension ClusterReport.Peer {
 private struct Metrics {
     private(set) var text = ""
 
-    /// Metrics and the fields of INFO that they repeat.
+    /// Metrics that mirror an INFO field.
     private static let repeated: KeyValuePairs = [
         "redis_uptime_in_seconds": "uptime_in_seconds", "redis_connected_clients": "connected_clients",
         "redis_blocked_clients": "blocked_clients", "redis_tracking_clients": "tracking_clients",
@@ -119,7 +119,7 @@ private struct Metrics {
 
     private mutating func addReplication(_ report: InfoReport) {
         let peers = report.cluster.peers.filter(\.isPresent).map { (Self.labels([("peer", "\($0.replica.node)")]), $0) }
-        // A peer that has never been heard has been silent since the start.
+        // For a peer that has never been heard from, count from startup.
         let uptime = report.nowMilliseconds - report.node.identity.startMilliseconds
         func seconds(_ milliseconds: Int64?) -> Double { Double(milliseconds ?? uptime) / 1000 }
         add(

@@ -1,4 +1,4 @@
-/// Snapshots on demand. The log needs no command: it is always there, unless the node keeps nothing.
+/// Commands for on-demand snapshots. The write-ahead log needs none: it is always on unless persistence is disabled.
 import Base
 import Engine
 import NodeState
@@ -86,7 +86,7 @@ private func lastSave(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension InfoReport {
-    /// Redis' fields, with the snapshot for its RDB and the log for its AOF, and then a2's own.
+    /// Redis' fields, with snapshots reported as RDB and the log as AOF, followed by a2's own.
     var persistence: Fields {
         let report = node.persistence.withLock { $0 }
         let now = nowMilliseconds

@@ -1,4 +1,4 @@
-/// The server as a whole: its time, its role, its end; and what a2 is not, a host of modules.
+/// Server-level commands: time, role, shutdown, and stubs for modules, which a2 does not support.
 import Base
 import NodeState
 import Options
@@ -79,7 +79,7 @@ private func moduleRow(
 }
 
 extension Invocation {
-    /// Unix microseconds, as fine as the process has them.
+    /// Unix microseconds, at the best available resolution.
     var nowMicroseconds: Int64 {
         let fine = node.process.wallMicroseconds()
         return fine > 0 ? fine : nowMilliseconds * 1000
@@ -138,7 +138,7 @@ private func waitDurably(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Replies at once where nothing is to be waited for, or nothing may wait: inside a transaction.
+    /// Replies immediately if the condition is already met, or inside a transaction, which must not block.
     fileprivate mutating func wait(
         _ kind: PeerAcknowledgements.Kind, peers: Int64, _ timeoutMilliseconds: Int64, waitsForDisk: Bool = false
     ) {
@@ -157,7 +157,7 @@ extension Invocation {
 }
 
 extension ReplyWriter {
-    /// What WAIT and WAITAOF answer.
+    /// Writes the reply of WAIT or WAITAOF.
     public mutating func acknowledged(_ kind: PeerAcknowledgements.Kind, peers: Int, isOnDisk: Bool) {
         if kind == .durable {
             array(2)
@@ -197,7 +197,7 @@ private func shutdown(_ call: inout Invocation) throws(CommandError) {
     call.effect = .host(.shutdown(mode))
 }
 
-// MARK: What a2 is not
+// MARK: Unsupported features
 
 @Sendable
 private func moduleList(_ call: inout Invocation) throws(CommandError) {

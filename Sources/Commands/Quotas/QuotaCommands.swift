@@ -1,4 +1,4 @@
-/// Making, reading and deleting quotas: rate limits and budgets that hold across all regions.
+/// Commands that create, read and delete quotas: rate limits and budgets that hold across all regions.
 import Base
 import CRDT
 import Engine
@@ -29,7 +29,7 @@ let quotaCommands: [Command] = [
 ]
 
 extension Invocation {
-    /// Nil where the key is no quota. The clock is read now: the turn may have begun before the client sent its request.
+    /// Nil if the key is not a quota. Reads the clock now, because the loop's cached time may predate the request.
     @inline(__always)
     func quota(_ key: KeyHandle) -> QuotaHandle? {
         QuotaHandle(key, node.quotas, steadyMilliseconds: node.process.steadyMilliseconds())
@@ -49,7 +49,7 @@ extension Invocation {
         return Int64((seconds * 1000).rounded())
     }
 
-    /// Gives a key a rule, in the place of whatever it holds.
+    /// Sets a quota rule on a key, replacing its value.
     func define(_ key: KeyHandle, _ rule: QuotaRule, left: Int64? = nil) throws(CommandError) {
         guard key.name.count <= QuotaHandle.nameBytesMax else {
             throw .fixed("ERR the name of a quota has at most 1024 bytes")
@@ -92,7 +92,7 @@ private func set(_ call: inout Invocation) throws(CommandError) {
         let rule = QuotaRule(kind, limit: limit, windowMilliseconds: window, burst: burst, isApproximate: isApproximate)
     else { throw .quotaBucket }
     let key = call.key(1)
-    // An INCR that came before the rule has made a counter.
+    // An INCR that arrived before the rule has created a counter.
     guard key.type ?? .quota == .quota || key.bytes(of: key.peek())?.canonicalInteger != nil else { throw .wrongType }
     let changeCount = call.quotaChangeCount
     if kind == .budget,
@@ -104,7 +104,7 @@ private func set(_ call: inout Invocation) throws(CommandError) {
     try call.define(key, rule)
     call.quota(key)?.renewBooking()
     key.notify(.generic, "quotaset")
-    // After a crash that has lost the rule, INCR would count without a limit.
+    // If a crash lost the rule, INCR would count without a limit.
     call.quotaContext.needsDisk = true
     call.reply.ok()
 }

@@ -1,4 +1,4 @@
-/// Taking tokens. A node decides by itself, from what it holds; a request that finds too little may wait for a peer's answer.
+/// Commands that spend tokens. A node decides locally from its escrow; a request that exceeds it may await a transfer.
 import Base
 import CRDT
 import Engine
@@ -34,7 +34,7 @@ let spendingCommands: [Command] = [
 
 private enum Verdict {
     case admitted, denied
-    /// The command has no reply yet, and runs again.
+    /// The command has not replied, and will run again.
     case waits
 }
 
@@ -76,7 +76,7 @@ extension Invocation {
         return .admitted
     }
 
-    /// Of quotas that have too little.
+    /// Handles quotas with too few local tokens: waits for a transfer or denies the request.
     @inline(never)
     fileprivate mutating func refuse(
         _ amount: Int64, of short: some Swift.Collection<QuotaHandle>, waitMilliseconds: Int64?
@@ -103,7 +103,7 @@ extension Invocation {
         if verdict != .waits { reply.integer(verdict == .admitted ? quota.remaining : -1) }
     }
 
-    /// INCR, DECR and their kin, on a key that holds no string.
+    /// The INCR and DECR family, on a key that does not hold a string.
     @inline(never)
     mutating func addToQuota(_ amount: Int64) throws(CommandError) {
         guard let quota = quota(key(1)) else { throw .wrongType }
@@ -116,7 +116,7 @@ extension Invocation {
             guard quota.remaining + amount <= QuotaRule.tokensMax, quota.fits(amount, node.quotas.roster.own) else {
                 throw .quotaAmount
             }
-            // The node may not know yet under which life it owns.
+            // The node may not know its owner incarnation yet.
             guard quota.hindrance == nil else {
                 throw .fixed("TRYAGAIN this node cannot restock yet: see QUOTAGET key DETAILS")
             }
@@ -126,7 +126,7 @@ extension Invocation {
         }
         switch take(-amount, of: quota) {
         case .admitted: reply.integer(quota.remaining)
-        // Not -1: shops undo a negative DECR by an INCR, which would make stock.
+        // An error, not -1: applications undo a negative DECR with an INCR, which would create stock.
         case .denied where quota.remaining < -amount: throw .fixed("EXHAUSTED the budget has too little left")
         case .denied:
             throw .fixed("EXHAUSTED this node cannot get at the rest of the budget now: see QUOTAGET key DETAILS")
@@ -134,7 +134,7 @@ extension Invocation {
         }
     }
 
-    /// GET and MGET, on a key that holds no string. False where it is no quota either.
+    /// GET and MGET on a key that does not hold a string. Returns false if it is not a quota either.
     @inline(never)
     func replyRemaining(_ key: KeyHandle) -> Bool {
         guard let quota = quota(key) else { return false }
@@ -142,7 +142,7 @@ extension Invocation {
         return true
     }
 
-    /// Where the key is missing, or has another rule.
+    /// Defines the quota if the key is missing or has a different rule.
     @inline(never)
     fileprivate func makeQuota(_ key: KeyHandle, _ rule: QuotaRule) throws(CommandError) -> QuotaHandle {
         guard key.type ?? .quota == .quota, key.quotaRule?.kind != .budget else { throw .wrongType }
@@ -176,14 +176,14 @@ private func throttle(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     let found = call.quota(key)
     let quota = if let found, found.rule == rule { found } else { try call.makeQuota(key, rule) }
-    // The key goes by itself, as in redis-cell. Its deadline moves in large steps, since each is a write.
+    // The key expires, as in redis-cell. Its deadline is extended in large steps, because each is a write.
     let period = Int64(rule.periodMilliseconds)
     if found == nil || key.deadlineMilliseconds ?? .max < call.nowMilliseconds + period + 10_000 {
         quota.setDeadline(milliseconds: call.nowMilliseconds + 2 * period + 60_000)
     }
     let verdict = call.take(amount, of: quota)
     if verdict == .waits { return }
-    // Without the margin for drift, which would round whole seconds up to the next.
+    // Removes the clock drift margin, which would round whole seconds up to the next.
     func seconds(_ milliseconds: Int64) -> Int64 {
         milliseconds <= 0
             ? milliseconds : max(Int64((Double(milliseconds - 2) / QuotaRule.driftFactor / 1000).rounded(.up)), 1)
@@ -236,7 +236,7 @@ private func takeAll(_ call: inout Invocation) throws(CommandError) {
     } else if !isDry, call.refuse(amount, of: short, waitMilliseconds: wait) == .waits {
         return
     }
-    // Of denied keys the one that takes longest, where -1 is never; else the one of which least remains.
+    // Report the denied key with the longest retry time (-1 is never), or else the key with the fewest tokens.
     let retries = quotas.map { short.isEmpty ? 0 : UInt64(bitPattern: $0.retryMilliseconds(for: amount)) }
     let tightest = quotas.indices.min { (retries[$1], quotas[$0].remaining) < (retries[$0], quotas[$1].remaining) } ?? 0
     let quota = quotas[tightest]

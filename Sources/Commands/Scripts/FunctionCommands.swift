@@ -1,4 +1,4 @@
-/// FUNCTION: libraries, which all nodes have. FCALL stands beside EVAL.
+/// FUNCTION: manages libraries, which are replicated to all nodes. FCALL is defined with EVAL.
 import Base
 import CRDT
 import Engine
@@ -124,7 +124,7 @@ private func flush(_ call: inout Invocation) throws(CommandError) {
 extension Invocation {
     fileprivate var catalog: LibraryCatalog { node.scripts.libraries }
 
-    /// Throws if one of the texts does not load, or registers a function of a library that stays.
+    /// Throws if a text does not load, or registers a function name of a library that is not being replaced.
     fileprivate func examine(_ texts: [LibraryText], replacing fields: Set<String>) throws(CommandError) -> [Library] {
         let loader = try lua.libraries
         try loader.examineStored()
@@ -154,7 +154,7 @@ extension Invocation {
     }
 }
 
-// MARK: looking
+// MARK: reading
 
 @Sendable
 private func dump(_ call: inout Invocation) throws(CommandError) {

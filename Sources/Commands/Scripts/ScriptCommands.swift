@@ -1,4 +1,4 @@
-/// Scripts in Lua. The executor runs them (Core/Scripts); here are their rows, and what only looks at the texts.
+/// The rows of the Lua scripting commands, and the handlers that only manage script texts. The executor runs scripts.
 import Base
 import CRDT
 import Engine
@@ -104,7 +104,7 @@ private func load(_ call: inout Invocation) throws(CommandError) {
     let script = try Script(text, ScriptHash(of: text))
     _ = try call.lua.compile(script, generation: 0)
     if call.node.shutGate != nil || call.node.memory.isOverLimit {
-        // A node that takes no writes still runs scripts that read.
+        // A node that refuses writes still runs read-only scripts.
         call.node.scripts.remember(script)
     } else if call.loadedScript(script.hash) == nil {
         let stored = try call.collectionToFill(of: call.key(.scripts), .hash)
@@ -149,13 +149,13 @@ extension Invocation {
     /// The caller holds `StoredCode.partition`.
     func key(_ code: StoredCode) -> KeyHandle { key(named: code.key).inDatabase(StoredCode.database) }
 
-    /// The text that SCRIPT LOAD has stored, on any node.
+    /// The text stored by SCRIPT LOAD on any node.
     public func loadedScript(_ hash: ScriptHash) -> ByteView? {
         guard let scripts = key(.scripts).peekCollection() else { return nil }
         return hash.withDigits { scripts.key.bytes(of: scripts.element($0).peek()) }
     }
 
-    /// The Lua of this thread, for a command that `managesScripts`.
+    /// This thread's Lua state, for a command that `managesScripts`.
     var lua: ScriptState {
         get throws(CommandError) {
             guard let scriptState else { throw .fixed("ERR Scripts are turned off on this node") }
@@ -171,7 +171,7 @@ extension Invocation {
         return generation
     }
 
-    /// For the next command of the same transaction, and for INFO.
+    /// Updates the catalog now, for later commands of the same transaction and for INFO.
     func noteChangeOfCode(examined: [Library] = []) {
         node.scripts.noteChange()
         updateCatalog(examined: examined, generation: node.scripts.generation)

@@ -1,6 +1,6 @@
-/// Sets beside sets: what they have in common, together, and apart.
+/// Set intersection, union and difference.
 ///
-/// No result is put together to be searched: a union takes from each set what none before it has.
+/// No intermediate set is built: a union takes from each set the members that no earlier set contains.
 import Base
 import CRDT
 import Engine
@@ -71,12 +71,12 @@ private func storeRow(
 enum SetOperation {
     case intersection, union, difference
 
-    /// Shows the members of the result, each once, until `body` returns false.
+    /// Visits each member of the result once, until `body` returns false.
     func forEach(_ sets: [CollectionHandle?], _ body: (ByteView) -> Bool) {
         switch self {
         case .intersection:
             let present = sets.compactMap(\.self).sorted { $0.count < $1.count }
-            // What is not there has no members, so the intersection has none either.
+            // A missing key is an empty set, so the intersection is empty.
             guard present.count == sets.count, let smallest = present.first else { return }
             smallest.forEachWhile { name in
                 present.dropFirst().allSatisfy { $0.element(name).exists } ? body(name) : true
@@ -99,7 +99,7 @@ enum SetOperation {
 }
 
 extension CollectionHandle {
-    /// Returns whether `body` wanted all of them.
+    /// Returns false if `body` stopped the iteration.
     @discardableResult
     fileprivate func forEachWhile(_ body: (ByteView) -> Bool) -> Bool {
         var position: UInt64? = 0
@@ -112,7 +112,7 @@ extension CollectionHandle {
 }
 
 extension Invocation {
-    /// The sets of the keys from an argument on; the type of each is looked at, also where one is missing.
+    /// The sets at these argument indexes. Every key's type is checked, even if another key is missing.
     func sets(_ indices: Range<Int>) throws(CommandError) -> [CollectionHandle?] {
         var sets: [CollectionHandle?] = []
         for index in indices { sets.append(try collection(index, .set)) }

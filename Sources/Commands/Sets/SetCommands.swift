@@ -1,7 +1,6 @@
-/// Sets, one element at a time. Chance stands in SetRandomCommands, sets beside sets in SetAlgebraCommands.
+/// Single-member set commands.
 ///
-/// An element is a cell of its own: adding it is a SET of that cell, removing it a DEL, and concurrent uses merge by the
-/// rules of those.
+/// Each member is a cell: adding it is a SET of that cell and removing it a DEL, and they merge by the same rules.
 import Base
 import CRDT
 import Engine
@@ -76,7 +75,7 @@ private func move(_ call: inout Invocation) throws(CommandError) {
     let member = source.element(call.arguments[3])
     if call.arguments[1] == call.arguments[2] { return call.reply.integer(member.exists ? 1 : 0) }
     guard member.exists else { return call.reply.integer(0) }
-    // A peer that has applied only half of it shows the member in both sets, not in none.
+    // Add first, so that a peer that has applied half of the move sees the member in both sets, not neither.
     let isNew = try call.collectionToFill(2, .set).add(call.arguments[3])
     _ = source.remove(call.arguments[3])
     source.notify("srem")

@@ -1,4 +1,4 @@
-/// Members of a set by chance.
+/// Commands that pick random members of a set.
 import Base
 import CRDT
 import Engine

@@ -1,12 +1,12 @@
-/// Which members a range command means: by place, by score, or by name.
+/// Sorted set ranges: by rank, by score or lexicographic.
 import Base
 import CRDT
 import Engine
 import NodeState
 
 extension Double {
-    /// As strtod reads it: space in front does not matter, nor does anything behind a zero byte. No digits at all are zero, and
-    /// what is too large is infinity.
+    /// Parses like strtod: leading space and anything after a NUL are ignored. An empty string is zero, and overflow
+    /// gives infinity.
     init?(loosely text: ByteView) {
         var digits = text.firstIndex(of: 0).map { text.slice(0, $0) } ?? text
         while digits.count > 0, digits[0] == 32 || 9...13 ~= digits[0] { digits = digits.dropFirst(1) }
@@ -57,7 +57,7 @@ enum MemberRange {
         case places, scores, names
     }
 
-    /// Out of two arguments, the lower end first.
+    /// Parses a range from two arguments, the lower bound first.
     init(_ kind: Kind, _ low: ByteView, _ high: ByteView) throws(CommandError) {
         switch kind {
         case .places:
@@ -78,7 +78,7 @@ enum MemberRange {
 }
 
 extension CollectionHandle {
-    /// The places of the members of a range. `reversed`: places count from the highest score.
+    /// The ranks of the members in a range. With `reversed`, rank arguments count from the highest score.
     func places(of range: MemberRange, reversed: Bool = false) -> Range<Int> {
         let places: Range<Int>
         switch range {

@@ -1,4 +1,4 @@
-/// Sorted sets beside each other, and beside sets, whose members count as scored 1.
+/// Union, intersection and difference of sorted sets. Members of plain sets have the score 1.
 import Base
 import CRDT
 import Engine
@@ -100,7 +100,7 @@ private struct SetRequest {
 
         func callAsFunction(_ left: Double, _ right: Double) -> Double {
             switch self {
-            // Infinity and its opposite are nothing together.
+            // Infinity plus negative infinity is 0.
             case .sum: (left + right).isNaN ? 0 : left + right
             case .lowest: min(left, right)
             case .highest: max(left, right)
@@ -168,10 +168,10 @@ private struct SetRequest {
         }
     }
 
-    /// In the order of the scores.
+    /// Sorted by score.
     func result() -> ScoredNames {
         var members: [(name: [UInt8], score: Double)] = []
-        // Redis adds up from the smallest set on, and the last digits depend on that.
+        // Redis sums from the smallest set to the largest, which affects rounding.
         let order = sources.indices.sorted { (sources[$0]?.count ?? 0, $0) < (sources[$1]?.count ?? 0, $1) }
         operation.forEach(sources) { name in
             if operation == .difference {
@@ -198,7 +198,7 @@ private struct SetRequest {
 }
 
 extension CollectionHandle {
-    /// Nil where it is no member.
+    /// Nil if it is not a member.
     fileprivate func memberScore(_ name: ByteView) -> Double? {
         type == .set ? (element(name).exists ? 1 : nil) : score(of: name)
     }

@@ -1,7 +1,7 @@
-/// Sorted sets, one member at a time. Ranges, pops, and sets beside sets have files of their own.
+/// Single-member sorted set commands.
 ///
-/// A member is a cell whose value is its score. ZADD is a SET of that cell and ZINCRBY an increment, and concurrent uses merge by
-/// the rules of those. GT and LT also compare with concurrent scores: see `ScoreMark`.
+/// Each member is a cell whose value is its score. ZADD is a SET of that cell and ZINCRBY an increment, and they merge
+/// by the same rules. GT and LT also compare with concurrent scores: see `ScoreMark`.
 import Base
 import CRDT
 import Engine
@@ -80,7 +80,7 @@ struct ScoreOptions {
     var countsChanges = false
     var adds = false
 
-    /// Whether this score takes the place of the present one.
+    /// Whether this score replaces the current one.
     func admits(_ score: Double, over present: Double?) -> Bool {
         guard let present else { return condition != .isThere }
         if condition == .isNew { return false }
@@ -91,7 +91,7 @@ struct ScoreOptions {
         }
     }
 
-    /// Reads them from an argument on, and says where the scores begin.
+    /// Parses the options starting at `first`. Also returns the index of the first score.
     static func read(_ arguments: Arguments, from first: Int) throws(CommandError) -> (ScoreOptions, Int) {
         var options = ScoreOptions()
         var (isNew, isThere, isGreater, isLess) = (false, false, false, false)
@@ -140,7 +140,7 @@ private func add(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// ZADD's work. Returns what it replies.
+    /// Implements ZADD and returns its reply.
     func setScores(
         _ pairs: [(score: Double, name: ByteView)], _ options: ScoreOptions
     ) throws(CommandError) -> Int {

@@ -1,4 +1,4 @@
-/// The lowest and the highest members of a sorted set, and some by chance.
+/// Commands that pop the lowest or highest members of a sorted set, or pick random ones.
 import Base
 import CRDT
 import Engine
@@ -65,7 +65,7 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
 }
 
 extension CollectionHandle {
-    /// So many places from one end, or all.
+    /// The ranks of up to `wanted` members from one end.
     fileprivate func places(_ end: ListEnd, _ wanted: Int) -> Range<Int> {
         let kept = Swift.min(wanted, count)
         return end == .left ? 0..<kept : count - kept..<count

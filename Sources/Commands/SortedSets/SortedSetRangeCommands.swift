@@ -1,4 +1,4 @@
-/// ZRANGE and all that was there before it, and what is counted and removed by ranges.
+/// ZRANGE, its legacy variants, and the commands that count or remove ranges.
 import Base
 import CRDT
 import Engine
@@ -63,7 +63,7 @@ let sortedSetRangeCommands: [Command] = [
         "2.8.9", "key min max", .names),
 ]
 
-/// A command that ZRANGE has taken the place of.
+/// The row of a legacy command that ZRANGE supersedes.
 private func old(
     _ name: StaticString, _ summary: StaticString, _ since: StaticString, _ arguments: StaticString,
     _ kind: MemberRange.Kind, reversed: Bool
@@ -111,7 +111,7 @@ private func removal(
     }
 }
 
-/// What a range command was asked for.
+/// The parsed arguments of a range command.
 private struct RangeRequest {
     let source: Int
     let range: MemberRange
@@ -120,7 +120,7 @@ private struct RangeRequest {
     private var offset: Int64 = 0
     private var limit: Int64 = -1
 
-    /// `kind` and `reversed` are given where the command's name says them.
+    /// `kind` and `reversed` are passed if the command's name determines them.
     init(
         _ arguments: Arguments, source: Int, kind given: MemberRange.Kind? = nil, reversed direction: Bool? = nil,
         stores: Bool = false
@@ -151,7 +151,7 @@ private struct RangeRequest {
             guard limit == -1 else {
                 throw .fixed("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
             }
-            // Redis takes this for no LIMIT at all.
+            // Redis treats this as no LIMIT.
             offset = 0
         }
         if withScores, kind == .names {
@@ -159,7 +159,7 @@ private struct RangeRequest {
         }
         self.source = source
         self.reversed = reversed ?? false
-        // A client that asks for the reverse order names the higher end first.
+        // In reverse order the upper bound comes first.
         let isSwapped = self.reversed && kind ?? .places != .places
         let (low, high) = (arguments[source + (isSwapped ? 2 : 1)], arguments[source + (isSwapped ? 1 : 2)])
         range = try MemberRange(kind ?? .places, low, high)
@@ -185,7 +185,7 @@ private func reply(_ call: inout Invocation, _ request: RangeRequest) throws(Com
 }
 
 extension ReplyWriter {
-    /// Members, and their scores behind them. In RESP3 each pair is an array of its own.
+    /// Begins an array of members, optionally with scores. In RESP3 each pair is a nested array.
     mutating func beginMembers(_ count: Int, withScores: Bool) {
         array(withScores && protocolVersion < 3 ? count * 2 : count)
     }
@@ -211,7 +211,7 @@ private func store(_ call: inout Invocation) throws(CommandError) {
     call.reply.integer(try call.store(found, in: 1))
 }
 
-/// Members on their way to another key.
+/// Members and scores to be stored in another key.
 struct ScoredNames: ~Copyable {
     private var names = NameList()
     private var scores: [Double] = []
@@ -239,7 +239,7 @@ extension Invocation {
         return (try? RangeRequest(arguments, source: 2, stores: true))?.places(in: members).count ?? 0
     }
 
-    /// Puts them in the place of whatever the key at an argument holds. Returns how many there are.
+    /// Replaces the key at an argument index with these members. Returns their count.
     func store(_ members: borrowing ScoredNames, in index: Int, event: StaticString? = nil) throws(CommandError) -> Int
     {
         let count = members.count

@@ -1,4 +1,4 @@
-/// Entries that a consumer has got and not acknowledged. Every region knows them, so any can take them over.
+/// Commands on pending entries (delivered but not acknowledged). They are replicated, so any region can claim them.
 import Base
 import CRDT
 import Engine
@@ -37,7 +37,7 @@ let pendingCommands: [Command] = [
         conflict: "regions that call it at least every ten seconds take turns", claimIdle),
 ]
 
-/// Which pending entries this node may take over now.
+/// Decides which pending entries this node may claim now.
 struct Reclaiming {
     fileprivate let idleMilliseconds: Int64
     fileprivate let turns: Turns?
@@ -63,7 +63,7 @@ extension Invocation {
         StreamClaim(consumer.array, node: node.replica.node, at: nowMilliseconds, deliveries: 1)
     }
 
-    /// The nodes that reclaim need not be those that read, so they have turns of their own.
+    /// The nodes that claim need not be those that read, so claiming has its own turn schedule.
     func reclaiming(in group: GroupHandle, idleMilliseconds: Int64) -> Reclaiming {
         let turns = (group.name + [0]).withView { self.turns(of: group.stream.cells.key, group: $0) }
         return Reclaiming(idleMilliseconds: max(idleMilliseconds, 0), turns: turns, now: nowMilliseconds)
@@ -75,7 +75,7 @@ extension Invocation {
         return group
     }
 
-    /// Of the group and the consumer of XCLAIM and XAUTOCLAIM.
+    /// The combined length of the group and consumer names of XCLAIM and XAUTOCLAIM.
     fileprivate var claimNameBytes: Int { arguments[2].count + arguments[3].count }
 
     fileprivate func number(_ index: Int, _ what: StaticString) throws(CommandError) -> Int64 {

@@ -1,4 +1,4 @@
-/// What the commands of streams share: ids as arguments, entries as replies, rows.
+/// Helpers shared by the stream commands: parsing ids, replying with entries, and building rows.
 import Base
 import CRDT
 import Engine
@@ -56,7 +56,7 @@ extension Arguments {
         try indices.map { (index) throws(CommandError) in try streamID(index) }
     }
 
-    /// One end of an interval: also `-`, `+`, and `(` for an id that does not belong to it.
+    /// Parses a range bound: an id, `-`, `+`, or `(` and an id for an exclusive bound.
     func streamBound(_ index: Int, isStart: Bool) throws(CommandError) -> StreamID {
         if isWord(index, "-") { return .zero }
         if isWord(index, "+") { return .max }
@@ -74,7 +74,7 @@ extension Invocation {
         try collection(index, .stream).map(StreamHandle.init)
     }
 
-    /// Names of groups and consumers become parts of cells, which every node has to be able to read.
+    /// Group and consumer names are stored in cells, which must stay within the size that every node accepts.
     func checkNames(_ indices: Range<Int>) throws(CommandError) {
         for index in indices where !Limits.admitsValue(bytes: 2 * arguments[index].count + 64) { throw .stringTooLong }
     }

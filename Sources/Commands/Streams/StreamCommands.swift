@@ -73,7 +73,7 @@ let streamCommands: [Command] = [
         conflict: "the higher id wins", setID),
 ]
 
-/// What XADD is given as an id.
+/// The id argument of XADD.
 enum WantedID {
     case next
     case inMillisecond(UInt64)

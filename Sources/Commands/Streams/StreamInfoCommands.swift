@@ -1,4 +1,4 @@
-/// XINFO. A group's lag is counted, so it is never null.
+/// XINFO. A group's lag is always computed, so it is never null.
 import Base
 import CRDT
 import Engine

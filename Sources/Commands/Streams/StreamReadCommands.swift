@@ -28,7 +28,7 @@ let streamReadCommands: [Command] = [
 private struct ReadRequest {
     var limit = Int.max
     var timeoutMilliseconds: Int64?
-    /// Where the group's name stands; the consumer's follows.
+    /// The argument index of the group name; the consumer name follows it.
     var group: Int?
     var skipsAcknowledging = false
     var isOrdered = false
@@ -55,7 +55,7 @@ private struct ReadRequest {
         limit = min(limit, max(entriesMax / max(keys.count, 1), 1))
     }
 
-    /// Returns how many arguments it has.
+    /// Returns the number of arguments consumed.
     private mutating func readOption(_ call: borrowing Invocation, _ index: Int, _ isOfGroup: Bool) throws(CommandError)
         -> Int
     {
@@ -94,7 +94,7 @@ private struct ReadRequest {
     }
 }
 
-/// A map in RESP3, pairs in RESP2, and nothing at all before its first stream.
+/// Builds the reply: a map in RESP3, pairs in RESP2. Nothing is written until the first stream is added.
 private struct StreamsReply {
     private var length: ReplyWriter.DeferredLength?
     private var count = 0
@@ -114,7 +114,7 @@ private struct StreamsReply {
         reply.bulk(key)
     }
 
-    /// Where no stream had anything, the client waits, or gets a null.
+    /// If no stream had entries, blocks the client or replies null.
     func end(_ call: inout Invocation, _ request: ReadRequest, running command: () -> Transaction? = { nil }) {
         if let length { call.reply.endDeferred(length, count: count) }
         if count > 0 || call.serving != nil { return }
@@ -155,7 +155,7 @@ private func read(_ call: inout Invocation) throws(CommandError) {
         reply.begin(stream.cells.key.name, &call.reply)
         call.reply.entries(entries)
     }
-    // `$` means the top of now, not that of the next run.
+    // Resolve `$` to the current last id, so that the rerun does not resolve it again.
     reply.end(&call, request) {
         Transaction(words: arguments.words.dropLast(sources.count) + sources.map { Array($0.after.description.utf8) })
     }
@@ -194,7 +194,7 @@ private func readAsGroup(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Returns whether the consumer has got anything.
+    /// Returns whether any entry was delivered to the consumer.
     fileprivate func handOut(
         from group: GroupHandle, _ fresh: StreamClaim, _ request: ReadRequest, _ turns: Turns?,
         _ streams: inout StreamsReply
@@ -231,7 +231,7 @@ extension Invocation {
         return Array(found.sorted { $0.1.deliveredMilliseconds < $1.1.deliveredMilliseconds }.prefix(limit))
     }
 
-    /// A consumer of the same name in a region that still reads keeps what it has; from any other this one inherits.
+    /// Entries of a same-named consumer stay with its node while that node still reads; otherwise they are inherited.
     fileprivate func replyHistory(
         of group: GroupHandle, after: StreamID, _ fresh: StreamClaim, limit: Int, _ turns: Turns?
     ) {

@@ -5,7 +5,7 @@ import Engine
 import NodeState
 import Synchronization
 
-/// What a removal does about groups that still know the entry.
+/// How a removal treats groups that still reference the entry.
 enum ReferencePolicy {
     case keep, delete, onlyAcknowledged
 
@@ -21,7 +21,7 @@ enum ReferencePolicy {
         }
     }
 
-    /// Whether the entries of this id may go.
+    /// Whether the entries with this id may be removed.
     func releases(_ id: StreamID, _ entries: [StreamEntry], _ groups: [GroupHandle]) -> Bool {
         if self == .delete { for group in groups { group.acknowledge(id) } }
         return self != .onlyAcknowledged
@@ -39,10 +39,10 @@ struct StreamTrim {
     private var isApproximate = false
     private var limit: Int?
     private var policy: ReferencePolicy?
-    /// Of XADD.
+    /// XADD only.
     private(set) var makesStream = true
     private(set) var wanted = WantedID.next
-    /// The argument behind the options.
+    /// The index of the first argument after the options.
     private(set) var end = 2
 
     init(_ arguments: Arguments, isOfAdd: Bool) throws(CommandError) {
@@ -103,7 +103,7 @@ struct StreamTrim {
         if isApproximate, excess > 0 { excess = wholeNodes(excess, of: stream, node) }
         var removed = 0
         let groups = policy == nil ? [] : stream.groups
-        // ACKED passes over what a group still needs.
+        // ACKED skips entries that a group still needs.
         while removed < excess {
             let next = stream.entries(ids, limit: groups.isEmpty ? excess : max(excess - removed, 64))
             var going: [StreamEntry] = []

@@ -1,4 +1,4 @@
-/// The integers of BITFIELD: any width, at any bit, highest bit first.
+/// The integer types of BITFIELD: any width, at any bit offset, most significant bit first.
 import Base
 import NodeState
 
@@ -19,25 +19,25 @@ struct BitfieldType {
 
     fileprivate var mask: UInt64 { .max >> UInt64(64 - bits) }
 
-    /// The lowest bits of `pattern` as this type's number.
+    /// Interprets the low bits of `pattern` as a value of this type.
     func number(_ pattern: UInt64) -> Int64 {
         let shift = Int64(64 - bits)
         let aligned = Int64(bitPattern: pattern << UInt64(shift))
         return isSigned ? aligned >> shift : Int64(bitPattern: pattern & mask)
     }
 
-    /// An integer as BITFIELD SET takes it: what is negative is a large unsigned one.
+    /// The argument of BITFIELD SET. For an unsigned type, a negative number counts as a large positive one.
     func exact(_ value: Int64) -> Int128 {
         isSigned ? Int128(value) : Int128(UInt64(bitPattern: value))
     }
 
-    /// What is stored for `exact`, nil where it does not fit and must not be stored.
+    /// The value to store for `exact`; nil if it overflows under OVERFLOW FAIL.
     func fit(_ exact: Int128, _ overflow: BitfieldOverflow, isSet: Bool) -> Int64? {
         if exact >= lowest, exact <= highest { return Int64(exact) }
         switch overflow {
         case .wrap: return number(UInt64(truncatingIfNeeded: exact))
         case .saturate:
-            // SET with an amount so low that its distance from the highest is no 64-bit number is too high for Redis.
+            // Redis treats a SET value as too high if its distance from the maximum overflows 64 bits.
             let passesForHigh = isSet && highest - exact > Int128(Int64.max)
             return Int64(exact < lowest && !passesForHigh ? lowest : highest)
         case .fail: return nil
@@ -61,7 +61,7 @@ enum BitfieldOverflow {
     }
 }
 
-/// Where a field lies: at most nine bytes hold it.
+/// The position of a field, which spans at most nine bytes.
 struct BitfieldPlace {
     let type: BitfieldType
     let bitOffset: Int
@@ -71,10 +71,10 @@ struct BitfieldPlace {
     var firstByte: Int { bitOffset >> 3 }
     var endByte: Int { (bitOffset + type.bits + 7) >> 3 }
 
-    /// How far above the lowest bit of the nine bytes the field ends.
+    /// The offset of the field's lowest bit within the nine bytes.
     private var shift: UInt128 { UInt128(Self.bytesMax * 8 - (bitOffset & 7) - type.bits) }
 
-    /// `bytes` are the nine from `firstByte` on, as one number.
+    /// `bytes` holds the nine bytes starting at `firstByte` as one number.
     func load(_ bytes: UInt128) -> Int64 { type.number(UInt64(truncatingIfNeeded: bytes >> shift)) }
 
     func store(_ value: Int64, into bytes: UInt128) -> UInt128 {
@@ -93,7 +93,7 @@ struct BitfieldOperation {
     let overflow: BitfieldOverflow
 }
 
-/// Reads the operations off a call's arguments, one after the other.
+/// Parses a call's operations one at a time.
 struct BitfieldParser {
     private var index = 2
     private var overflow = BitfieldOverflow.wrap
@@ -126,7 +126,7 @@ struct BitfieldParser {
         }
         let place = BitfieldPlace(
             type: type, bitOffset: try arguments.bitOffset(index + 2, fieldBits: type.bits))
-        // Redis looks at where a field begins alone, and may write a value longer than it lets a client send.
+        // Redis checks only the start of a field, so it can create a value longer than a client may send.
         guard kind == .get || Limits.admitsValue(bytes: place.endByte) else { throw .bitOffset }
         let amount = kind == .get ? 0 : try arguments.integer(index + 3)
         index += kind == .get ? 3 : 4

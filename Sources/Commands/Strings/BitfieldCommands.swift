@@ -1,8 +1,8 @@
 /// BITFIELD and BITFIELD_RO.
 ///
-/// The arguments are read twice: first to check all of them and learn which bytes they reach, then to carry
-/// them out. Fields that lie side by side are changed in a copy of their bytes; of fields far apart each changed byte
-/// is noted, so that what lies between stays free for other regions' changes. Either way the key is written once.
+/// The arguments are parsed twice: to validate them and find the affected bytes, then to execute them. Adjacent fields
+/// are edited in a copy of their bytes. For scattered fields each changed byte is recorded, so that other regions'
+/// concurrent changes to the bytes in between survive. Either way the key is written once.
 import Base
 import CIntrinsics
 import Engine
@@ -28,15 +28,15 @@ let bitfieldCommands: [Command] = [
         group: "bitmap", complexity: "O(1) per operation.", handler: bitfieldReadOnly),
 ]
 
-/// What the operations of a call reach.
+/// The bytes that a call's operations affect.
 private struct BitfieldReach {
     private(set) var operationCount = 0
     private(set) var writeCount = 0
-    /// The bytes written, while they are in one piece.
+    /// The range of bytes written, if it is contiguous.
     private(set) var writtenFirst = 0
     private(set) var writtenEnd = 0
     private(set) var isScattered = false
-    /// The length the value has afterwards, at least.
+    /// The minimum length of the value afterwards.
     private(set) var lengthMin = 0
 
     init(_ arguments: Arguments) throws(CommandError) {
@@ -66,7 +66,7 @@ private struct BitfieldReach {
 private func bitfield(_ call: inout Invocation) throws(CommandError) {
     let reach = try BitfieldReach(call.arguments)
     let key = call.key(1)
-    // Only a call that just reads counts as a hit or a miss.
+    // Only a read-only call counts as a hit or a miss.
     let text = try key.text(of: reach.writeCount == 0 ? key.read() : key.peek())
     try call.requireMemory(valueBytes: reach.lengthMin - text.count)
     try run(reach, key, text, &call)
@@ -96,19 +96,19 @@ private func run(
     editor.finish(lengthMin: reach.lengthMin)
 }
 
-/// The value while operations change it.
+/// Accumulates a call's changes to the value.
 private struct BitfieldEditor: ~Copyable {
     private let key: KeyHandle
     private let text: ByteView
-    /// The bytes from `copyFirst` on that have been copied to be changed; none where fields are scattered.
+    /// A working copy of the bytes from `copyFirst`; empty if the fields are scattered.
     private var copy: ByteBuffer
     private let copyFirst: Int
     private let isScattered: Bool
-    /// Where fields are scattered, the bytes changed by now. Looked up, never iterated.
+    /// If the fields are scattered, the bytes changed so far. Only looked up, never iterated.
     private var scattered: [Int: UInt8] = [:]
-    /// And the changes that made them, in their order.
+    /// The same changes in order.
     private var parts: [(offset: Int, bytes: [UInt8])] = []
-    /// The first and the last byte changed.
+    /// The range of bytes changed.
     private var changedFirst = Int.max
     private var changedEnd = 0
 
@@ -125,7 +125,7 @@ private struct BitfieldEditor: ~Copyable {
         copy.commit(count - present)
     }
 
-    /// Returns the reply; nil where an overflow forbids the change.
+    /// Returns the reply; nil if an overflow prevents the change.
     mutating func perform(_ operation: BitfieldOperation) -> Int64? {
         let place = operation.place
         let bytes = load(place.firstByte)
@@ -141,7 +141,7 @@ private struct BitfieldEditor: ~Copyable {
         return operation.kind == .set ? old : new
     }
 
-    /// Nine bytes, the first one highest; those past the end are zero.
+    /// Loads nine bytes as a big-endian number. Bytes past the end are zero.
     private borrowing func load(_ first: Int) -> UInt128 {
         var bytes: UInt128 = 0
         for index in first..<first + BitfieldPlace.bytesMax {
@@ -174,7 +174,7 @@ private struct BitfieldEditor: ~Copyable {
         changedEnd = max(changedEnd, place.endByte)
     }
 
-    /// Writes what has been changed, and makes the value as long as its writes reach, even failed ones.
+    /// Writes the changes, and extends the value to cover all write operations, even failed ones.
     mutating func finish(lengthMin: Int) {
         let isTooShort = max(text.count, changedEnd) < lengthMin
         if isTooShort || changedFirst < changedEnd { key.notify(.string, "setbit") }

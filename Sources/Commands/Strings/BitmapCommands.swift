@@ -1,5 +1,4 @@
-/// Bitmaps: a string's single bits, counted, searched and combined. Fields of several bits are in
-/// `BitfieldCommands`.
+/// Bitmap commands: set, get, count, search and combine the bits of strings.
 import Base
 import CIntrinsics
 import Engine
@@ -42,7 +41,7 @@ let bitmapCommands: [Command] = [
 ]
 
 extension Arguments {
-    /// A bit's number within the longest string. With `fieldBits`, `#2` means the third field of that width.
+    /// Parses a bit offset within the maximum string size. With `fieldBits`, `#2` is the third field of that width.
     func bitOffset(_ index: Int, fieldBits: Int? = nil) throws(CommandError) -> Int {
         var text = self[index]
         var scale = 1
@@ -74,7 +73,7 @@ private func setBit(_ call: inout Invocation) throws(CommandError) {
     try call.requireMemory(valueBytes: offset / 8 - text.count)
     let old = Bits.isSet(offset, in: text)
     if old != (bit == 1) || offset / 8 >= text.count { key.notify(.string, "setbit") }
-    // Written even where it changes nothing: against another region's change of the bit, the later one counts.
+    // Written even if unchanged, so that it takes part in last-writer-wins against a concurrent change of the bit.
     key.setBit(at: offset, to: bit == 1)
     call.reply.integer(old ? 1 : 0)
 }
@@ -88,14 +87,14 @@ private func getBit(_ call: inout Invocation) throws(CommandError) {
 
 // MARK: Counting and searching
 
-/// The part of a string that BITCOUNT and BITPOS are asked about.
+/// The range argument of BITCOUNT and BITPOS.
 private struct BitRange {
     var first: Int
     var last: Int
-    /// Whether the two number bits rather than bytes.
+    /// Whether the bounds are in bits rather than bytes.
     var countsBits: Bool
 
-    /// Counts negative ends from the end of `text` and confines both to it; then both number bits.
+    /// Resolves negative bounds, clamps both to `text`, and returns them as bit offsets.
     func resolved(in text: ByteView) -> (first: Int, last: Int) {
         let length = countsBits ? text.count * 8 : text.count
         let from = first < 0 ? max(first + length, 0) : first
@@ -145,13 +144,13 @@ private func bitPosition(_ call: inout Invocation) throws(CommandError) {
     if arguments.count > 4 { range.last = Int(try arguments.integer(4)) }
     let key = call.key(1)
     let value = key.read()
-    // A missing key is zeroes without end, wherever the search begins.
+    // A missing key is an infinite string of zeros, wherever the search begins.
     if value.isMissing { return call.reply.integer(bit ? -1 : 0) }
     let text = try key.text(of: value)
     let (first, last) = range.resolved(in: text)
     if first > last { return call.reply.integer(-1) }
     if let found = Bits.index(of: bit, in: text, from: first, through: last) { return call.reply.integer(found) }
-    // Without an end the string goes on in zeroes.
+    // Without an end argument, the string counts as padded with zeros.
     call.reply.integer(bit || arguments.count > 4 ? -1 : text.count * 8)
 }
 
@@ -174,7 +173,7 @@ private enum BitOperation {
         }
     }
 
-    /// Combines `source`, taken as followed by zeroes, into the `count` bytes at `target`.
+    /// Combines `source`, padded with zeros, into the `count` bytes at `target`.
     func combine(_ target: UnsafeMutablePointer<UInt8>, count: Int, with source: ByteView) {
         switch self {
         case .and:

@@ -1,4 +1,4 @@
-/// Bits of a string, numbered as Redis does: bit 0 is the highest of the first byte. Eight bytes a step.
+/// Bit operations on strings, eight bytes at a time. As in Redis, bit 0 is the highest bit of the first byte.
 import Base
 
 enum Bits {
@@ -31,9 +31,9 @@ enum Bits {
         return total
     }
 
-    /// The lowest of the bits `first...last` that is `bit`.
+    /// The first index in `first...last` whose bit equals `bit`.
     static func index(of bit: Bool, in bytes: ByteView, from first: Int, through last: Int) -> Int? {
-        // Turned over where a clear bit is wanted, so that the search is always for a set one.
+        // Invert when searching for a clear bit, so that the search is always for a set bit.
         let flip: UInt64 = bit ? 0 : .max
         let flipByte = UInt8(truncatingIfNeeded: flip)
         let end = (last >> 3) + 1
@@ -56,10 +56,10 @@ enum Bits {
 
     private static func within(_ last: Int, _ found: Int) -> Int? { found <= last ? found : nil }
 
-    /// The bits of its byte that do not lie before `index`.
+    /// The mask of the bits at and after `index` in its byte.
     private static func maskFrom(_ index: Int) -> UInt8 { 0xFF >> UInt8(index & 7) }
 
-    /// The bits of its byte that do not lie behind `index`.
+    /// The mask of the bits at and before `index` in its byte.
     private static func maskThrough(_ index: Int) -> UInt8 { ~(0x7F >> UInt8(index & 7)) }
 
     /// Combines `source` into the bytes at `target`.

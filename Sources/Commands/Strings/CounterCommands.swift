@@ -1,4 +1,4 @@
-/// Strings as numbers. A counter and a string are one cell: INCR works on what SET wrote, SET over a counter.
+/// Counter commands. A counter and a string are the same cell: INCR applies to what SET wrote, and SET replaces it.
 import Base
 import Engine
 import NodeState

@@ -1,4 +1,4 @@
-/// LCS: the longest common subsequence of two strings, its length, or where its pieces lie in both.
+/// LCS: the longest common subsequence of two strings, its length, or the positions of its parts.
 import Base
 import CIntrinsics
 import Engine
@@ -20,7 +20,7 @@ let lcsCommands: [Command] = [
 private func longestCommonSubsequence(_ call: inout Invocation) throws(CommandError) {
     let firstKey = call.key(1)
     let secondKey = call.key(2)
-    // A number is spelled in the context's scratch, which has room for one.
+    // Copy an integer's digits, because the context's scratch buffer holds only one number.
     var digits = ByteBuffer(capacity: 24)
     var first = try text(firstKey)
     if case .integer(let number) = firstKey.peek() {
@@ -91,7 +91,7 @@ private struct LCSTable: ~Copyable {
     private let cells: UnsafeMutablePointer<UInt32>
     private let width: Int
 
-    /// `keepsRows` where the way through the table will be walked; the length alone needs two rows.
+    /// Pass `keepsRows` if the table will be backtracked; the length alone needs only two rows.
     init(_ first: ByteView, _ second: ByteView, keepsRows: Bool) {
         self.first = first
         self.second = second
@@ -116,7 +116,7 @@ private struct LCSTable: ~Copyable {
 
     deinit { cells.deallocate() }
 
-    /// Walks from the ends of both strings to their fronts, visiting each common byte once, last one first.
+    /// Backtracks from the ends of both strings, visiting each common byte once, last first.
     func walk(_ visit: (_ firstIndex: Int, _ secondIndex: Int) -> Void) {
         var row = first.count
         var column = second.count
@@ -149,7 +149,7 @@ private func replySubsequence(_ table: borrowing LCSTable, _ call: inout Invocat
     call.reply.lineEnd()
 }
 
-/// A piece that both strings share, `length` bytes from each start.
+/// A run of `length` common bytes, with its start in each string.
 private struct LCSMatch {
     var first: Int
     var second: Int

@@ -1,4 +1,4 @@
-/// Several strings in one command. The keys' partitions are all held, so no client of this node sees half of it.
+/// Multi-key string commands. All the keys' partitions are locked, so they are atomic for this node's clients.
 import Base
 import Engine
 import NodeState

@@ -1,7 +1,4 @@
-/// Strings as a whole: reading one, replacing it, ending it. Parts are in `StringRangeCommands`, several keys
-/// at once in `MultiStringCommands`, numbers in `CounterCommands`; all of them work on the same cell.
-///
-/// To add one: add its row, then its handler below.
+/// Commands that read, replace or expire a whole string. The range, multi-key and counter commands use the same cell.
 import Base
 import Engine
 import NodeState
@@ -95,7 +92,7 @@ extension StringValue {
     }
 }
 
-// MARK: SET and its older spellings
+// MARK: SET and its legacy variants
 
 @Sendable
 private func set(_ call: inout Invocation) throws(CommandError) {
@@ -126,8 +123,7 @@ private func setWithOptions(_ call: inout Invocation) throws(CommandError) {
         return
     }
     if case .at(let deadline) = change, deadline <= call.nowMilliseconds {
-        // A value that ends before it begins is none. Writing it would not do: what is written after a
-        // deadline survives it.
+        // Already expired, so delete. Writing it would be wrong, because a write made after a deadline survives it.
         key.announce()
         key.delete()
     } else {
@@ -210,7 +206,7 @@ private func getSet(_ call: inout Invocation) throws(CommandError) {
     key.notify(.string, "set")
 }
 
-// MARK: Reading and ending
+// MARK: GETDEL and GETEX
 
 @Sendable
 private func getDelete(_ call: inout Invocation) throws(CommandError) {
@@ -229,7 +225,7 @@ private func getExpiring(_ call: inout Invocation) throws(CommandError) {
     }
     let key = call.key(1)
     let value = key.read()
-    // Redis looks at the time only where there is a string to end.
+    // Redis validates the time only if the key holds a string.
     switch value {
     case .missing: return call.reply.null()
     case .wrongType: throw .wrongType

@@ -54,7 +54,7 @@ extension StringValue {
 }
 
 extension KeyHandle {
-    /// A value's bytes, none where there is none. Valid until the next such call or write.
+    /// The value's bytes; empty if it is missing. Valid until the next such call or write.
     func text(of value: StringValue) throws(CommandError) -> ByteView {
         if case .wrongType = value { throw .wrongType }
         return bytes(of: value) ?? .empty

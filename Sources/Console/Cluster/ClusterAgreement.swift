@@ -1,8 +1,8 @@
-/// Whether nodes that show something different are on their way to the same, or have come apart.
+/// Whether nodes that differ are converging or have diverged.
 ///
-/// Everything is looked at twice, a lag interval apart. A difference is a divergence when no node has changed what it
-/// shows in between, and each has by now applied all that any of them had applied the first time: what is still on its
-/// way cannot explain it. Every other difference is in flight.
+/// Everything is sampled twice, one lag interval apart. A difference is a divergence if no node's digest changed in
+/// between, and every node has now applied all that any had applied at the first sample, so writes in transit cannot
+/// explain it. Every other difference is in flight.
 import Base
 
 enum Agreement: Int, Comparable {
@@ -29,11 +29,11 @@ enum Agreement: Int, Comparable {
     }
 }
 
-/// What each of the nodes compared showed of one partition, bucket or key at one time.
+/// One sample of a partition, bucket or key on each compared node.
 struct AgreementLook: Equatable {
     /// In the order of the nodes; nil where the node has nothing.
     var fingerprints: [String?]
-    /// Of the partition it is about.
+    /// The partition's version vectors.
     var versions: [VersionVector]
 
     var isEqual: Bool { fingerprints.allSatisfy { $0 == fingerprints.first } }
@@ -52,7 +52,7 @@ struct AgreementLook: Equatable {
         return versions.allSatisfy { $0.covers(seen) } ? .diverged : .inFlight
     }
 
-    /// The nodes that do not show what most show; where no group is the largest, all that differ from the first.
+    /// The nodes that differ from the majority or, in a tie, from the first node.
     var outliers: [Int] {
         var groups: [(fingerprint: String?, count: Int)] = []
         for fingerprint in fingerprints {
@@ -73,11 +73,11 @@ struct MissingWrites: Equatable {
     var node: Int
     var replica: Replica
     var partitions: Int
-    /// The age of the oldest such write that is known of.
+    /// The age of the oldest known such write.
     var milliseconds: Int64
 }
 
-/// All partitions of the nodes compared, looked at once.
+/// One sample of all partitions on the compared nodes.
 struct PartitionLooks: Equatable {
     var looks: [AgreementLook]
 

@@ -1,16 +1,16 @@
-/// The comparison of digests: from roots to partitions to buckets to keys, only where something differs, and again after
-/// one lag interval, so that what was on its way is told from what has come apart.
+/// Compares digests from roots to partitions, buckets and keys, descending only where they differ. Repeats after one
+/// lag interval to distinguish writes in flight from divergence.
 import Base
 import OS
 import RESP
 
 final class ClusterComparison {
     struct Bounds: Equatable {
-        /// Partitions looked into, buckets of them, keys listed.
+        /// Limits on partitions and buckets examined and keys listed.
         var partitionsMax = 32
         var bucketsPerPartitionMax = 8
         var keysMax = 100
-        /// Looks at a key that stays undecided.
+        /// Samples of a key that stays undecided.
         var roundsMax = 3
 
         static let all = Bounds(
@@ -32,7 +32,7 @@ final class ClusterComparison {
     private let gatherer: ClusterGatherer
     private let bounds: Bounds
     private var cluster: ClusterReading
-    /// Places in the reading of those compared; a node that stops answering leaves.
+    /// Indices of the compared nodes in the reading. A node that stops answering is dropped.
     private var places: [Int]
     private var started: Int64 = 0
 
@@ -43,7 +43,7 @@ final class ClusterComparison {
         places = cluster.answering
     }
 
-    /// Long enough for a write to arrive everywhere: twice what was measured, as measures are of the past.
+    /// Time for a write to reach all nodes: twice the measured lag, since it may have grown.
     static func lagInterval(_ cluster: ClusterReading) -> Int64 {
         let up = cluster.directions.compactMap { direction -> Int64? in
             let link = cluster.link(reader: direction.reader, writer: direction.writer)
@@ -52,9 +52,9 @@ final class ClusterComparison {
         return min(max((up.max() ?? 0) * 2, 250), 5000)
     }
 
-    // MARK: Everything
+    // MARK: Full comparison
 
-    /// Begins anew without the nodes that stopped answering on the way: looks of different nodes cannot be compared.
+    /// Restarts without any node that stops answering, since samples of different node sets are not comparable.
     func run() -> DigestReading {
         while true {
             let (count, before) = (places.count, cluster)
@@ -72,7 +72,7 @@ final class ClusterComparison {
             result.cluster = cluster
             return result
         }
-        // Where all have applied the same, a difference explains itself least: that is looked into first.
+        // Examine first the partitions with equal version vectors, where lag cannot explain a difference.
         let suspects = first.looks.indices.filter { !first.looks[$0].isEqual }
             .sorted { (rank(first.looks[$0]), $0) < (rank(first.looks[$1]), $1) }
         let looked = Array(suspects.prefix(bounds.partitionsMax))
@@ -115,13 +115,13 @@ final class ClusterComparison {
         }
     }
 
-    // MARK: Asking
+    // MARK: Queries
 
     static func request(_ words: String...) -> [[UInt8]] {
         [Array("A2.DIGEST".utf8)] + words.map { Array($0.utf8) }
     }
 
-    /// Replies of the nodes that are still compared, in the order of `places`; a node that fails is compared no more.
+    /// The replies of the compared nodes, in the order of `places`. A node that fails is dropped.
     private func ask(_ requests: [[[UInt8]]]) -> [[ClusterReply]] {
         let outcomes = gatherer.ask(
             Dictionary(uniqueKeysWithValues: places.map { ($0, requests) }),
@@ -148,15 +148,15 @@ final class ClusterComparison {
         return zip(places, replies).map { DigestReading.Node(index: $0, root: $1[0].text ?? "") }
     }
 
-    /// All partitions in one reply: a command for each of them was a load that `:top` showed on an idle cluster.
+    /// All partitions in one reply: one command each caused visible load in `:top` on an idle cluster.
     static let partitionsRequest = request("PARTITIONS", "WITHVERSIONS")
 
-    /// Out of the reply of each node to `partitionsRequest`.
+    /// Parses each node's reply to `partitionsRequest`.
     static func partitionLooks(_ replies: [ClusterReply]) -> PartitionLooks {
         PartitionLooks(looks: (0..<Slots.partitionCount).map { look(part($0, of: replies)) })
     }
 
-    /// Of lists of digests, the one at an index; what a node did not send is null.
+    /// The digest at `index` in each reply; null if missing.
     private static func part(_ index: Int, of replies: [ClusterReply]) -> [ClusterReply] {
         replies.map { reply in
             guard let parts = reply.elements, parts.indices.contains(index) else { return ClusterReply(.null) }
@@ -176,7 +176,7 @@ final class ClusterComparison {
             versions: replies.map { $0["versions"]?.members?.first?.value.versions ?? VersionVector() })
     }
 
-    /// Those looked into, and the partitions that have more.
+    /// The buckets to examine, and the partitions that have more.
     private func differingBuckets(of partitions: [Int]) -> (buckets: [Bucket], cut: [Int]) {
         guard !partitions.isEmpty, places.count > 1 else { return ([], []) }
         let replies = ask(partitions.map { Self.request("\($0)", "BUCKETS") })
@@ -193,7 +193,7 @@ final class ClusterComparison {
         return (buckets, cut)
     }
 
-    /// All keys of the buckets that nodes show differently, each with what was seen of it.
+    /// The keys in these buckets that differ, with their samples.
     private func differingKeys(in buckets: [Bucket]) -> [KeyName: AgreementLook] {
         guard !buckets.isEmpty, places.count > 1 else { return [:] }
         let replies = ask(buckets.map { Self.request("\($0.partition)", "\($0.bucket)", "WITHVERSIONS", "KEYS") })
@@ -223,7 +223,7 @@ final class ClusterComparison {
 
     // MARK: Deciding
 
-    /// Looks at the keys again, as often as it takes or is worth.
+    /// Resamples the keys until they are decided or the round limit is reached.
     private func settle(_ keys: [KeyName: AgreementLook]) -> [KeyDifference] {
         var open = keys
         var settled: [KeyDifference] = []
@@ -272,7 +272,7 @@ final class ClusterComparison {
 
     // MARK: One key
 
-    /// Whether one key has come apart, looked at again after one lag interval where it differs.
+    /// Whether one key has diverged. If it differs, it is resampled after one lag interval.
     func agreement(of key: [UInt8], database: Int) -> (agreement: Agreement, waitedMilliseconds: Int64)? {
         guard places.count > 1 else { return nil }
         let slot = key.withView { Slots.slot(of: $0) }

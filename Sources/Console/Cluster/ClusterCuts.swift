@@ -1,5 +1,4 @@
-/// Which node a cut concerns: where links are down, the node that most others cannot reach is the one to look at, and
-/// the others are well.
+/// Attributes link failures to nodes: the node that most others cannot reach is the faulty one.
 
 /// A group of nodes that one node has no link with.
 struct ClusterCut: Equatable {
@@ -11,7 +10,7 @@ struct ClusterCut: Equatable {
 }
 
 extension ClusterReading {
-    /// The nodes that the console could ask.
+    /// The nodes that the console could reach.
     private var reached: [Int] { nodes.indices.filter { nodes[$0].id != nil && !nodes[$0].condition.isSilent } }
 
     /// In one direction at least.
@@ -28,7 +27,7 @@ extension ClusterReading {
         nodes.indices.filter { $0 != node }.compactMap { link(reader: $0, writer: node).silentMilliseconds }.min()
     }
 
-    /// Of two nodes that have lost each other neither is the one to blame.
+    /// With only two nodes, neither can be blamed.
     mutating func markCutOff() {
         let reached = reached
         for node in reached {
@@ -37,7 +36,7 @@ extension ClusterReading {
         }
     }
 
-    /// Each pair without a link once: with the node that is cut off, where one is.
+    /// Each unlinked pair once, attributed to the cut-off node if there is one.
     var cuts: [ClusterCut] {
         var cuts: [ClusterCut] = []
         var seen: Set<[Int]> = []
@@ -53,7 +52,7 @@ extension ClusterReading {
         return cuts
     }
 
-    /// What the node itself says comes first, unless it only knows that the other refuses it.
+    /// Prefers the node's own reason, unless that only says that the peer refuses it.
     private func reason(_ node: Int, _ other: Int) -> String? {
         let reasons = [(node, other), (other, node)].compactMap { near, far in
             nodes[near].peers.first { $0.id == nodes[far].id }?.reason

@@ -1,37 +1,37 @@
-/// What comparing the digests of several nodes has found: the result that `:digest` and `:diff` show.
+/// The result of comparing several nodes' digests, shown by `:digest` and `:diff`.
 import Base
 
-/// One key that nodes show differently.
+/// One key that differs between nodes.
 struct KeyDifference: Equatable {
     var database: Int
     var key: [UInt8]
     var partition: Int
     var bucket: Int
     var agreement: Agreement
-    /// By node compared; nil: the node does not show the key.
+    /// By compared node; nil if the node lacks the key.
     var fingerprints: [String?]
 }
 
 struct DigestReading: Equatable {
     struct Node: Equatable {
-        /// Its place among the nodes of the reading.
+        /// Its index in the reading's nodes.
         var index: Int
         /// Over everything, 32 hexadecimal digits.
         var root: String
     }
 
     var cluster: ClusterReading
-    /// Those compared: nodes of a2 that answered.
+    /// The a2 nodes that answered.
     var compared: [Node] = []
-    /// By partition; empty where the roots were equal and nothing had to be looked into.
+    /// By partition; empty if the roots were equal.
     var partitions: [Agreement] = []
-    /// What the partitions that differ looked like last.
+    /// From the last sample of the differing partitions.
     var missing: [MissingWrites] = []
     var keys: [KeyDifference] = []
-    /// Keys that differ and are not listed, and partitions that differ and were not looked into.
+    /// Differing keys not listed, and differing partitions not examined.
     var keysOmitted = 0
     var partitionsOmitted = 0
-    /// Between the first look and the last.
+    /// Between the first and the last sample.
     var waitedMilliseconds: Int64 = 0
     /// By Ctrl-C. Nothing counts as compared then.
     var isInterrupted = false
@@ -41,7 +41,7 @@ struct DigestReading: Equatable {
         return partitions.count { $0 == agreement }
     }
 
-    /// Nil: there were no two nodes to compare.
+    /// Nil if fewer than two nodes were compared.
     var agreement: Agreement? {
         guard compared.count > 1 else { return nil }
         let worst = max(partitions.max() ?? .equal, keys.map(\.agreement).max() ?? .equal)

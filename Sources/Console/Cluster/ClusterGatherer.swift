@@ -1,26 +1,26 @@
-/// The nodes of a cluster, found and asked: from one that is named to all that know each other.
+/// Discovers and queries the nodes of a cluster, starting from the named ones.
 ///
-/// Everything waits for all nodes together, never longer than its limits; a node that does not answer is a reading that
-/// says so. A node that has been found keeps its row when it goes down, until it is no longer a member.
+/// All nodes are queried concurrently, with timeouts; a node that does not answer gets a reading with the reason. A
+/// discovered node keeps its row while it is down, until it is no longer a member.
 import Base
 import Client
 import OS
 import RESP
 
 final class ClusterGatherer {
-    /// A node, named by the user or told of by another.
+    /// A node named by the user or reported by a peer.
     private final class Member {
         let link: ClusterLink
         var reading: NodeReading
-        /// How it is asked for the other nodes, once it has said what it is: a server counts a command that it does not
-        /// know among its errors.
+        /// The commands that list its peers, set once its type is known, because a server counts unknown commands as
+        /// errors.
         var peerRequests: [String] = []
         /// The user named this address, so it stays whatever the peers report.
         var isNamed = false
 
         var hasPeers: Bool { !peerRequests.isEmpty }
 
-        /// Of a shard: where it says that it is.
+        /// For a shard, the address it reports for itself.
         var ownAddress: String? { reading.shardAddresses.first.flatMap(link.endpoint.sibling)?.description }
 
         init(_ endpoint: Endpoint, label: String? = nil) {
@@ -35,13 +35,13 @@ final class ClusterGatherer {
     private let memory: ClusterMemory
     private var hasRemembered = false
     let discovers: Bool
-    /// Off: shards are found, the peers of a node of a2 are not.
+    /// If false, only shards are discovered, not a2 peers.
     var discoversPeers = true
     var limits: ClusterLimits
-    /// Looked at while waiting: Ctrl-C.
+    /// Polled while waiting, for Ctrl-C.
     var isStopped: () -> Bool = { false }
 
-    /// A cluster has 255 nodes at most; a server that tells of more makes them up.
+    /// A cluster has at most 255 nodes; further reports are bogus.
     private static let membersMax = 255
 
     init(
@@ -58,12 +58,12 @@ final class ClusterGatherer {
         }
     }
 
-    /// The place in readings of the node that was named first.
+    /// The index in readings of the first named node.
     var placeNamedFirst: Int { members.firstIndex { $0.link.endpoint.description == firstAddress } ?? 0 }
 
-    // MARK: Asking
+    // MARK: Queries
 
-    /// Asks the nodes at these places of the reading, all at once. By place: replies or a reason.
+    /// Queries the nodes at these indices concurrently. Returns replies or a failure for each.
     func ask(
         _ requests: [Int: [[[UInt8]]]], silenceMilliseconds: Int64? = nil
     ) -> [Int: ClusterLink.Outcome] {
@@ -80,7 +80,7 @@ final class ClusterGatherer {
         return outcomes
     }
 
-    /// The same question to many: replies where all came, in order.
+    /// Sends the same requests to several nodes; returns only complete results.
     func replies(
         from places: [Int], _ requests: [[[UInt8]]], silenceMilliseconds: Int64? = nil
     ) -> [Int: [ClusterReply]] {
@@ -102,9 +102,9 @@ final class ClusterGatherer {
         }
     }
 
-    /// A reading on its way.
+    /// A reading in progress.
     final class Refresh {
-        /// Places that have been asked, and those of them whose answers have been taken in.
+        /// The indices of the queried nodes.
         fileprivate var asked: [Int]
         /// A node gets at most one new address in a reading, so that peers which disagree cannot prolong it.
         fileprivate var moved: Set<Int> = []
@@ -132,8 +132,7 @@ final class ClusterGatherer {
         }
     }
 
-    /// Nil while answers are awaited, also those of nodes that were just told of, and the peers of those that have just
-    /// said that they have some.
+    /// Nil while replies are pending, including those of newly discovered nodes and follow-up peer queries.
     func finish(_ refresh: Refresh) -> ClusterReading? {
         guard !refresh.links.contains(where: \.isBusy) else { return nil }
         let withPeers = refresh.asked.filter { members[$0].hasPeers }
@@ -164,7 +163,7 @@ final class ClusterGatherer {
         return reading
     }
 
-    /// Where no node answers, the console asks those that it found before as well, once.
+    /// If no node answers, also tries the previously discovered nodes, once.
     private func remember() {
         guard !hasRemembered else { return }
         hasRemembered = true
@@ -209,7 +208,7 @@ final class ClusterGatherer {
         for teller in members {
             for endpoint in teller.reading.shardAddresses.compactMap(teller.link.endpoint.sibling)
             where members.count < Self.membersMax {
-                // The user may have named a node otherwise than the others do.
+                // The user may have given a different address than the peers use.
                 let isKnown = members.contains {
                     [$0.link.endpoint.description, $0.ownAddress].contains(endpoint.description)
                 }
@@ -263,7 +262,7 @@ final class ClusterGatherer {
             && !reports(ofSilent: member).contains(where: \.peer.isPresent)
     }
 
-    /// Of a node that has never answered, its peers know who it is.
+    /// Identifies a node that has never answered from its peers' reports.
     private func identifySilent() {
         for member in members where member.reading.condition.isSilent && member.reading.id == nil {
             let told = members.lazy.flatMap(\.reading.peers).first {
@@ -277,7 +276,7 @@ final class ClusterGatherer {
         unaddressed.removeAll { peer in members.contains { $0.reading.id == peer.id } }
     }
 
-    /// By node id, others last; those found later come behind, so that no node's place changes.
+    /// By node id, other servers last. Later discoveries are appended, so that indices stay stable.
     private var isSorted = false
 
     private func sortOnce() {
@@ -291,10 +290,10 @@ final class ClusterGatherer {
         }.map(\.element)
     }
 
-    /// The connection to a place of the reading, for questions that `ask` does not fit.
+    /// The connection to a node, for requests that do not fit `ask`.
     func link(_ place: Int) -> ClusterLink { members[place].link }
 
-    /// The nodes of a reading made here, each with the way to it.
+    /// The nodes of one of this gatherer's readings, with their endpoints.
     func nodes(of reading: ClusterReading) -> [ClusterNode] {
         zip(reading.nodes, members).map { ClusterNode(reading: $0, endpoint: $1.link.endpoint) }
     }
@@ -303,7 +302,7 @@ final class ClusterGatherer {
 }
 
 extension ClusterReading {
-    /// Documents and `@NODE` name nodes by their labels: of two alike, all but the first say where they are.
+    /// Documents and `@NODE` identify nodes by label, so duplicates get their address appended.
     mutating func makeLabelsUnique() {
         var seen = Set<String>()
         for index in nodes.indices where !seen.insert(nodes[index].label).inserted {
@@ -312,12 +311,12 @@ extension ClusterReading {
         }
     }
 
-    /// Places of the nodes of a2 that answer.
+    /// The indices of the a2 nodes that answer.
     var answering: [Int] { nodes.indices.filter { nodes[$0].isAnswering } }
 }
 
 extension NodeReading {
-    /// Takes in the replies to INFO and, where it was asked, A2.PEERS or CLUSTER NODES.
+    /// Parses the replies to INFO and, if requested, A2.PEERS or CLUSTER NODES.
     mutating func take(information: ClusterReply, peers reply: ClusterReply?) {
         if let error = information.error {
             condition = .silent(error)
@@ -331,7 +330,7 @@ extension NodeReading {
             shards.filter(\.isMyself).map(\.address) + shards.filter { !$0.isMyself }.map(\.address).sorted()
     }
 
-    /// The node's clock was read at some time between question and reply; half way is the best guess.
+    /// Assumes that the node read its clock halfway between request and reply.
     mutating func takeClock(information: ClusterReply, roundTripMicroseconds: Int64, middleUnixMicroseconds: Int64) {
         roundTripMilliseconds = Double(roundTripMicroseconds) / 1000
         guard let theirs = information.informationFields["server_time_usec"].flatMap({ Int64($0) }) else { return }

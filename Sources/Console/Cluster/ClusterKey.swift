@@ -2,20 +2,20 @@
 import Base
 
 enum ClusterKey {
-    /// Of a value this much is read and compared; the rest is told by its length alone.
+    /// Only this much of a value is read and compared; the rest only by length.
     static let valueBytesMax = 1 << 20
     static let elementsMax = 1000
     private static let shownBytesMax = 64
 
-    /// What there is to say of a key, with the requests that ask for it, in this order.
+    /// The requests for a key's type, deadline and metadata, in this order.
     static func firstRequests(_ key: [UInt8], of node: NodeReading) -> [[[UInt8]]] {
-        // TYPE holds the place of what the server does not know.
+        // TYPE is a placeholder for unsupported commands.
         ["TYPE", node.majorVersion ?? 7 >= 7 ? "PEXPIRETIME" : "TYPE", node.isAnswering ? "A2.META" : "TYPE"].map {
             request($0, key)
         }
     }
 
-    /// How the value of a type is read whole; nil: by no command.
+    /// The command that reads a value of this type, or nil.
     static func readRequest(type: String, _ key: [UInt8]) -> [[UInt8]]? {
         let words: [String]
         switch type {
@@ -37,7 +37,7 @@ enum ClusterKey {
         return command.map { [Array($0.utf8), key] }
     }
 
-    /// Short where it is long, and the same for the same value: sets and hashes in one order.
+    /// Abbreviated and canonical: sets and hashes are sorted.
     static func valueCell(type: String, _ reply: ClusterReply) -> SideCell {
         if let error = reply.error { return SideCell(error) }
         if type == "string", let bytes = reply.bytes {
@@ -83,7 +83,7 @@ enum ClusterKey {
         func number(_ name: String) -> (ClusterReply) -> SideCell? {
             { $0.number(name).map { SideCell("\($0)", .integer($0)) } }
         }
-        // What only merging needs is dropped once every member has the write, on each node in its own time.
+        // Each node drops merge metadata independently, once every member has the write.
         let settled = Set(replies.compactMap { $0?["settled"]?.boolean })
         let isComparable = settled.count <= 1
         var rows = [
@@ -112,7 +112,7 @@ enum ClusterKey {
         return rows
     }
 
-    /// Values that concurrent writes left side by side, a row for each.
+    /// One row for each concurrently written value.
     private static func baseRows(_ replies: [ClusterReply?], _ isComparable: Bool) -> [SideRow] {
         let stamps = Set(replies.flatMap { ($0?["bases"]?.elements ?? []).map { $0.text("stamp") } }).sorted()
         return stamps.map { stamp in
@@ -131,7 +131,7 @@ enum ClusterKey {
         }
     }
 
-    /// What each replica has added.
+    /// The increments of each replica.
     private static func incrementRows(_ replies: [ClusterReply?], _ isComparable: Bool) -> [SideRow] {
         let runs = replies.map { ($0?["increments"]?.elements ?? []) }
         let replicas = Set(runs.flatMap { $0.compactMap { Replica(spelled: $0.text("replica")) } }).sorted()

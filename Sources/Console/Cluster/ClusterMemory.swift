@@ -1,8 +1,7 @@
-/// The nodes that any view of the console found last. When the node that the console is connected to goes, the others
-/// still know of the cluster.
+/// The nodes last discovered by any view. They are the fallback when the connected node goes down.
 import Client
 
-/// A node that has been found: what it said of itself, and where its clients connect.
+/// A discovered node: its reading and its client endpoint.
 struct ClusterNode {
     let reading: NodeReading
     let endpoint: Endpoint
@@ -11,12 +10,12 @@ struct ClusterNode {
 final class ClusterMemory {
     private(set) var nodes: [ClusterNode] = []
 
-    /// Where no node has answered, the nodes known before stay.
+    /// Keeps the known nodes if none answered.
     func take(_ found: [ClusterNode]) {
         if found.contains(where: { !$0.reading.condition.isSilent }) { nodes = found }
     }
 
-    /// It may have moved: the next time the others are asked where it is.
+    /// It may have moved, so it must be rediscovered from its peers.
     func forget(_ address: String) { nodes.removeAll { $0.endpoint.description == address } }
 
     func forgetAll() { nodes = [] }

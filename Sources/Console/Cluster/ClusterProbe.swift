@@ -1,7 +1,7 @@
-/// `:probe`: writes a marker on each node in turn and watches the others until they show it.
+/// `:probe`: writes a marker key on each node in turn and measures when it reaches the others.
 ///
-/// Every other node is asked over and over; one that does not show the marker within the limit is told as missing. The
-/// marker is deleted afterwards, and has a time to live for the case that it cannot be.
+/// The other nodes are polled; one that lacks the marker at the timeout is reported as missing. The marker is deleted
+/// afterwards, and has a TTL in case that fails.
 import Base
 import OS
 
@@ -43,16 +43,16 @@ struct ClusterProbe {
         for node in nodes {
             if case .failed(let reason) = run.outcomes[node] { cluster.nodes[node].condition = .silent(reason) }
         }
-        // What the deletion says is of no interest: the marker goes by itself too.
+        // The result is ignored, since the marker also expires.
         _ = gatherer.ask([writer: [words("DEL") + [key]]])
         return run
     }
 
-    /// Asks each node again as soon as it has answered, a little later the longer it takes.
+    /// Polls each node, at intervals that grow with the elapsed time.
     private func watch(_ key: [UInt8], _ nodes: [Int], since written: Int64, _ run: inout ProbeReading.Run) {
         let request = [[Array("EXISTS".utf8), key]]
         var asked = Set<Int>()
-        /// When to ask those that do not show it yet.
+        /// When to poll each node that lacks the marker.
         var due = [Int: Int64](uniqueKeysWithValues: nodes.map { ($0, 0) })
         while !due.isEmpty {
             let now = SystemClock.monotonicNanoseconds
@@ -96,7 +96,7 @@ struct ClusterProbe {
             guard let reply = replies.first else { return nil }
             if let error = reply.error { return .failed(error) }
             guard reply.number == 1 else { return nil }
-            // Asked before the writer's reply came, it may have been there all the time.
+            // The marker may have arrived before the writer's reply.
             return .seen(microseconds: max(link.firstReplyNanoseconds - written, 0) / 1000)
         }
     }

@@ -1,4 +1,4 @@
-/// What the views ask of the nodes: each question gathers, and answers with a view.
+/// The queries behind the views: each gathers data from the nodes and returns a view.
 import Base
 import OS
 
@@ -23,8 +23,8 @@ struct ClusterQuestions {
 
     private var select: [[[UInt8]]] { database == 0 ? [] : [[Array("SELECT".utf8), Array("\(database)".utf8)]] }
 
-    /// The replies to requests about a key, by node; nil where it did not answer. A database that the node does not have
-    /// answers for all of them.
+    /// The replies to requests about a key, by node; nil without an answer. A SELECT error replaces all of a node's
+    /// replies.
     private func ask(
         _ reading: inout ClusterReading, _ places: [Int], _ requests: (Int) -> [[[UInt8]]]
     ) -> [Int: [ClusterReply]] {
@@ -49,7 +49,7 @@ struct ClusterQuestions {
         reading.nodes.indices.filter { !reading.nodes[$0].condition.isSilent }
     }
 
-    /// What a client sees of a key on every node, and which replica wrote it.
+    /// A key's value on every node, and the replica that wrote it.
     func diff(_ key: [UInt8]) -> ViewSides {
         var reading = gatherer.read()
         var (sides, waited) = (sides(of: key, &reading), Int64(0))
@@ -58,7 +58,7 @@ struct ClusterQuestions {
             let comparison = ClusterComparison(gatherer, reading)
             if let verdict = comparison.agreement(of: key, database: database) {
                 (agreement, waited) = (verdict.agreement, verdict.waitedMilliseconds)
-                // What is shown is what was decided about.
+                // Reread, so that the values match the verdict.
                 sides = self.sides(of: key, &reading)
             }
         }
@@ -114,7 +114,7 @@ struct ClusterQuestions {
             answering: second.keys.sorted())
     }
 
-    /// What is remembered of a key: on all nodes, or on the one that was named first.
+    /// A key's metadata, on all nodes or on the first named one.
     func meta(_ key: [UInt8], all: Bool) -> ViewSides {
         var reading = gatherer.read()
         let named = gatherer.placeNamedFirst

@@ -1,13 +1,13 @@
-/// What the nodes of a cluster said of themselves and of each other at one moment: what the views are made of.
+/// The state that a cluster's nodes reported at one moment, which is the input of the views.
 ///
-/// Everything here is a value; `ClusterPoll` makes it out of replies, tests make it by hand.
+/// These are plain values: `ClusterPoll` builds them from replies, and tests build them by hand.
 
 enum NodeCondition: Equatable {
     /// A node of a2.
     case answering
-    /// It answers, and is none: "Redis 7.2.4".
+    /// Another kind of server: "Redis 7.2.4".
     case foreign(String)
-    /// Why nothing came of it.
+    /// No answer, with the reason.
     case silent(String)
 
     var isSilent: Bool { if case .silent = self { true } else { false } }
@@ -29,11 +29,11 @@ struct PeerReading: Equatable {
     var incoming = "up"
     /// Why the node has no link to the peer.
     var reason: String?
-    /// How old what the node has of the peer is; nil where that is unknown: no heartbeat yet, or no link.
+    /// The node's replication lag behind the peer; nil before the first heartbeat or without a link.
     var lagMilliseconds: Int64?
     var roundTripMilliseconds: Int64?
     var silentMilliseconds: Int64?
-    /// Of the node's own writes, what the peer has not acknowledged.
+    /// The node's own writes that the peer has not acknowledged.
     var pendingFrames: Int64 = 0
     var pendingBytes: Int64 = 0
     var framesSent: Int64 = 0
@@ -48,7 +48,7 @@ struct PeerReading: Equatable {
 }
 
 struct NodeReading: Equatable {
-    /// What the views call it: its name, else its address.
+    /// Its name, or else its address.
     var label: String
     /// Where the console reached it, or tried to.
     var address: String
@@ -62,7 +62,7 @@ struct NodeReading: Equatable {
     /// "a2 0.1.0", "Redis 7.2.4".
     var version = ""
     var roundTripMilliseconds: Double?
-    /// How far its clock is ahead of the console's, and how far that may be wrong.
+    /// How far its clock is ahead of the console's.
     var clockOffsetMilliseconds: Double?
     var uptimeSeconds: Int64 = 0
     var operationsPerSecond: Int64 = 0
@@ -72,9 +72,9 @@ struct NodeReading: Equatable {
     var keys: Int64 = 0
     var framesTotal: Int64 = 0
     var windowCapacityBytes: Int64 = 0
-    /// The age of the cut: what is older is on every member.
+    /// The age of the stable cut: every member has all older writes.
     var stableMilliseconds: Int64 = 0
-    /// Why it takes no writes; empty where it does.
+    /// Why it rejects writes; empty if it accepts them.
     var writeGate = ""
     /// It evicts keys that others have room for.
     var evictionWarning = ""
@@ -83,11 +83,11 @@ struct NodeReading: Equatable {
     var comparisons: Int64 = 0
     /// At most one for each node id.
     var peers: [PeerReading] = []
-    /// All that INFO has said.
+    /// All INFO fields.
     var information: [String: String] = [:]
     /// It belongs to a Redis Cluster, where each primary has other keys.
     var isShard = false
-    /// Of a shard: the nodes that CLUSTER NODES names, itself first.
+    /// For a shard: the nodes in CLUSTER NODES, itself first.
     var shardAddresses: [String] = []
 
     init(label: String, address: String) {
@@ -97,7 +97,7 @@ struct NodeReading: Equatable {
 
     var isAnswering: Bool { condition == .answering }
 
-    /// Of Redis, or of the Redis that it stands for.
+    /// The Redis version that it reports.
     var majorVersion: Int? { information["redis_version"].flatMap { Int($0.prefix { $0 != "." }) } }
 
     /// How far back `a2 snapshot restore --until` can go; nil where it cannot.
@@ -110,28 +110,28 @@ struct NodeReading: Equatable {
     /// A field of INFO; 0 where it is missing.
     func number(_ name: String) -> Int64 { information[name].flatMap { Int64($0) } ?? 0 }
 
-    /// Whether a user who writes `name` means this node: by what the views call it, where it is, or its node id.
+    /// Whether `name` is this node's label, address or id.
     func isCalled(_ name: String) -> Bool {
         label == name || fullName == name || address == name || id.map { "\($0)" } == name
     }
 }
 
-/// One direction of replication: what the reader has of what the writer wrote.
+/// One direction of replication, from writer to reader.
 struct LinkReading: Equatable {
     enum State: Equatable {
         case up
-        /// "syncing", "connecting", "down": the worse of what both ends say.
+        /// "syncing", "connecting" or "down": the worse of both ends' reports.
         case impaired(String)
         /// Neither end answers, or neither knows the other.
         case unknown
     }
 
     var state: State
-    /// How old what the reader has of the writer is; nil where that is unknown, as it is while nothing arrives.
+    /// The reader's lag behind the writer; nil if unknown, as when nothing arrives.
     var lagMilliseconds: Int64?
     /// While the link is down or connecting: for how long the reader has heard nothing of the writer.
     var silentMilliseconds: Int64?
-    /// The writer's own count of what the reader has not acknowledged; nil where the writer does not answer.
+    /// Unacknowledged writes as counted by the writer; nil if it does not answer.
     var pendingFrames: Int64?
     var pendingBytes: Int64?
 
@@ -143,10 +143,10 @@ struct LinkReading: Equatable {
 
 struct ClusterReading: Equatable {
     var nodes: [NodeReading] = []
-    /// Members that the console could not ask, because their peers do not know where their clients go.
+    /// Members that the console could not query, because peers do not know their client address.
     var unaddressed: [PeerReading] = []
 
-    /// What `reader` has of what `writer` wrote.
+    /// The link from `writer` to `reader`.
     func link(reader: Int, writer: Int) -> LinkReading {
         let (near, far) = (nodes[reader], nodes[writer])
         guard reader != writer, let nearID = near.id, let farID = far.id else { return .unknown }
@@ -221,7 +221,7 @@ extension PeerReading {
 }
 
 extension NodeReading {
-    /// Takes in INFO's fields, of a2 or of whatever else speaks RESP.
+    /// Parses the INFO fields of a2 or any other RESP server.
     mutating func take(information fields: [String: String]) {
         information = fields
         isShard = fields["a2_version"] == nil && fields["cluster_enabled"] == "1"

@@ -19,7 +19,7 @@ struct ClusterReply {
         }
     }
 
-    /// On one line, whatever is in it.
+    /// Sanitized to a single line.
     var text: String? { bytes.map { ViewText.plain(String(decoding: $0, as: UTF8.self)) } }
 
     var error: String? { value.errorText.map { ViewText.plain($0) } }
@@ -54,7 +54,7 @@ struct ClusterReply {
 
     func number(_ name: String) -> Int64? { self[name]?.number }
 
-    /// A count or a time, small enough for sums and for a change of its unit; 0 where it is none.
+    /// A count or time, clamped so that sums and unit conversions cannot overflow; 0 if missing.
     var amount: Int64 { min(max(number ?? 0, 0), 1 << 44) }
 
     func amount(_ name: String) -> Int64 { self[name]?.amount ?? 0 }
@@ -84,7 +84,7 @@ struct ClusterReply {
 }
 
 extension Stamp {
-    /// As replies spell a stamp: "1764343434343+0@2.1".
+    /// Parses a stamp in a reply: "1764343434343+0@2.1".
     init?(spelled text: String) {
         if text == "0" {
             self = .zero
@@ -110,7 +110,7 @@ extension Replica {
     }
 }
 
-/// A command out of its words, and arguments that may hold blanks or bytes.
+/// Builds a command from space-separated words and binary-safe arguments.
 func request(_ words: String, _ arguments: [UInt8]...) -> [[UInt8]] {
     words.utf8.split(separator: 0x20).map { Array($0) } + arguments
 }

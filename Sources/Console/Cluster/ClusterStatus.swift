@@ -1,7 +1,7 @@
-/// The cluster in a few characters, for a prompt: how far behind, whether the digests are equal, who is down.
+/// A short cluster status for the prompt: lag, digest agreement and down nodes.
 ///
-/// Asked in turns of the prompt's own poll loop, at most once a second, and never waited for. Where no node of a2
-/// answers, it is asked once.
+/// Refreshed from the prompt's poll loop at most once a second, without blocking. A server other than a2 is queried
+/// only once.
 import Client
 import OS
 
@@ -13,18 +13,18 @@ final class ClusterStatus {
         watch = ClusterWatch(ClusterGatherer(endpoints, limits: limits, memory: memory))
     }
 
-    /// What to poll for besides one's own.
+    /// Descriptors for the caller to poll.
     var interests: [Readiness] { watch.links.compactMap(\.interest) }
 
-    /// A server of another kind has no cluster to tell of, and would see each question in its MONITOR and its counts.
+    /// Polling has stopped: other servers have no status, and would show each query in MONITOR and their statistics.
     private var isOver = false
 
-    /// How long may be waited if nothing happens; -1 for ever.
+    /// The poll timeout; -1 for none.
     var timeoutMilliseconds: Int64 {
         isOver ? -1 : min(max(watch.dueMilliseconds - SystemClock.monotonicMilliseconds, 0), 1000)
     }
 
-    /// Does what can be done. Whether the text may be another.
+    /// Makes progress. Returns whether the text may have changed.
     func turn() -> Bool {
         if isOver { return false }
         defer {
@@ -44,7 +44,7 @@ final class ClusterStatus {
         return Self.cells(reading, watch.digests)
     }
 
-    /// What is wrong comes first, because a narrow terminal has room for the beginning alone.
+    /// Problems come first, because a narrow terminal shows only the beginning.
     static func cells(_ reading: ClusterReading, _ digests: ClusterWatch.Digests?) -> [String] {
         let refusing = reading.nodes.filter(\.isRefusing)
         let down = reading.nodes.filter { $0.condition.isSilent && !$0.isRefusing }
@@ -73,7 +73,7 @@ final class ClusterStatus {
         let diverged = digests?.count(.diverged) ?? 0
         if diverged > 0 { cells.append("\(diverged) diverged") }
         if cells.isEmpty { cells.append("\(count) nodes") }
-        // Less is what a network takes: a number that changes every second would draw the eye for nothing.
+        // Less is normal network delay, and a constantly changing number would distract.
         if let lag = reading.lagMaxMilliseconds, lag >= 100 { cells.append("lag" + duration(lag)) }
         if let digests, diverged == 0 { cells.append(digests.count(.inFlight) > 0 ? "in flight" : "equal") }
         return cells
@@ -93,7 +93,7 @@ final class ClusterStatus {
         return " " + ViewNumber.duration(milliseconds: max(milliseconds, 0)).filter { $0 != " " }
     }
 
-    /// As much of it as there is room for.
+    /// As much as fits.
     func text(columns: Int) -> String { Self.text(cells, columns: columns) }
 
     static func text(_ cells: [String], columns: Int) -> String {

@@ -1,16 +1,16 @@
-/// A cluster watched without waiting: asked again and again in turns of the caller's loop, for `:top` and the prompt.
+/// Monitors a cluster from the caller's loop without blocking, for `:top` and the prompt.
 ///
-/// How the nodes do and what their digests say are asked over two connections each, because a digest may take a node
-/// long. What digests cost is bounded: between two comparisons there are at least fifty times as long as one took, or
-/// five times where something has happened since that the last one cannot know of.
+/// Each node has separate connections for health and digests, because a digest can be slow. To bound the cost, the
+/// pause between comparisons is at least 50 times the duration of the last one, or 5 times if `Events` have changed
+/// since.
 import Base
 import Client
 import OS
 
 final class ClusterWatch {
-    /// What the last two comparisons of all partitions said.
+    /// The result of the last two comparisons of all partitions.
     struct Digests {
-        /// Places of the reading that were compared.
+        /// The indices of the compared nodes.
         var places: [Int] = []
         var agreements: [Agreement] = []
         var looks: PartitionLooks?
@@ -18,7 +18,7 @@ final class ClusterWatch {
 
         func count(_ agreement: Agreement) -> Int { agreements.count { $0 == agreement } }
 
-        /// Of one place: in how many partitions it shows otherwise than most. Nil where it was not compared.
+        /// The number of partitions in which a node differs from the majority; nil if it was not compared.
         func differing(_ place: Int) -> (inFlight: Int, diverged: Int)? {
             guard let index = places.firstIndex(of: place) else { return nil }
             guard let looks else { return (0, 0) }
@@ -51,7 +51,7 @@ final class ClusterWatch {
     private var digestLinks: [String: ClusterLink] = [:]
     private var digestStarted: Int64 = 0
     private var nextDigest: Int64 = 0
-    /// The user waits for an answer: what differs is looked at again after one lag interval, whatever it costs.
+    /// The user is waiting, so resample differences after one lag interval regardless of cost.
     var isHurried = false
     private var digestRounds = 0
     /// Never twice in a row, so that it doubles the cost at most.
@@ -63,7 +63,7 @@ final class ClusterWatch {
     /// As it was when the last comparison ended.
     private var comparedEvents: Events?
 
-    /// What makes nodes the same or lets them come apart: repairs, and links that go or come.
+    /// Events that can change agreement: repairs and link changes.
     private struct Events: Equatable {
         let keysRepaired: [Int64]
         let answering: [Int]
@@ -81,23 +81,23 @@ final class ClusterWatch {
         self.refreshMilliseconds = refreshMilliseconds
     }
 
-    /// What to poll for.
+    /// The links to poll.
     var links: [ClusterLink] { (refresh?.links ?? []) + digestLinks.keys.sorted().compactMap { digestLinks[$0] } }
 
-    /// When there is something to do again, if nothing happens before: monotonic milliseconds.
+    /// The next timer, in monotonic milliseconds.
     var dueMilliseconds: Int64 {
         let soon = SystemClock.monotonicMilliseconds + 50
         if links.contains(where: \.isBusy) { return soon }
         return reading == nil ? nextRefresh : min(nextRefresh, nextDigest)
     }
 
-    /// What this watch has asked the node at a place.
+    /// The number of commands that this watch has sent to a node.
     func commandsSent(_ place: Int) -> Int64 {
         let link = gatherer.link(place)
         return link.commandsSent + (digestLinks[link.endpoint.description]?.commandsSent ?? 0)
     }
 
-    /// There is a reading, and what its digests differed in has been looked at twice.
+    /// There is a reading, and any digest differences were sampled twice.
     var isComplete: Bool {
         guard let reading else { return false }
         guard reading.answering.count > 1 else { return true }
@@ -107,7 +107,7 @@ final class ClusterWatch {
 
     func refreshNow() { nextRefresh = 0 }
 
-    /// One turn: does what can be done, never waits. Whether there is something new.
+    /// Makes progress without blocking. Returns whether there is new data.
     @discardableResult
     func turn(_ now: Int64) -> Bool {
         let isRead = turnReading(now)
@@ -130,7 +130,7 @@ final class ClusterWatch {
         ClusterPoll.step(current.links)
         guard let reading = gatherer.finish(current) else { return false }
         refresh = nil
-        // A comparison refers to nodes by their places, which change when a node is removed.
+        // A comparison refers to nodes by index, which changes when a node is removed.
         if let former = self.reading, !reading.nodes.map(\.address).starts(with: former.nodes.map(\.address)) {
             (phase, digests, digestLinks, nextDigest) = (.idle, nil, [:], now)
         }
@@ -158,7 +158,7 @@ final class ClusterWatch {
             phase = .roots(places)
             ask(places, [ClusterComparison.request()], now)
         }
-        // A node that has fallen silent would hold up the comparison of the others for as long as a digest may take.
+        // A silent node would delay the comparison for the whole digest timeout.
         for node in reading?.nodes ?? [] where node.condition.isSilent { digestLinks[node.address]?.cancel() }
         ClusterPoll.step(Array(digestLinks.values))
         guard !digestLinks.values.contains(where: \.isBusy) else { return false }
@@ -215,13 +215,13 @@ final class ClusterWatch {
             return true
         }
         let looks = ClusterComparison.partitionLooks(answers.map { $0.replies[0] })
-        // Without a look before at the same nodes, nothing can be said to have come apart.
+        // Divergence can be established only with an earlier sample of the same nodes.
         let former = digests.flatMap { $0.places == answers.map(\.place) ? $0.looks : nil }
         let agreements =
             former.map { looks.agreements(after: $0) } ?? looks.looks.map { $0.isEqual ? .equal : .inFlight }
         digests = Digests(
             places: answers.map(\.place), agreements: agreements, looks: looks, monotonicMilliseconds: now)
-        // No write on its way explains such a difference, and the second look decides it.
+        // Writes in flight cannot explain this difference; a second sample decides.
         let isSuspect = zip(agreements, looks.looks).contains { agreement, look in
             agreement == .inFlight && look.versions.allSatisfy { $0 == look.versions.first }
         }

@@ -9,7 +9,7 @@ import Client
 import OS
 import Options
 
-/// Of a prompt, so that production looks like it before FLUSHALL is typed.
+/// A prompt colour, so that production is recognizable before FLUSHALL is typed.
 enum NodeColour: String, CaseIterable {
     case red, green, yellow, blue, magenta, cyan
 
@@ -24,14 +24,13 @@ struct NamedNodes {
 
     func find(_ name: String) -> Endpoint? { endpoints.first { $0.name == name } }
 
-    /// Also where the user has written the node's address.
+    /// Also matches by address.
     func colour(of endpoint: Endpoint) -> NodeColour? {
         colours[endpoint.label]
             ?? endpoints.filter { $0.description == endpoint.description }.compactMap { colours[$0.label] }.first
     }
 
-    /// From the configuration that `a2 serve` would read; a file that cannot be read is none, one that is wrong is an
-    /// error.
+    /// Reads the configuration that `a2 serve` would use. An unreadable file is ignored; an invalid one is an error.
     static func load(_ environment: [String: String]) throws(ClientError) -> NamedNodes {
         let (paths, mustExist) = ConfigurationFile.candidates(flag: nil, environment: environment)
         for path in paths {

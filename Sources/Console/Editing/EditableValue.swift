@@ -1,14 +1,14 @@
-/// A value as a text for an editor, and the commands that make one value out of another.
+/// A value as editable text, and the commands that turn one value into another.
 ///
-/// A collection has an element on each line, quoted as on the console's own. The commands add before they remove: the key
-/// is never empty in between, and so it keeps its time to live.
+/// A collection has one element per line, in console quoting. The commands add before they remove, so the key is never
+/// empty and keeps its TTL.
 import Client
 import RESP
 
 struct EditableValue: Equatable {
     enum Form: String {
         case string, hash, list, set, zset
-        /// A string that an editor would damage: it stands in quotes.
+        /// A string that an editor would damage, so it is quoted.
         case binary
 
         var type: String { self == .binary ? "string" : rawValue }
@@ -72,7 +72,7 @@ struct EditableValue: Equatable {
         return number.isNormal || text.allSatisfy("0+-.".contains)
     }
 
-    /// Every line has an end, as editors want it.
+    /// Every line is terminated, as editors expect.
     var text: [UInt8] {
         if form == .string { return (rows.first?.first ?? []) + [0x0A] }
         return rows.flatMap { ($0.map(ViewText.key).joined(separator: " ") + "\n").utf8 }

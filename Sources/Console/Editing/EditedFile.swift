@@ -1,4 +1,4 @@
-/// A text on its way through the user's editor, in a file that only the user can read.
+/// A temporary file for the user's editor, readable only by the user.
 import CEdit
 import OS
 
@@ -19,7 +19,7 @@ struct EditedFile {
     func edit(_ text: [UInt8]) throws -> [UInt8] {
         remove()
         let quoted = "'" + path.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "'\\''") + "'"
-        // A command of the shell, as git takes it: it may have arguments and quotes.
+        // A shell command, as in git: it may have arguments and quotes.
         let editor = ["VISUAL", "EDITOR"].compactMap { Environment.all[$0] }.first { !$0.isEmpty } ?? "vi"
         // The shell's input is the text, so the editor reads the terminal that errors go to.
         let command = "umask 077 && set -C && cat > \(quoted) && \(editor) \(quoted) <&2"

@@ -1,7 +1,7 @@
-/// `:edit KEY`: the value goes through the user's editor, and is written only over the value that the user has seen.
+/// `:edit KEY`: edits a value in the user's editor, and writes it only if the key has not changed.
 ///
-/// WATCH begins when the editor has ended, and the value is read again under it: a connection that was closed during a
-/// long edit loses nothing. Whatever fails, the user's text stays in its file.
+/// WATCH starts after the editor exits, and the value is then read again, so losing the connection during a long edit
+/// is harmless. On any failure, the user's text stays in its file.
 import Client
 import Options
 import RESP
@@ -10,7 +10,7 @@ struct KeyEditing {
     private let session: Session
     private let key: [UInt8]
     private let file: EditedFile
-    /// What the user's text was made from.
+    /// The value before editing.
     private var base: EditableValue
 
     private static let elementsMax: Int64 = 100_000
@@ -54,7 +54,7 @@ struct KeyEditing {
         file = EditedFile(suffix: IndentedJSON.isDocument(text) ? "json" : "txt")
     }
 
-    /// What became of it, for the user.
+    /// Returns a message for the user.
     private mutating func run() throws -> String {
         let text = try file.edit(base.text)
         if text == base.text { return "nothing changed" }
@@ -75,7 +75,7 @@ struct KeyEditing {
         return wanted.rows.isEmpty ? "deleted: no element is left" : "written"
     }
 
-    /// Opens the editor again until the text makes sense.
+    /// Reopens the editor until the text is valid.
     private func value(of first: [UInt8]) throws -> EditableValue {
         var text = first
         while true {
@@ -100,12 +100,12 @@ struct KeyEditing {
         throw EditFailure("not written: " + reason)
     }
 
-    /// Nil when it is written; else the value that another client has made meanwhile.
+    /// Nil on success; otherwise the value that another client wrote meanwhile.
     private func write(_ wanted: EditableValue) throws -> EditableValue? {
         // A key can be touched and stay the same.
         for _ in 0..<10 {
             _ = try session.askOwner(request("WATCH", key))
-            // Not `session.ask` alone, which would go on over a new connection that watches nothing.
+            // Plain `session.ask` would reconnect and lose the WATCH.
             guard let connection = session.connection else { break }
             func ask(_ words: [[UInt8]], undo: String) throws -> ReplyValue {
                 let reply = try session.ask(words, on: connection)

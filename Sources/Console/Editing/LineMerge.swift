@@ -1,4 +1,4 @@
-/// Two changes of one text made into one, line by line. Where both changed the same lines, both stand between marks.
+/// A three-way line merge. Conflicting lines are both kept, between conflict markers.
 enum LineMerge {
     private typealias Line = ArraySlice<UInt8>
 
@@ -9,7 +9,7 @@ enum LineMerge {
     static func merge(base: [UInt8], mine: [UInt8], theirs: [UInt8]) -> [UInt8] {
         let texts = [base, mine, theirs].map(lines)
         let places = texts.map { self.places(of: texts[0], in: $0) }
-        // Lines that all three have part the stretches in which something has changed.
+        // Lines common to all three separate the changed regions.
         let anchors = texts[0].indices.map { line in places.compactMap { $0[line] } }.filter { $0.count == 3 }
         var (merged, starts) = ([Line](), [0, 0, 0])
         for ends in anchors + [texts.map(\.count)] {
@@ -24,7 +24,7 @@ enum LineMerge {
     private static func join(_ base: [Line], _ mine: [Line], _ theirs: [Line]) -> [Line] {
         if mine == base { return theirs }
         if theirs == base || theirs == mine { return mine }
-        // Neighbours, such as two fields of a hash.
+        // Adjacent changes, such as two fields of a hash.
         if base.count > 1, mine.count == base.count, theirs.count == base.count {
             return base.indices.flatMap { join([base[$0]], [mine[$0]], [theirs[$0]]) }
         }
@@ -35,7 +35,7 @@ enum LineMerge {
         text.split(separator: 0x0A, omittingEmptySubsequences: false)
     }
 
-    /// Where the lines of `base` that have stayed stand now.
+    /// The new positions of the unchanged lines of `base`.
     private static func places(of base: [Line], in changed: [Line]) -> [Int: Int] {
         var (removed, inserted) = (Set<Int>(), Set<Int>())
         for change in changed.difference(from: base) {

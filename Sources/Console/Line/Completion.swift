@@ -1,18 +1,18 @@
-/// What the tabulator can put at the cursor, and the hint beside the line: pure functions of the line.
+/// Tab completions and the hint after the line, as pure functions of the line.
 import Client
 import Options
 
 struct Completion: Equatable {
     enum Subject: Equatable {
         case command, subcommand(of: String), colonCommand, node, helpTopic
-        /// The words of the syntax of a command, given how many arguments stand before.
+        /// The keywords in a command's syntax.
         case option(of: String)
         case key
         case setting
-        /// Of a command of the console.
+        /// A flag of a console command.
         case flag(of: String)
 
-        /// Whose spelling knows no case.
+        /// Such words are case-insensitive.
         var isWordOfServer: Bool {
             switch self {
             case .command, .subcommand, .option, .helpTopic: true
@@ -25,13 +25,13 @@ struct Completion: Equatable {
     /// The word under the cursor, as typed so far.
     let word: String
 
-    /// From what stands before the cursor. Nil where nothing can be completed: inside quotes.
+    /// From the text before the cursor. Nil inside quotes.
     init?(_ before: String, catalog: Catalog) {
         guard let words = Quoting.words(of: before) else { return nil }
         var texts = words.map { String(decoding: $0, as: UTF8.self) }
         let endsWithSpace = before.last.map { $0 == " " || $0 == "\t" } ?? true
         let word = endsWithSpace ? "" : texts.popLast() ?? ""
-        // A word that was quoted is longer on the line than it reads.
+        // A quoted word is longer on the line than its value.
         guard endsWithSpace || before.hasSuffix(word) else { return nil }
         self.word = word
         while let first = texts.first, first.hasPrefix("@") || Int(first) != nil { texts.removeFirst() }
@@ -71,7 +71,7 @@ struct Completion: Equatable {
         subjects = found
     }
 
-    /// The words that begin as the one under the cursor does; the caller completes keys and nodes.
+    /// The words that match the one under the cursor; the caller completes keys and nodes.
     func candidates(_ catalog: Catalog, colonCommands: [String], nodes: [String], settings: [String]) -> [String] {
         var found: [String] = []
         for subject in subjects {
@@ -105,14 +105,13 @@ struct Completion: Equatable {
         return Array(Set(names.filter { $0.hasPrefix(upper) }))
     }
 
-    /// The words in capitals of a syntax.
+    /// The upper-case keywords of a syntax.
     static func tokens(_ syntax: String) -> [String] {
         syntax.split { " []<>|".contains($0) }.map(String.init).filter { word in
             word.count > 1 && word.allSatisfy { $0.isUppercase || $0.isNumber || $0 == "-" || $0 == "_" }
         }
     }
 
-    /// The longest beginning that all have in common.
     static func commonPrefix(_ words: [String]) -> String {
         guard var prefix = words.first else { return "" }
         for word in words.dropFirst() {
@@ -123,7 +122,7 @@ struct Completion: Equatable {
 
     // MARK: Hints
 
-    /// What may follow what has been typed.
+    /// The syntax that may follow the typed text.
     static func hint(_ line: String, catalog: Catalog) -> String {
         guard !line.isEmpty, let words = Quoting.words(of: line) else { return "" }
         var texts = words.map { String(decoding: $0, as: UTF8.self) }
@@ -161,7 +160,7 @@ struct Completion: Equatable {
         return part.isEmpty ? parts : parts + [part]
     }
 
-    /// Mandatory words are counted off; an option that has been typed is no longer offered.
+    /// Drops the mandatory arguments and options already typed.
     private static func rest(_ syntax: String, after count: Int, typed: [String], endsWithSpace: Bool) -> String {
         var left = parts(syntax)
         var words = typed[...]

@@ -1,7 +1,7 @@
-/// Lines typed in former sessions: a file of plain lines, readable by its owner only, shared by all consoles.
+/// The command history: a plain text file, readable only by its owner and shared by all consoles.
 ///
-/// Each line is appended under a lock as it is entered, so no console overwrites another's. A file that has grown too
-/// long is cut when one begins: read under the lock, written beside, renamed.
+/// Each line is appended under a lock, so consoles do not overwrite each other. An overlong file is trimmed at startup:
+/// it is read under the lock and replaced by rename.
 import Base
 import OS
 

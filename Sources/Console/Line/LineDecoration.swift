@@ -1,7 +1,7 @@
-/// What is drawn over and around the line that libedit has drawn: colours, grey text behind it, a menu below.
+/// Draws over and around libedit's line: colours, grey text after it and a menu below.
 ///
-/// libedit knows nothing of it, and finds the same letters in the same cells. All moves are relative, because a position
-/// that the terminal keeps is wrong once the screen has scrolled.
+/// libedit is unaware of this, so its characters must stay in the same cells. All cursor moves are relative, because a
+/// saved position is wrong after scrolling.
 struct LineDecoration {
     /// Cells from the beginning of the prompt.
     private let start: Int
@@ -10,8 +10,8 @@ struct LineDecoration {
     private let style: ViewStyle
     private let rowsBelow: Int
 
-    /// Nil where the cells are not certain: libedit spells control characters out, a wide letter does not fit into the
-    /// last column, and the beginning of a very long line has left the screen.
+    /// Nil if the layout is uncertain: libedit expands control characters, a wide character does not fit the last
+    /// column, or the line's start has scrolled off.
     init?(prompt: String, before: String, behind: String, _ style: ViewStyle, height: Int) {
         var cell = 0
         for scalar in (prompt + before + behind).unicodeScalars {
@@ -25,7 +25,7 @@ struct LineDecoration {
         self.style = style
     }
 
-    /// Counted from the prompt's. A wide letter that does not fit into a row begins the next.
+    /// Relative to the prompt's row. A wide character that does not fit starts the next row.
     static func cursorRow(behind text: String, on letter: Unicode.Scalar?, columns: Int) -> Int {
         func place(_ cell: Int, _ width: Int) -> Int { cell % columns + width > columns ? cell + 1 : cell }
         let cell = text.unicodeScalars.reduce(0) { place($0, displayWidth($1)) + displayWidth($1) }
@@ -33,7 +33,7 @@ struct LineDecoration {
     }
 
     func colouring(_ line: ViewLine) -> String {
-        // A terminal that has written its last column goes to the next row with the next letter only.
+        // After writing the last column, a terminal wraps only at the next character.
         move(from: cursor, to: start) + line.written(ViewStyle(width: .max, usesColour: true))
             + (end.isMultiple(of: style.width) ? " \r" : "") + move(from: end, to: cursor)
     }
@@ -43,7 +43,7 @@ struct LineDecoration {
         var (text, at, narrower) = ("", end, style)
         narrower.width -= 1
         let room = narrower.width - end % style.width
-        // A few letters of a hint say less than none.
+        // A hint cut to a few letters is worse than none.
         if !grey.isEmpty, displayWidth(grey) <= room || room >= 12 {
             let shown = ViewText.cut(grey, to: room, isUnicode: style.isUnicode)
             if displayWidth(shown) <= room { (text, at) = (ViewTone.dim.paint(shown), at + displayWidth(shown)) }
@@ -74,7 +74,7 @@ struct LineDecoration {
 extension Completion {
     private static let menuRowsMax = 6
 
-    /// What the word under the cursor can become. Only the tabulator asks the server.
+    /// The completions for the menu. Only Tab queries the server.
     func menuWords(_ catalog: Catalog, nodes: [String]) -> [String] {
         if word.isEmpty, subjects == [.command] { return [] }
         // A value is more likely there, and the hint names the options.

@@ -1,11 +1,11 @@
-/// Completing the word at the cursor: with the tabulator, or by walking the menu with the arrows.
+/// Completes the word at the cursor, with Tab or by selecting from the menu with the arrows.
 import CEdit
 import Client
 import OS
 
 enum MenuWalk: Equatable {
     case idle
-    /// The arrows walk the history, also past a line that has a menu.
+    /// The arrows move through the history, even past a line that has a menu.
     case inHistory
     case at(row: Int)
 
@@ -23,10 +23,10 @@ extension LineEditor {
         return words.isEmpty ? nil : (completion, words)
     }
 
-    /// Whether the menu has used the key. Every other key ends the walk.
+    /// Whether the menu consumed the key. Any other key ends the selection.
     func walkMenu(key byte: UInt8, arrow: TerminalInput.Arrow?) -> Bool {
         let former = exchange(&menuWalk, with: arrow == .up || arrow == .down ? .inHistory : .idle)
-        // libedit would replace the typed line with the empty one behind the history.
+        // libedit would replace the typed line with the empty entry after the history.
         if former == .idle, arrow == .down, menu == nil, !hasWalkedHistory {
             menuWalk = .idle
             return true
@@ -47,7 +47,7 @@ extension LineEditor {
         return true
     }
 
-    /// A user who types small letters gets small ones.
+    /// Completes in lower case if the user types in lower case.
     private func spelled(_ word: String, for completion: Completion) -> String {
         let before = lineAtCursor.before
         let isSmall = before.contains(where: \.isLowercase) && !before.contains(where: \.isUppercase)

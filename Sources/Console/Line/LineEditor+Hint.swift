@@ -1,11 +1,11 @@
-/// When the line is decorated: while no key waits. A search of the history gets only a label. The grey text, the menu and
-/// the label are gone with the next key.
+/// Decorates the line while no input is pending. A history search gets only a label. The next key removes the grey
+/// text, the menu and the label.
 import OS
 
 extension LineEditor {
     enum Decorated: Equatable {
         case not, inColour
-        /// Something stands behind or below the cursor.
+        /// Something is drawn after or below the cursor.
         case withHint
         /// `undo` puts back the cells that libedit has drawn.
         case withSearchLabel(undo: String)
@@ -57,7 +57,7 @@ extension LineEditor {
         let hint = session.settings.showsHints ? ViewText.plain(Completion.hint(line, catalog: session.catalog)) : ""
         let suggestion = menuWalk.row == nil ? suggestion : nil
         var menu = menu.map { $0.completion.menu(of: $0.words, chosen: menuWalk.row, session.catalog) } ?? []
-        // The history has taken the place of the hint.
+        // The history suggestion displaces the hint.
         if session.settings.showsMenu, menu.isEmpty, suggestion != nil, !hint.isEmpty {
             menu = [ViewLine(" " + hint, .dim)]
         }
@@ -75,7 +75,7 @@ extension LineEditor {
         return String(decoding: line.utf8.dropFirst(before.utf8.count), as: UTF8.self)
     }
 
-    /// Before anything else is written: the cursor stands where the hint begins.
+    /// Call before any other output, while the cursor is at the start of the hint.
     func hideHint() {
         if decorated == .withHint { Terminal.draw("\u{1B}[J") }
         if case .withSearchLabel(let undo) = decorated { Terminal.draw(undo) }

@@ -1,4 +1,4 @@
-/// A command of several lines: it goes on while a quote is open, or is written in the user's editor.
+/// Multi-line commands: continued while a quote is open, or written in the user's editor.
 import OS
 import Options
 
@@ -18,7 +18,7 @@ extension LineEditor {
 
     private func withUnfinished(_ line: String) -> String { unfinished.map { $0 + "\n" + line } ?? line }
 
-    /// Ctrl-X Ctrl-E. What comes back is taken as a paste is: one command waits for Return, several for an answer.
+    /// Ctrl-X Ctrl-E. The result is treated as a paste: one command waits for Return, several for confirmation.
     func editOutside(_ line: String) {
         let file = EditedFile(suffix: "redis")
         defer { file.remove() }

@@ -1,17 +1,17 @@
-/// A paste of several lines: nothing of it runs before the user has said so.
+/// Multi-line pastes, which run only after the user confirms.
 import CEdit
 import OS
 
-/// What has been pasted, from the question about it until its last line has run.
+/// A paste, from the confirmation prompt until its last line has run.
 struct PastedLines {
     private var lines: ArraySlice<String> = []
-    /// What goes on the line that is edited next: the unfinished last line, or what stood there before.
+    /// The text for the next edited line: the unfinished last line, or the previous contents.
     private var rest: String?
     private var former = ""
     private(set) var isUndecided = false
 
-    /// Line ends as one byte, without the control characters that would do something on a terminal. Those at the very
-    /// end are left to the user, who presses Return for one line.
+    /// Normalizes line ends and strips control characters. Trailing line ends are dropped, so a single line still needs
+    /// Return.
     static func text(_ bytes: [UInt8]) -> [UInt8] {
         var text: [UInt8] = []
         text.reserveCapacity(bytes.count)
@@ -29,7 +29,7 @@ struct PastedLines {
         return text[first...].allSatisfy { $0 == 0x0A } ? Array(text[..<first]) : text
     }
 
-    /// `before` and `behind` stand around the place.
+    /// `before` and `behind` surround the cursor.
     mutating func offer(_ text: [UInt8], before: String, behind: String) {
         var all = text.split(separator: 0x0A, omittingEmptySubsequences: false)
             .map { String(decoding: $0, as: UTF8.self) }
@@ -48,7 +48,7 @@ struct PastedLines {
 
     var count: Int { lines.count }
 
-    /// The first lines, a row each, for the user to read before the answer.
+    /// The first lines, one per row, shown before the confirmation prompt.
     func preview(_ style: ViewStyle) -> String {
         let shown = lines.prefix(10).map { ViewLine("  " + ViewText.plain(String($0.prefix(style.width)))) }
         let more = count > shown.count ? [ViewLine("  and \(count - shown.count) more", .dim)] : []
@@ -97,7 +97,7 @@ extension LineEditor {
         return line
     }
 
-    /// Asks about what was pasted, unless nothing is to be asked.
+    /// Asks for confirmation of the paste, unless prompts are off.
     func decide() {
         let question =
             (pasted.count == 1 ? "Run the pasted line?" : "Run the \(pasted.count) pasted lines?") + " (yes/no) "

@@ -1,7 +1,7 @@
-/// The line being typed: libedit in front, one poll loop over the terminal, the server and signals behind.
+/// The line editor: libedit on top of one poll loop over the terminal, the server and signals.
 ///
-/// libedit asks for one byte at a time; while none is there this polls everything, prints what the server says over the
-/// half-typed line and draws the line anew. See CEdit for what the C side adds.
+/// libedit requests one byte at a time. While none is available, this polls everything, prints server output above the
+/// partial line and redraws it. See CEdit for the C side.
 import Base
 import CEdit
 import Client
@@ -12,9 +12,9 @@ import RESP
     import Glibc
 #endif
 
-/// Several parts: what pasted lines do is in LineEditor+Paste.swift, the hint behind the cursor in LineEditor+Hint.swift.
+/// Extensions in other files handle pasted lines and hints.
 final class LineEditor {
-    /// How far Ctrl-X Ctrl-E has come.
+    /// Progress through Ctrl-X Ctrl-E.
     private enum Chord: Equatable {
         case none, begun
         case complete(line: String)
@@ -26,7 +26,7 @@ final class LineEditor {
     var pasted = PastedLines()
     private var promptText = strdup("")
     private var rightText = strdup("")
-    /// What stands at the right now.
+    /// The current right prompt.
     private var shownRight = ""
     var decorated = Decorated.not
     /// Oldest first.
@@ -65,7 +65,7 @@ final class LineEditor {
         Unmanaged<LineEditor>.fromOpaque(context).takeUnretainedValue()
     }
 
-    /// Gives the terminal back.
+    /// Restores the terminal.
     func close() {
         if let editor { a2_editor_close(editor) }
         editor = nil
@@ -91,7 +91,7 @@ final class LineEditor {
                 editOutside(line)
                 continue
             }
-            // What was pasted ended the editing, for the user to be asked.
+            // A paste ended the editing and needs confirmation.
             guard pasted.isUndecided else { return nil }
             decide()
         }
@@ -101,7 +101,7 @@ final class LineEditor {
         guard let editor else { return nil }
         (isReading, isFinishing, decorated, menuWalk) = (true, false, .not, .idle)
         hasWalkedHistory = false
-        // Only here: a program that the console starts would be surprised by the marks.
+        // Bracketed paste is on only here, since child programs do not expect its markers.
         if !isDumb { Terminal.draw("\u{1B}[?2004h") }
         defer {
             isReading = false
@@ -115,7 +115,7 @@ final class LineEditor {
         return String(decoding: UnsafeRawBufferPointer(start: text, count: length), as: UTF8.self)
     }
 
-    /// Forgets what was typed or pasted ahead; the number of pasted lines among it.
+    /// Discards type-ahead and pastes; returns the number of pasted lines.
     @discardableResult
     func dropAhead() -> Int {
         input.clear()
@@ -127,7 +127,7 @@ final class LineEditor {
     private func readByte() -> Int32 {
         if let byte = heldBytes.popFirst() { return Int32(byte) }
         while true {
-            // Not for each key of many: that would be three system calls.
+            // Skipped during a burst of keys, to save three system calls each.
             let isQuiet = input.hasKeys && a2_console_signals_peek() == 0
             let bits = isQuiet ? 0 : a2_console_signals_take()
             // A search that Ctrl-C ends stays on the screen, with its label.
@@ -176,7 +176,7 @@ final class LineEditor {
         }
     }
 
-    /// What libedit gets of a key; nil where the key is the console's own.
+    /// The byte to pass to libedit; nil if the console handles the key.
     private func take(key byte: UInt8) -> Int32? {
         let (controlX, controlE): (UInt8, UInt8) = (0x18, 0x05)
         if exchange(&chord, with: .none) == .begun {
@@ -207,7 +207,7 @@ final class LineEditor {
         return Int32(byte)
     }
 
-    /// Ctrl-Z: the shell gets a terminal as it knows it, and the line is there again afterwards.
+    /// Ctrl-Z: restores the terminal for the shell, and redraws the line on resume.
     private func suspend() {
         guard let editor else { return }
         erase()
@@ -217,7 +217,7 @@ final class LineEditor {
         a2_editor_redraw(editor)
     }
 
-    /// What the server and the cluster have to say.
+    /// Handles server output and cluster status.
     private func serve() {
         _ = status?.turn()
         var hasChanged = false
@@ -234,12 +234,11 @@ final class LineEditor {
             nextAttempt = SystemClock.monotonicMilliseconds + 1000
         }
         if isSearching { return }
-        // libedit draws what is typed at the end of a line and nothing beside it.
+        // When text is appended, libedit does not redraw the right prompt.
         if hasChanged || rightText(line) != shownRight { redraw() }
     }
 
-    /// Name servers may take their time, most of all when something is wrong: they are asked on a thread before an attempt
-    /// to connect asks them again.
+    /// DNS can be slow, especially during an outage, so resolve on a thread before attempting a blocking connect.
     private func isHostKnown() -> Bool {
         let endpoint = session.endpoint
         if endpoint.socketPath != nil || endpoint.host.allSatisfy({ $0.isHexDigit || ".:".contains($0) }) {
@@ -282,13 +281,13 @@ final class LineEditor {
         Terminal.draw("\r" + (up > 0 ? "\u{1B}[\(up)A" : "") + "\u{1B}[J")
     }
 
-    // MARK: Texts
+    // MARK: Text
 
     private func prompt() -> UnsafeMutablePointer<CChar>? {
         free(promptText)
         var text = shownPrompt
         if session.settings.usesColor, !isDumb, let colour = session.colour {
-            // libedit drops an escape that no letter follows: the blank stays behind it.
+            // libedit drops an escape that no character follows, so the blank comes last.
             text = "\u{1}\(colour.escape)\u{1}\(text.dropLast())\u{1}\u{1B}[0m\u{1} "
         }
         promptText = strdup(text)
@@ -319,7 +318,8 @@ final class LineEditor {
         return status?.text(columns: session.style.width - displayWidth(shownPrompt) - 3) ?? ""
     }
 
-    /// Takes what was pasted where one line fits, false; else it has become `pasted`, true, and the editing ends.
+    /// Inserts a single-line paste and returns false. A longer one goes to `pasted` and returns true, which ends the
+    /// editing.
     private func take(paste bytes: [UInt8]) -> Bool {
         let text = PastedLines.text(bytes)
         if isSearching {
@@ -346,7 +346,7 @@ final class LineEditor {
         a2_editor_redraw(editor)
     }
 
-    /// Clears what stands at the right, before the line scrolls away.
+    /// Clears the right prompt before the line scrolls away.
     private func finish() {
         isFinishing = true
         if !shownRight.isEmpty, !isSearching { redraw() }

@@ -1,9 +1,9 @@
-/// Where the words of a line stand, also of an unfinished one: for its colours, its pipe, and a quote that is open.
+/// The word positions in a possibly unfinished line, for colouring and for finding a pipe or an open quote.
 import Client
 
 struct LineWords {
     let bytes: [UInt8]
-    /// With their quotes; up to a bar that begins a word, behind which the line is the shell's.
+    /// Including quotes. They end at a `|` that begins a word; the rest is for the shell.
     private(set) var ranges: [Range<Int>] = []
     private(set) var pipe: Int?
     private(set) var isQuoteOpen = false
@@ -54,7 +54,7 @@ struct LineWords {
         return String(decoding: result, as: UTF8.self)
     }
 
-    /// The same letters in colour: the command, its keys, its own words, and texts in quotes.
+    /// The line coloured by command, keys, keywords and quoted strings.
     func coloured(_ catalog: Catalog) -> ViewLine {
         let texts = ranges.map(text)
         let first = texts.firstIndex { !$0.hasPrefix("@") && Int($0) == nil } ?? texts.count

@@ -1,4 +1,4 @@
-/// What the prompt says of the connection: made from the replies, not from what was typed.
+/// The connection state shown in the prompt, derived from replies rather than from input.
 import CEdit
 import Client
 import RESP
@@ -30,7 +30,7 @@ struct PromptState: Equatable {
         self.database = database
     }
 
-    /// A new connection knows nothing of what the former one did.
+    /// Resets the state for a new connection.
     mutating func connected(label: String, database: Int) {
         self = PromptState(label: label, database: database)
         isConnected = true
@@ -40,13 +40,13 @@ struct PromptState: Equatable {
         self = PromptState(label: label, database: database)
     }
 
-    /// Whether another connection could take this one's place: at most an empty MULTI would have to be said again.
+    /// Whether the connection can be replaced; at most an empty MULTI must be resent.
     var mayMove: Bool { queuedCount == 0 && !hasRefusedCommand && !isWatching && !isSubscribed && !isMonitoring }
 
-    /// The console can ask for itself, and gets the reply.
+    /// The console can send its own commands and get normal replies.
     var isPlain: Bool { !isInTransaction && !isSubscribed && !isMonitoring }
 
-    /// What ends with the connection, if it is lost while `words` await their reply; nil where nothing was begun on it.
+    /// The state lost if the connection drops while `words` await their reply, or nil.
     func loss(during words: [[UInt8]] = []) -> String? {
         if isInTransaction {
             let commands = "\(queuedCount) queued command" + (queuedCount == 1 ? "" : "s")
@@ -59,7 +59,7 @@ struct PromptState: Equatable {
         return isMonitoring ? "MONITOR has ended" : nil
     }
 
-    /// A command has been answered. Inside a transaction what is queued happens later.
+    /// Updates the state from a reply. Queued commands take effect at EXEC.
     mutating func answered(_ words: [[UInt8]], _ reply: ReplyValue) {
         guard let name = words.first.map({ String(decoding: $0, as: UTF8.self).uppercased() }) else { return }
         if let error = reply.errorText {

@@ -1,7 +1,7 @@
-/// What the right of the prompt says while nothing is typed: how the cluster is.
+/// The cluster status at the right of an empty prompt.
 ///
-/// Asked in turns of the editor's own loop. It begins a moment after the prompt, which nothing is to delay, and starts
-/// anew when the console connects elsewhere.
+/// Refreshed from the editor's loop. It starts shortly after the prompt, so as not to delay it, and restarts when the
+/// console connects elsewhere.
 import Client
 import OS
 
@@ -23,9 +23,9 @@ final class StatusLine {
         return Int(max(beginsAt - SystemClock.monotonicMilliseconds, 0))
     }
 
-    /// Does what can be done without waiting; whether the text is another.
+    /// Makes progress without blocking; returns whether the text changed.
     func turn() -> Bool {
-        // A user who reads MONITOR does not want to see the console's own questions.
+        // Status queries would clutter MONITOR output.
         guard session.settings.showsStatus, session.connection?.needsAuthentication != true,
             !session.prompt.isMonitoring
         else {

@@ -1,4 +1,4 @@
-/// What comes from the terminal: keys, and what is pasted, which terminals mark so that it can be told from keys.
+/// Terminal input: keys, and pastes, which terminals bracket with markers.
 import Base
 import OS
 
@@ -6,7 +6,7 @@ import OS
     import Glibc
 #endif
 
-/// Finds the marks of bracketed paste among the bytes of a terminal, wherever the pieces it comes in end.
+/// Finds bracketed-paste markers in terminal input, even across reads.
 struct PasteScanner {
     enum Piece: Equatable {
         case typed([UInt8])
@@ -16,7 +16,7 @@ struct PasteScanner {
     static let begin = Array("\u{1B}[200~".utf8)
     static let end = Array("\u{1B}[201~".utf8)
 
-    /// The beginning of a mark, or all of a paste that has not ended.
+    /// A partial marker, or an unfinished paste.
     private var held: [UInt8] = []
     /// Bytes of it known to hold no mark.
     private var searched = 0
@@ -36,7 +36,7 @@ struct PasteScanner {
             searched = max(held.count - Self.end.count + 1, 0)
             return pieces
         }
-        // An escape may be a key or the beginning of a mark: libedit waits for what follows as well.
+        // An escape may be a key or the start of a marker; libedit also waits for more.
         let kept = (0..<Self.begin.count).last { held.suffix($0).elementsEqual(Self.begin.prefix($0)) } ?? 0
         if held.count > kept { pieces.append(.typed(Array(held.dropLast(kept)))) }
         held.removeFirst(held.count - kept)
@@ -54,7 +54,7 @@ struct PasteScanner {
     }
 }
 
-/// Bytes of the terminal that have been read and not yet been used.
+/// Terminal input that has been read but not consumed.
 struct TerminalInput {
     enum Event: Equatable {
         case key(UInt8)
@@ -71,7 +71,7 @@ struct TerminalInput {
     private var keys: [UInt8] = []
     private var keyAt = 0
     private var scanner = PasteScanner()
-    /// Far beyond any paste; a terminal that says more than this waits.
+    /// Far more than any paste; further input is left unread.
     private static let bytesMax = 64 << 20
 
     /// Nil when all that has been read has been used.
@@ -120,15 +120,14 @@ struct TerminalInput {
         }
     }
 
-    /// Reads what is there; false at the end of the terminal.
+    /// Reads the available input; false at end of input.
     mutating func fill() -> Bool {
         guard let bytes = StandardInput.piece() else { return true }
         pieces += scanner.take(bytes)
         return !bytes.isEmpty
     }
 
-    /// While lines wait that were typed or pasted ahead, takes the rest of them from the terminal too: Ctrl-C comes
-    /// behind them, and would have to wait for its turn.
+    /// While type-ahead is pending, drains the terminal too; otherwise a Ctrl-C after it would be delayed.
     mutating func fillAhead() {
         guard keyAt < keys.count || !pieces.isEmpty || scanner.isInside else { return }
         var count = 0
@@ -139,6 +138,5 @@ struct TerminalInput {
         }
     }
 
-    /// Forgets all of it.
     mutating func clear() { self = TerminalInput() }
 }

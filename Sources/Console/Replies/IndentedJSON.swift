@@ -1,4 +1,4 @@
-/// A value that is an object or an array of JSON, indented. Only the blanks change: numbers and escapes stay as they are.
+/// Indents a value that is a JSON object or array. Only white space changes; numbers and escapes are preserved.
 import Base
 
 enum IndentedJSON {

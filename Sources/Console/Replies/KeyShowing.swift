@@ -1,5 +1,5 @@
-/// `:show KEY`: a key of whatever type, with its size and time to live. Of a large collection it reads the beginning
-/// alone, so that looking at a key never holds a server up.
+/// `:show KEY`: a key of any type, with its size and TTL. Reads only the start of a large collection, so that it never
+/// stalls the server.
 import Base
 import Client
 import Options
@@ -40,7 +40,7 @@ struct KeyShowing {
         type = ViewText.plain(try session.askOwner(request("TYPE", key)).text ?? "none")
         if type == "none" { return nil }
         millisecondsToLive = try session.askOwner(request("PTTL", key)).integer.flatMap { $0 < 0 ? nil : $0 }
-        // A user may lack the right to it.
+        // The user may lack permission for this.
         memoryBytes = try session.ask(request("MEMORY USAGE", key)).integer
         if let words = ClusterKey.sizeRequest(type: type, key) { size = try session.askOwner(words).integer }
         value = try read(session)
@@ -91,7 +91,7 @@ struct KeyShowing {
         {
             return
         }
-        // A text of several lines is read as one.
+        // Multi-line text is printed unquoted.
         if let text = value.bytes.flatMap({ String(validating: $0, as: UTF8.self) }), text.utf8.contains(0x0A),
             text.unicodeScalars.allSatisfy({ $0 == "\n" || $0 == "\t" || !ViewText.isHidden($0) })
         {

@@ -1,4 +1,4 @@
-/// Standard output, in large pieces, given up when the user has had enough. On a terminal it escapes control characters.
+/// Buffered standard output that Ctrl-C can interrupt. On a terminal it escapes control characters.
 import CEdit
 import OS
 
@@ -11,11 +11,11 @@ final class Output {
     private static let pieceBytes = 64 * 1024
     /// Kept instead of written: for a pipe to the shell, the pager, a table.
     var isCapturing: Bool { !outer.isEmpty }
-    /// What had been kept when another capture began.
+    /// The contents of enclosing captures.
     private var outer: [[UInt8]] = []
-    /// Ctrl-C came while something was printed: the rest of it is dropped.
+    /// Ctrl-C arrived during output, so the rest is dropped.
     private(set) var isStopped = false
-    /// Why nothing can be printed any more.
+    /// The error that ended output.
     private(set) var failure: SystemError?
     private let escapesControls: Bool
 
@@ -72,7 +72,7 @@ final class Output {
             } else if errno == EAGAIN {
                 _ = Readiness.wait(1, reading: false, writing: true, timeoutMilliseconds: 100)
             } else if errno != EINTR {
-                // The disk is full, or the program at the other end of the pipe has ended: the rest has no place to go.
+                // The disk is full or the pipe is closed, so drop the rest.
                 failure = SystemError(operation: "write to standard output", errno: errno)
                 isStopped = true
             }

@@ -1,5 +1,5 @@
-/// Replies as people read them: the command tells what a reply is, in either protocol. A reply of another shape than
-/// expected is left to the typed format, which shows everything.
+/// Human-readable replies, formatted according to the command, in either protocol. An unexpected shape falls back to
+/// the typed format, which shows everything.
 import Client
 import Options
 import RESP
@@ -65,7 +65,7 @@ struct PrettyFormat {
         }
     }
 
-    // MARK: Texts
+    // MARK: Text
 
     private func text(_ bytes: [UInt8], of command: String) -> Bool {
         switch command {
@@ -86,7 +86,7 @@ struct PrettyFormat {
         return true
     }
 
-    /// As many columns of names and values as the screen has room for. A long value stands below them, whole.
+    /// As many name and value columns as fit the screen. Long values are printed in full below.
     private func fields(_ fields: [(name: String, value: String)]) {
         let parts = fields.map { InfoText.parts(of: $0.value) }
         if let names = parts.first?.map(\.name), !names.isEmpty, parts.allSatisfy({ $0.map(\.name) == names }) {
@@ -114,7 +114,7 @@ struct PrettyFormat {
 
     // MARK: Collections
 
-    /// Out of a map, a flat list, or a list of pairs.
+    /// From a map, a flat list, or a list of pairs.
     static func pairs(of reply: ReplyValue) -> [ReplyPair]? {
         guard let elements = reply.elements, elements.first?.elements != nil else { return reply.entries }
         let pairs = elements.compactMap { $0.elements?.count == 2 ? $0.entries?.first : nil }

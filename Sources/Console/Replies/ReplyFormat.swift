@@ -1,11 +1,11 @@
-/// Replies as text, in redis-cli's formats to the letter: for people, raw and CSV; and as JSON and tables.
+/// Reply formats: redis-cli's standard, raw and CSV formats exactly, plus JSON and tables.
 import Base
 import Client
 import OS
 import RESP
 
 enum ReplyFormat: String, Sendable, CaseIterable {
-    /// `PrettyFormat` where that knows the reply; else as `typed`, with readable UTF-8.
+    /// `PrettyFormat` if it handles the reply; else as `typed`, with readable UTF-8.
     case pretty
     /// Quotes, numbers and types.
     case typed
@@ -34,11 +34,11 @@ enum ReplyFormat: String, Sendable, CaseIterable {
     }
 }
 
-/// What separates raw replies and what is in them.
+/// The separators of the raw format.
 struct ReplyDelimiters: Sendable {
     var elements: [UInt8] = [0x0A]
-    /// Between a key and its value. A blank is what redis-cli puts there with -3; without it redis-cli sees no maps, and
-    /// scripts that were written for it take each line for an element.
+    /// Between a key and its value. redis-cli -3 uses a blank; without -3 it sees no maps, and scripts written for it
+    /// expect one element per line.
     var pairs: [UInt8] = [0x0A]
     var replies: [UInt8] = [0x0A]
 }
@@ -46,7 +46,7 @@ struct ReplyDelimiters: Sendable {
 struct ReplyStyle: Sendable {
     var usesColor = false
     var width = 80
-    /// A person reads it: what is wider than the terminal is broken where it can be read.
+    /// On a terminal, wide output is wrapped for readability.
     var isTerminal = false
     var isUnicode = true
 
@@ -116,7 +116,7 @@ private struct TypedFormat {
             if output.isStopped { return }
             number(index, digits, "#", indent)
             write(pair.key, indent: deeper, endsLine: false)
-            // What has several lines begins below its name.
+            // A multi-line value starts below its key.
             output.append(" => " + (isLong(pair.value) ? "\n" + deeper : ""))
             write(pair.value, indent: deeper, endsLine: endsLine || index + 1 < pairs.count)
         }
@@ -131,7 +131,7 @@ private struct TypedFormat {
         output.append("(empty \(kind))" + (endsLine ? "\n" : ""))
     }
 
-    /// The first one stands on its parent's line.
+    /// The first element shares its parent's line.
     private func number(_ index: Int, _ digits: Int, _ sign: String, _ indent: String) {
         let text = String(index + 1)
         let padding = String(repeating: " ", count: max(digits - text.utf8.count, 0))

@@ -5,7 +5,7 @@ import RESP
 struct TableFormat {
     let output: Output
     let style: ReplyStyle
-    /// For `PrettyFormat`: blanks and colours part the columns, and one huge cell does not push the others off the screen.
+    /// For `PrettyFormat`: blanks and colours separate the columns, and huge cells are truncated.
     var isLight = false
 
     private static let lightCellBytesMax = 1024
@@ -48,7 +48,7 @@ struct TableFormat {
         default:
             let bytes = value.bytes ?? []
             if isLight, bytes.count > Self.lightCellBytesMax {
-                // Not inside a letter.
+                // Cut at a character boundary.
                 let end = bytes[157...160].lastIndex { !UTF8.isContinuation($0) } ?? 160
                 return cell(.bulk(Array(bytes[..<end])))
                     + "\(style.view.sign("…", "...")) (\(ViewNumber.bytes(Int64(bytes.count))))"
@@ -82,7 +82,7 @@ struct TableFormat {
         }
     }
 
-    /// A table that is too wide: one row below the other, each as a table of its own.
+    /// Prints an overwide table as one record per row.
     private func records(_ head: [String], _ rows: [[String]]) {
         let names = min(head.map(displayWidth).max() ?? 0, style.width / 2)
         for (index, row) in rows.enumerated() {

@@ -1,4 +1,4 @@
-/// A reply that is longer than the screen: it goes through $PAGER, or ends with the screen and goes on with `:more`.
+/// Replies longer than the screen go through $PAGER, or stop after one screen and continue with `:more`.
 import Base
 import CEdit
 import OS
@@ -15,7 +15,7 @@ extension Session {
         if output.isStopped { return result }
         if settings.usesPager, screenful(of: bytes[...]).count < bytes.count {
             let pager = Environment.all["PAGER"].flatMap { $0.isEmpty ? nil : $0 } ?? "less -R"
-            // 127: the shell has found no such program.
+            // 127: command not found.
             if bytes.withView({ a2_run_shell(pager, $0.start, $0.count) }) != 127 { return result }
         }
         unshown = bytes[...]
@@ -44,14 +44,14 @@ extension Session {
         output.append(painted: style.dim("\(viewStyle.sign("…", "...")) \(amount) more; :more, :more all") + "\n")
     }
 
-    /// The command, the note and the next prompt stay on the screen. The note is not worth a single row.
+    /// Leaves room for the command, the note and the next prompt. Does not truncate to save one row.
     private func screenful(of text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         let (columns, height) = ViewScreen.size
         if Self.rows(height - 1, of: text, columns: columns).count == text.count { return text }
         return Self.rows(max(height - 3, 1), of: text, columns: columns)
     }
 
-    /// The beginning of a text that fills so many rows. It ends inside neither a letter nor a colour's escape.
+    /// The prefix that fills `count` rows, never splitting a character or colour escape.
     static func rows(_ count: Int, of text: ArraySlice<UInt8>, columns: Int) -> ArraySlice<UInt8> {
         var (at, row, column) = (text.startIndex, 0, 0)
         while at < text.endIndex, row < count {

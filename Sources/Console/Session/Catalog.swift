@@ -1,7 +1,6 @@
-/// What is known of the server's commands: for hints, help, completion, and to tell writes from reads.
+/// Metadata of the server's commands, for hints, help, completion and detecting writes.
 ///
-/// From COMMAND DOCS and COMMAND, where the server has them; until they have come, and where they do not, from a2's own
-/// table.
+/// It comes from COMMAND DOCS and COMMAND. Until those arrive, or if the server lacks them, a2's own table is used.
 import Base
 import Client
 import Commands
@@ -10,7 +9,7 @@ import RESP
 
 struct Catalog: Sendable {
     struct Entry: Sendable, Equatable {
-        /// In capitals; a subcommand's with its parent's.
+        /// Upper case; a subcommand includes its parent's name.
         let name: String
         var syntax = ""
         var summary = ""
@@ -19,7 +18,7 @@ struct Catalog: Sendable {
         var complexity = ""
         var conflict = ""
         var isWrite = false
-        /// Where keys stand: the first, the last (negative from the end), the step; 0 for none.
+        /// Key positions: first, last (negative from the end) and step; 0 for none.
         var keys = (first: 0, last: 0, step: 0)
 
         static func == (left: Entry, right: Entry) -> Bool {
@@ -34,7 +33,7 @@ struct Catalog: Sendable {
     }
 
     private(set) var entries: [String: Entry] = [:]
-    /// Whether the server itself has told which commands write.
+    /// Whether the write flags came from the server.
     private(set) var knowsFlags = false
 
     static let builtIn: Catalog = {
@@ -55,7 +54,7 @@ struct Catalog: Sendable {
             keys: (row.firstKey, row.lastKey, row.keyStep))
     }
 
-    /// Whether the server is a node of a2; also taken for one until it has said what it knows.
+    /// Whether the server is a2; assumed until its command list arrives.
     var isOfA2: Bool { entries["A2.PEERS"] != nil }
 
     /// The names of commands, without subcommands, sorted.
@@ -151,6 +150,6 @@ struct Catalog: Sendable {
 }
 
 extension String {
-    /// "config|set" as people type it.
+    /// "config|set" becomes "config set".
     fileprivate var replacingBars: String { String(map { $0 == "|" ? " " : $0 }) }
 }

@@ -1,10 +1,10 @@
-/// Commands that want a second thought, and lines that must not be remembered.
+/// Dangerous commands, and lines that must stay out of the history.
 
 enum Caution {
     private static func upper(_ word: [UInt8]) -> String { String(decoding: word, as: UTF8.self).uppercased() }
 
-    /// What a command would do that cannot be taken back, or only with effort; nil for others. How many keys KEYS would
-    /// look at is the server's to say. `isCluster`: the server is a node of a2, whose deletions reach every node.
+    /// Describes a command's hard-to-undo effect, or nil. KEYS is checked separately, by database size. `isCluster`:
+    /// the server is an a2 node, whose deletions reach every node.
     static func danger(_ words: [[UInt8]], isCluster: Bool) -> String? {
         guard let name = words.first.map(upper) else { return nil }
         let second = words.count > 1 ? upper(words[1]) : ""
@@ -27,7 +27,7 @@ enum Caution {
         }
     }
 
-    /// What --read-only refuses although it writes no key.
+    /// Commands that --read-only rejects although they write no key.
     static func changesServer(_ words: [[UInt8]]) -> Bool {
         if danger(words, isCluster: true) != nil { return true }
         let second = words.count > 1 ? upper(words[1]) : ""
@@ -50,12 +50,12 @@ enum Caution {
         "MYSHARDID", "NODES", "REPLICAS", "SHARDS", "SLAVES", "SLOTS",
     ]
 
-    /// Keys beyond which KEYS is asked about.
+    /// Above this many keys, KEYS needs confirmation.
     static let manyKeys: Int64 = 100_000
 
     /// Whether a line carries a secret: it is kept out of the history.
     static func isSecret(_ words: [[UInt8]]) -> Bool {
-        // redis://:password@host may stand for a node.
+        // A node may be given as redis://:password@host.
         if words.contains(where: { $0.first == UInt8(ascii: "@") && $0.dropFirst().contains(UInt8(ascii: "@")) }) {
             return true
         }
@@ -68,7 +68,7 @@ enum Caution {
         guard let name = upperWords.first else { return false }
         let rest = upperWords.dropFirst()
         switch name {
-        // Also with two letters exchanged.
+        // Also matches transposed letters.
         case _ where name.utf8.count == 4 && Set(name) == Set("AUTH"): return true
         case ":WATCH":
             return (1...3).contains {

@@ -9,7 +9,7 @@ import RESP
 
 struct ColonCommand: Sendable {
     let row: ConsoleCommand
-    /// The words behind the name; returns the status for a script.
+    /// Takes the words after the name; returns the exit status.
     let run: @Sendable (Session, [[UInt8]]) -> Int32
 
     private init(_ name: String, run: @escaping @Sendable (Session, [[UInt8]]) -> Int32) {
@@ -35,7 +35,7 @@ struct ColonCommand: Sendable {
             "node",
             run: { session, words in
                 let name = words.first.map { String(decoding: $0, as: UTF8.self) } ?? ""
-                // What is no node is a host to :connect alone.
+                // Only :connect treats an unknown name as a host.
                 if words.count == 1, session.endpoint(named: name) == nil { return session.fail(unknownNode: name) }
                 return connect(session, words)
             }),
@@ -66,7 +66,7 @@ struct ColonCommand: Sendable {
             }),
     ]
 
-    /// Of both tables.
+    /// From both tables.
     static var names: [String] { (all.map(\.name) + ColonViews.names).sorted() }
 
     static func run(_ words: [[UInt8]], _ session: Session) -> Int32 {

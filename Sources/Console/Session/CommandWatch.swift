@@ -1,4 +1,4 @@
-/// `:watch TIME [N] COMMAND`: a command or a view again and again, in one place, with the words marked that have changed.
+/// `:watch TIME [N] COMMAND`: repeats a command or view in place and highlights the changed words.
 import Base
 import CEdit
 import OS

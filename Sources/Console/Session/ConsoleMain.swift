@@ -1,4 +1,4 @@
-/// Where `a2 console` begins: what the arguments ask for, and which way of running does it.
+/// The entry point of `a2 console`: parses the arguments and selects the mode.
 import Base
 import CEdit
 import Client

@@ -1,4 +1,4 @@
-/// The modes that run by themselves: figures every second, latencies, walks over all keys, bulk input.
+/// Non-interactive modes: statistics, latency, key scans and bulk input.
 import Client
 import OS
 import Options

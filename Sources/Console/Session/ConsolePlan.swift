@@ -1,4 +1,4 @@
-/// The arguments of `a2 console`, read: where to connect, and what to do there.
+/// The parsed arguments of `a2 console`: where to connect and what to do.
 import Client
 import OS
 import Options
@@ -128,7 +128,7 @@ struct ConsolePlan {
         }
     }
 
-    /// An argument as the bytes it stands for: with --quoted-input one in quotes is read as on a line.
+    /// The bytes of an argument. With --quoted-input it is unquoted as on a console line.
     private func word(_ text: String, _ arguments: Arguments) throws(UsageError) -> [UInt8] {
         guard arguments.has("quoted-input") else { return Array(text.utf8) }
         guard let words = Quoting.words(of: text), words.count == 1 else {

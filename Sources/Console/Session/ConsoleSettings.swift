@@ -1,4 +1,4 @@
-/// What the user has chosen: flags, `:set`, the rc file.
+/// User settings from flags, `:set` and the rc file.
 import Options
 
 struct ConsoleSettings {
@@ -11,11 +11,11 @@ struct ConsoleSettings {
     var showsStatus = true
     var showsTiming = false
     var isReadOnly = false
-    /// Nothing is asked.
+    /// Skip confirmations.
     var isSure = false
     var usesColor = false
     var isUnicode = true
-    /// The terminal knows how to go elsewhere than on.
+    /// The terminal supports cursor movement.
     var hasCursor = true
     /// Errors of the server do not end a script.
     var goesOnAfterErrors = false

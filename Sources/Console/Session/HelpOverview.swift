@@ -1,4 +1,4 @@
-/// `:help` alone: all that the console can do, in a few words each, on one screen of 80 by 24.
+/// `:help` without arguments: a summary of the console that fits an 80 by 24 screen.
 enum HelpOverview {
     private static let groups: KeyValuePairs<String, KeyValuePairs<String, String>> = [
         "Ask": [

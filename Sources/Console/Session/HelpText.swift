@@ -1,4 +1,4 @@
-/// `help`, `help COMMAND`, `help @GROUP`, `help :COMMAND`: from what the server says of its commands.
+/// `help`, `help COMMAND`, `help @GROUP` and `help :COMMAND`, based on the server's command docs.
 import OS
 import Options
 

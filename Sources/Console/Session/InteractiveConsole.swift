@@ -1,4 +1,4 @@
-/// The console on a terminal: reads lines until Ctrl-D, carries them out, remembers them.
+/// The interactive console: reads lines until Ctrl-D, runs them and adds them to the history.
 import Base
 import CEdit
 import Client
@@ -17,7 +17,7 @@ enum InteractiveConsole {
         a2_console_signals_suspend()
         session.showPushes = { pushes in editor.printAbove(text(of: pushes, session)) }
         session.askLine = { question in
-            // First: an answer typed at once must meet a terminal that takes lines.
+            // Switch to canonical mode first, in case the user answers at once.
             a2_terminal_cook()
             Terminal.print(question)
             defer { a2_terminal_quieten() }
@@ -65,19 +65,19 @@ enum InteractiveConsole {
         return session.isQuitting && a2_console_signals_peek() & Int32(A2_SIGNALLED_END) != 0 ? 143 : 0
     }
 
-    /// What was typed or pasted ahead is not for a user who pressed Ctrl-C, nor for a server that is not there.
+    /// Discards type-ahead and pastes after Ctrl-C or a lost connection.
     private static func stopAhead(_ status: Int32, _ session: Session, _ editor: LineEditor) {
         guard session.output.isStopped || status == 130 || status == ExitStatus.network else { return }
         let dropped = editor.dropAhead()
         if dropped > 0 { Terminal.print("\(dropped) pasted lines were not run.\n") }
     }
 
-    /// A line that cannot be split, roughly, so that a secret with an open quote is recognized all the same.
+    /// Splits an unparsable line roughly, so that a secret with an open quote is still recognized.
     private static func secretSafe(_ line: String) -> [[UInt8]] {
         line.split { $0 == " " || $0 == "\"" || $0 == "'" }.map { Array($0.utf8) }
     }
 
-    /// Subscriptions and MONITOR end with the connection; so does nothing else, because a new one is made at once.
+    /// Reconnects, which ends subscriptions and MONITOR and loses nothing else.
     private static func leaveMode(_ session: Session) {
         guard session.prompt.isSubscribed || session.prompt.isMonitoring else { return }
         try? session.connect()
@@ -116,7 +116,7 @@ enum InteractiveConsole {
         }
     }
 
-    /// Pushes as they stand above the prompt.
+    /// Formats pushes for display above the prompt.
     private static func text(of pushes: [ReplyValue], _ session: Session) -> String {
         let output = Output()
         output.capture()

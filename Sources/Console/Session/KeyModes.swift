@@ -10,7 +10,7 @@ enum KeyModes {
         case elements, memory, frequency
     }
 
-    /// Calls `body` for every batch; a key may come twice, as SCAN has it.
+    /// Calls `body` for every batch. SCAN may return a key twice.
     private static func walk(
         _ session: Session, _ plan: ConsolePlan, _ body: ([[UInt8]], Connection) throws(CallFailure) -> Void
     ) throws(CallFailure) {
@@ -174,7 +174,7 @@ enum KeyModes {
                 }
             }
             if !types.isEmpty, measure != .frequency { session.output.append("\n") }
-            // Frequencies are estimates on a scale of their own: a sum of them says nothing.
+            // Frequencies are estimates on their own scale, so a sum is meaningless.
             for type in types where measure != .frequency {
                 guard let tally = tallies[type] else { continue }
                 let average = String(fixed: Double(tally.sum) / Double(max(tally.count, 1)), decimals: 2)

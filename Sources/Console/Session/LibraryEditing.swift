@@ -1,4 +1,4 @@
-/// `:function`: libraries of functions out of files, and through the user's editor.
+/// `:function`: loads function libraries from files, or edits them in the user's editor.
 import Base
 import Client
 import OS

@@ -1,9 +1,9 @@
-/// How the console names the server that it has reached: in its first line, and in the prompt.
+/// The server's name in the console's banner and prompt.
 extension NodeReading {
     /// "node-1.eu".
     var fullName: String { region.isEmpty ? label : "\(label).\(region)" }
 
-    /// Nil where the address says more: every node that stands alone and has no name of its own is node-1.
+    /// Nil if the address is more useful: every unnamed standalone node is node-1.
     var promptName: String? { isAnswering && (number("a2_peers") > 0 || fullName != "node-1") ? fullName : nil }
 
     func greeting(columns: Int) -> String {

@@ -1,6 +1,6 @@
-/// `--pipe`: standard input goes to the server as it is, as fast as it is taken, while replies are counted.
+/// `--pipe`: streams standard input to the server unchanged, and counts the replies.
 ///
-/// An ECHO of a random word at the end tells the last reply from all others, so the input need not be understood.
+/// A final ECHO of a random word marks the last reply, so the input need not be parsed.
 import Base
 import CEdit
 import Client
@@ -24,7 +24,7 @@ enum PipeMode {
             var interests = [
                 Readiness(connection.descriptor, wantsWrite: connection.wantsWrite), Readiness(session.signals),
             ]
-            // What the server does not take stays where it comes from.
+            // Backpressure: stop reading while the server is behind.
             if !isSent, connection.bytesWaiting < waitingBytesMax { interests.append(Readiness(0)) }
             _ = Readiness.wait(&interests, timeoutMilliseconds: -1)
             try session.throwOnSignal()

@@ -1,8 +1,8 @@
-/// MOVED and ASK: a Redis Cluster says where a key is, and the console asks there.
+/// Follows the MOVED and ASK redirections of a Redis Cluster.
 ///
-/// After MOVED the prompt stands at the other node, so that a WATCH and its MULTI meet on one connection.
-/// Any script can return such an error. The console sends its password to the target, so it follows only to a node that
-/// CLUSTER NODES lists.
+/// After MOVED the prompt switches to the other node, so that WATCH and MULTI share a connection. Any script can return
+/// such an error, and the console sends its password to the target, so it follows only to nodes listed in CLUSTER
+/// NODES.
 import Client
 import OS
 import Options
@@ -11,7 +11,7 @@ import RESP
 struct Redirection: Equatable {
     let host: String?
     let port: UInt16
-    /// ASK: the slot is on its way, and only this command goes there.
+    /// ASK: the slot is migrating, and only this command is redirected.
     let isForOnce: Bool
 
     init?(_ reply: ReplyValue) {
@@ -19,7 +19,7 @@ struct Redirection: Equatable {
             ["MOVED", "ASK"].contains(words[0]),
             UInt16(words[1]) != nil, let target = try? Endpoint(uri: ShardNode.bracketed(words[2]))
         else { return nil }
-        // Without a host the node means the one that it was reached at.
+        // An empty host means the current one.
         host = words[2] == ":\(target.port)" ? nil : target.host
         (port, isForOnce) = (target.port, words[0] == "ASK")
     }
@@ -32,11 +32,11 @@ struct Redirection: Equatable {
 }
 
 extension Session {
-    /// Nodes that disagree send a client around for ever.
+    /// Nodes that disagree would redirect forever.
     private static let redirectionsMax = 8
 
-    /// The reply of the node that has the key. The redirection stays the reply where following it would lose what the
-    /// user has begun on this connection.
+    /// Returns the reply of the key's owner, or the redirection itself if following it would lose this connection's
+    /// state.
     func follow(_ first: ReplyValue, of words: [[UInt8]]) throws(CallFailure) -> ReplyValue {
         var reply = first
         for _ in 0..<Self.redirectionsMax {
@@ -73,7 +73,7 @@ extension Session {
                 if redirection.isForOnce { _ = try ask(request("ASKING"), on: other) }
                 reply = try ask(words, on: other)
             } catch {
-                // A BLPOP that stayed behind would take an element.
+                // An abandoned BLPOP would consume an element.
                 others[OtherNode(target)] = nil
                 throw error
             }
@@ -89,7 +89,7 @@ extension Session {
         return shardNodes.contains(where: redirection.leads)
     }
 
-    /// One command of the console's own about a key, wherever that is. An error is a failure.
+    /// Sends an internal command to the key's owner. Throws on an error reply.
     func askOwner(_ words: [[UInt8]]) throws(CallFailure) -> ReplyValue {
         let reply = try follow(try ask(words), of: words)
         if let error = reply.errorText { throw .client(.refused(ViewText.plain(error))) }

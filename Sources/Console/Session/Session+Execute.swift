@@ -1,4 +1,4 @@
-/// Lines, carried out: what belongs to the console, what goes to the server, and what is asked before.
+/// Executes lines: console commands, server commands and confirmations.
 import Base
 import CEdit
 import Client
@@ -33,7 +33,7 @@ extension Session {
         return status
     }
 
-    /// One command, words apart.
+    /// Runs one command, already split.
     func run(words: [[UInt8]]) -> Int32 {
         guard let first = words.first else { return ExitStatus.success }
         let name = String(decoding: first, as: UTF8.self)
@@ -79,8 +79,8 @@ extension Session {
         return status
     }
 
-    /// Sends, waits, prints: SUBSCRIBE has several replies. Time in a pager does not count: `answered` is when the last
-    /// has come.
+    /// Sends, waits and prints; SUBSCRIBE has several replies. `answered` is when the last arrived, so it excludes
+    /// pager time.
     private func exchange(
         _ words: [[UInt8]], on connection: Connection
     ) throws(CallFailure) -> (status: Int32, answered: Int64) {
@@ -111,7 +111,7 @@ extension Session {
         paged { write(reply, of: words) }
     }
 
-    /// In the format chosen; what is a text for people is printed as one.
+    /// Writes in the chosen format; text replies are printed as plain text.
     private func write(_ reply: ReplyValue, of words: [[UInt8]]) {
         if format == .pretty, PrettyFormat(output: output, style: style).write(reply, of: words, catalog) { return }
         if format != .json, format != .csv, Self.isText(words), let bytes = reply.bytes, !reply.isError {
@@ -130,7 +130,7 @@ extension Session {
         format.write(reply, to: output, style: style, delimiters: settings.delimiters)
     }
 
-    /// Replies that are lines for people.
+    /// Commands that reply with human-readable text.
     private static func isText(_ words: [[UInt8]]) -> Bool {
         let upper = words.prefix(2).map { String(decoding: $0, as: UTF8.self).uppercased() }
         guard let name = upper.first else { return false }
@@ -146,7 +146,7 @@ extension Session {
         }
     }
 
-    /// What ends with the reply: bytes out, Ctrl-C taken that came while they went.
+    /// Flushes the output and consumes any Ctrl-C that arrived meanwhile.
     func finishOutput() {
         output.flush()
         if output.isStopped {
@@ -175,7 +175,7 @@ extension Session {
         var loss: String?
         switch failure {
         case .interrupted:
-            // The reply may still come; only a new connection is sure not to mistake it.
+            // The reply may still arrive, so reconnect to avoid mismatching it.
             if connection.map({ $0.repliesAwaited > 0 }) ?? true {
                 loss = lost(during: words)
                 if isInteractive { _ = try? connect() }
@@ -191,7 +191,7 @@ extension Session {
             do { try throwOnSignal() } catch { return failed(error, during: words) }
             return failed(.interrupted, during: words)
         case .client(.closed) where words.first.map { String(decoding: $0, as: UTF8.self).uppercased() } == "SHUTDOWN":
-            // That is what was asked for.
+            // The disconnect was requested.
             lost(during: words)
             return ExitStatus.success
         case .client(let error):
@@ -241,8 +241,8 @@ extension Session {
 
     // MARK: Pipes
 
-    /// "GET x | jq": what stands before a bar that stands alone outside quotes, and what behind it. Only the console's
-    /// own commands can end in "> FILE": to XREADGROUP the sign is an argument.
+    /// Splits "GET x | jq" at an unquoted, standalone bar. Only console commands can end in "> FILE", because `>` is an
+    /// argument of XREADGROUP.
     static func splitPipe(_ line: String) -> (command: String, shell: String)? {
         let words = LineWords(line)
         let end = words.bytes.count
@@ -256,7 +256,7 @@ extension Session {
         return (words.text(0..<sign.lowerBound).trimmingBlanks, "cat " + words.text(sign.lowerBound..<end))
     }
 
-    /// All that a line can be: a command, `@NODE COMMAND`, a view. An error is shown, and starts no shell.
+    /// Pipes any line: a command, `@NODE COMMAND` or a view. On an error no shell is started.
     private func pipe(_ command: String, to shell: String) -> Int32 {
         guard let words = Quoting.words(of: command), !words.isEmpty else {
             return fail("Invalid argument(s)", ExitStatus.usage)
@@ -278,8 +278,8 @@ extension Session {
         return shellStatus < 0 ? fail("cannot start a shell", ExitStatus.internalError) : shellStatus
     }
 
-    /// What the shell printed may have no end of line, and the prompt clears its own row. So many blanks lead to the next
-    /// row from everywhere but the beginning of one.
+    /// The shell's output may lack a final newline, and the prompt clears its own row. A full row of blanks wraps
+    /// unless the cursor is in the first column.
     private func beginRow() {
         guard isInteractive, isTerminalOutput, settings.hasCursor else { return }
         Terminal.draw(String(repeating: " ", count: style.width) + "\r\u{1B}[K")

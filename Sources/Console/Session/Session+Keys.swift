@@ -1,10 +1,10 @@
-/// Where SCAN finds all keys: on the connected server, or on every shard of a Redis Cluster. A node of a2 has all keys.
+/// Finds the nodes to SCAN: the connected server, or every shard of a Redis Cluster. An a2 node has all keys.
 import Client
 import OS
 import RESP
 
 extension Session {
-    /// Besides the connected server. A replica stands for itself alone, because a user names one to spare the masters.
+    /// Other than the connected server. A replica is scanned alone, because users choose one to spare the masters.
     func shardsToWalk() throws(CallFailure) -> [Endpoint] {
         var node = NodeReading(label: endpoint.label, address: endpoint.description)
         node.take(information: ClusterReply(try ask("INFO")).informationFields)
@@ -15,7 +15,7 @@ extension Session {
         ShardNode.all(in: nodes).filter { $0.hasSlots && !$0.isMyself }.compactMap { endpoint.sibling($0.address) }
     }
 
-    /// For the tabulator: a shard that does not answer soon is left out.
+    /// For Tab completion; slow shards are skipped.
     private func reachableShards(beside own: Connection) -> [Connection] {
         let deadline = SystemClock.monotonicMilliseconds + 1000
         guard server?.isShard == true, (try? own.send(request("CLUSTER NODES"))) != nil,
@@ -26,7 +26,7 @@ extension Session {
         }
     }
 
-    /// The keys that begin with `prefix`, as many as are found within the budget; none where asking would disturb.
+    /// The keys with `prefix` that are found within the budget; none if the connection cannot be used.
     func keys(beginning prefix: [UInt8], budgetMilliseconds: Int64 = 50, limit: Int = 200) -> [[UInt8]] {
         guard settings.completesKeys, let connection, prompt.isPlain, !connection.needsAuthentication
         else { return [] }

@@ -1,7 +1,7 @@
-/// `@name COMMAND` and `@all COMMAND`: one command on another node, or on all of them; and what a name stands for.
+/// `@name COMMAND` and `@all COMMAND` run a command on another node or on all. Also resolves node names.
 ///
-/// A name that the console has shown is a name that it takes: those of [console.nodes] and --node, and those by which the
-/// views call the nodes of the cluster.
+/// Every name that the console displays is accepted: those from [console.nodes] and --node, and the labels in the
+/// views.
 import Base
 import CEdit
 import Client
@@ -10,10 +10,10 @@ import Options
 import RESP
 
 extension Session {
-    /// Those that the user has named: with --node, or in [console.nodes].
+    /// The nodes named with --node or in [console.nodes].
     private var ownNodes: [Endpoint] { givenNodes + nodes.endpoints }
 
-    /// Names for the tabulator and for errors. The cluster has 300 ms to answer.
+    /// Names for completion and errors. The cluster has 300 ms to answer.
     var nodeNames: [String] {
         readCluster(limitMilliseconds: 300)
         return knownNodeNames
@@ -25,7 +25,7 @@ extension Session {
         return names.enumerated().filter { names.firstIndex(of: $0.element) == $0.offset }.map(\.element)
     }
 
-    /// The node that a name, an address or a node id stands for; nil when there is none, and it is no address either.
+    /// Resolves a name, address or node id; nil if it is unknown and not an address.
     func endpoint(named name: String) -> Endpoint? {
         if let own = ownNodes.first(where: { $0.name == name || $0.description == name }) { return own }
         if let shown = cluster.find(name) { return endpoint(of: shown) }
@@ -34,7 +34,7 @@ extension Session {
         return name.contains(":") ? try? Endpoint(uri: name) : nil
     }
 
-    /// As the user has named it, else as the views call it; with the database of the prompt.
+    /// Named as by the user, or else as in the views, with the prompt's database.
     private func endpoint(of node: ClusterNode) -> Endpoint {
         if let own = ownNodes.first(where: { $0.description == node.endpoint.description }) { return own }
         var endpoint = node.endpoint
@@ -43,7 +43,7 @@ extension Session {
         return endpoint
     }
 
-    /// Asks the nodes that the views would ask. Ctrl-C ends it early.
+    /// Queries the same nodes as the views. Ctrl-C cancels it.
     @discardableResult
     private func readCluster(
         limitMilliseconds: Int64? = nil
@@ -78,7 +78,7 @@ extension Session {
         return fail("there is no node '\(name)'; known: " + nodeNames.joined(separator: ", "), ExitStatus.usage)
     }
 
-    /// One after the other. A node that does not answer has its reason among the others' replies.
+    /// Runs on each node in turn. A node that does not answer shows the reason instead of a reply.
     private func run(_ words: [[UInt8]], on targets: [Endpoint], unaddressed: [PeerReading]) -> Int32 {
         var (status, count, isAllowed) = (ExitStatus.success, 0, false)
         func show(_ reply: ReplyValue, from node: String) {
@@ -121,7 +121,7 @@ extension Session {
 
     func connection(to node: Endpoint, limitMilliseconds: Int? = nil) throws(CallFailure) -> Connection {
         if let known = others[OtherNode(node)], known.isOpen, known.repliesAwaited == 0 {
-            // One that was closed meanwhile shows it when it is read.
+            // A read detects whether it was closed meanwhile.
             if (try? known.receive()) != nil || known.isOpen { return known }
         }
         do {
@@ -138,7 +138,7 @@ extension Session {
     }
 }
 
-/// What a connection of `@name` is kept by: the prompt may stand in another database the next time.
+/// The cache key of an `@name` connection. The prompt's database may change between uses.
 struct OtherNode: Hashable {
     private let address: String
     private let database: Int

@@ -1,4 +1,4 @@
-/// One conversation: a connection that is made anew when it breaks, what is known of the server, and where replies go.
+/// A console session: a connection that reconnects, the server's metadata, and the output.
 import Base
 import CEdit
 import Client
@@ -22,7 +22,7 @@ final class Session {
     let givenNodes: [Endpoint]
     private(set) var endpoint: Endpoint
     let version: Connection.ProtocolVersion
-    /// Of connecting.
+    /// The connect timeout.
     let timeoutMilliseconds: Int
     private(set) var connection: Connection?
     var prompt: PromptState
@@ -32,11 +32,11 @@ final class Session {
     /// Lines are typed on a terminal.
     let isInteractive: Bool
     let isTerminalOutput: Bool
-    /// Where what arrives unasked goes, all that is there in one go.
+    /// Receives unsolicited messages, in batches.
     var showPushes: ([ReplyValue]) -> Void = { _ in }
-    /// Replies to what the console asked for itself, which come before the user's own.
+    /// Handlers for the replies to internal commands, which precede the user's.
     private var background: [(Session, ReplyValue) -> Void] = []
-    /// Reads a line of an answer; nil where there is no terminal.
+    /// Prompts for one line; nil without a terminal.
     var askLine: ((String) -> String?)?
     /// Connections of `@name`.
     var others: [OtherNode: Connection] = [:]
@@ -44,11 +44,11 @@ final class Session {
     /// The permitted targets of MOVED and ASK, from the last CLUSTER NODES.
     var shardNodes: [ShardNode] = []
     var isQuitting = false
-    /// What is printed goes to a shell command and not to the terminal.
+    /// Output goes to a shell command, not to the terminal.
     var isPiping = false
-    /// What a server has said of itself when a user connected to it.
+    /// The server's INFO at connect time.
     private(set) var server: NodeReading?
-    /// It stays while the console goes from node to node of one cluster.
+    /// Kept while switching between nodes of one cluster.
     private(set) var colour: NodeColour?
     /// The rest of the last reply, for `:more`.
     var unshown: ArraySlice<UInt8> = []
@@ -70,7 +70,7 @@ final class Session {
         prompt = PromptState(label: endpoint.label, database: endpoint.database)
     }
 
-    /// Types and quotes are for people: programs get the bytes.
+    /// Programs get raw bytes, without types and quotes.
     var format: ReplyFormat {
         if isPiping, settings.format == .typed || settings.format == .pretty { return .raw }
         return settings.format ?? (isTerminalOutput && !isPiping ? .pretty : .raw)
@@ -86,10 +86,10 @@ final class Session {
 
     // MARK: Connecting
 
-    /// For CLIENT LIST. The connection that the views and the state of the cluster are asked over has another.
+    /// For CLIENT LIST. The connections of the views and the status line use another name.
     static let clientName = "a2-console"
 
-    /// Connects anew where the last connection was; the database is the one the prompt shows.
+    /// Reconnects to the same server, with the prompt's database.
     func connect(timeoutMilliseconds: Int? = nil) throws(ClientError) {
         var target = endpoint
         target.database = prompt.database
@@ -97,7 +97,7 @@ final class Session {
         use(try open(target, timeoutMilliseconds: timeoutMilliseconds ?? self.timeoutMilliseconds))
     }
 
-    /// Connects elsewhere. Where that fails, the connection there is stays.
+    /// Connects elsewhere. On failure the current connection is kept.
     func connect(to other: Endpoint) throws(ClientError) {
         let made = try open(other, timeoutMilliseconds: timeoutMilliseconds)
         lost()
@@ -110,7 +110,7 @@ final class Session {
         use(made)
     }
 
-    /// Goes on at another node of a Redis Cluster. The connection that it leaves waits for the next redirection.
+    /// Switches to another node of a Redis Cluster, keeping the old connection for later redirections.
     func move(to other: Connection) {
         var left = endpoint
         left.database = prompt.database
@@ -123,7 +123,7 @@ final class Session {
         prompt.connected(label: endpoint.label, database: prompt.database)
     }
 
-    /// Ctrl-C, or the end of the process: asked while a connection is made.
+    /// Ctrl-C or a termination signal; polled while connecting.
     static let isSignalled: @Sendable () -> Bool = {
         a2_console_signals_peek() & Int32(A2_SIGNALLED_INTERRUPT | A2_SIGNALLED_END) != 0
     }
@@ -152,7 +152,7 @@ final class Session {
         if isInteractive, !made.needsAuthentication { learnCommands(made) }
     }
 
-    /// Asks for what hints and completion need, without waiting for it.
+    /// Requests the metadata for hints and completion in the background.
     private func learnCommands(_ connection: Connection) {
         catalog = .builtIn
         if server?.majorVersion ?? 7 >= 7 {
@@ -164,7 +164,7 @@ final class Session {
         _ = try? connection.flush()
     }
 
-    /// Forgets a connection that broke while `words` awaited their reply. Returns what the user had begun on it.
+    /// Drops a connection that broke while `words` awaited their reply. Describes the state that was lost.
     @discardableResult
     func lost(during words: [[UInt8]] = []) -> String? {
         let loss = prompt.loss(during: words)
@@ -175,8 +175,8 @@ final class Session {
         return loss
     }
 
-    /// A connection that is there: one that the other end closed meanwhile is noticed before anything is sent. What was
-    /// begun on it is no business of a new one: a command meant for a MULTI would run at once.
+    /// Returns an open connection, detecting a close before anything is sent. Throws if state was lost: a command meant
+    /// for a MULTI would otherwise run at once.
     func connected() throws(ClientError) -> Connection {
         if let connection {
             if connection.isOpen, (try? takeIdle()) != nil { return connection }
@@ -187,7 +187,7 @@ final class Session {
         return connection
     }
 
-    /// Takes what has arrived while no command waited for a reply.
+    /// Handles input that arrived while no command was waiting.
     func takeIdle() throws(ClientError) {
         guard let connection else { return }
         try connection.flush()
@@ -225,7 +225,7 @@ final class Session {
         learnCommands(connection)
     }
 
-    // MARK: Asking
+    // MARK: Queries
 
     /// The next reply to a command of the user.
     func nextReply(_ connection: Connection, deadline: Int64? = nil) throws(CallFailure) -> ReplyValue? {
@@ -259,7 +259,7 @@ final class Session {
         if bits & Int32(A2_SIGNALLED_SUSPEND) != 0 { a2_terminal_suspend() }
     }
 
-    /// One command of the console's own, answered before anything else happens.
+    /// Sends an internal command and waits for its reply.
     func ask(_ words: [[UInt8]], on other: Connection? = nil) throws(CallFailure) -> ReplyValue {
         do {
             let connection: Connection
@@ -276,7 +276,7 @@ final class Session {
 
     func ask(_ words: String...) throws(CallFailure) -> ReplyValue { try ask(words.map { Array($0.utf8) }) }
 
-    /// The reply to a command of the console's own, if it comes in time. A late one is dropped.
+    /// The reply to an internal command, if it arrives in time. A late one is dropped.
     func reply(of connection: Connection, before deadline: Int64) -> ReplyValue? {
         if let reply = try? nextReply(connection, deadline: deadline) { return reply }
         if connection === self.connection { background.append { _, _ in } }

@@ -1,4 +1,4 @@
-/// `--stat`, `--latency`, `--latency-history`: figures of one server, line by line, until Ctrl-C.
+/// `--stat`, `--latency`, `--latency-history`: prints one server's statistics until Ctrl-C.
 import Base
 import Client
 import OS
@@ -10,7 +10,7 @@ enum WatchModes {
         plan.intervalMilliseconds > 0 ? plan.intervalMilliseconds : 1000
     }
 
-    /// redis-cli's columns; the head again every twenty lines.
+    /// redis-cli's columns, with the header repeated every twenty lines.
     static func stat(_ session: Session, _ plan: ConsolePlan) throws(CallFailure) -> Int32 {
         var former: Int64 = 0
         var line = 0
@@ -57,7 +57,7 @@ enum WatchModes {
         var began = SystemClock.monotonicMilliseconds
         let limit = plan.repetitions > 1 ? plan.repetitions : Int.max
         var windows = 0
-        // A user who only wants a figure need not know Ctrl-C.
+        // Without a terminal, stop by itself so that no Ctrl-C is needed.
         let end =
             isLive || window != nil
             ? nil : began + Int64(plan.intervalMilliseconds > 0 ? plan.intervalMilliseconds : 1000)

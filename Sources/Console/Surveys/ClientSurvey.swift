@@ -89,7 +89,7 @@ final class ClientSurvey: Survey {
         let now = SystemClock.monotonicMilliseconds
         defer { found[node.address] = (clients, now) }
         guard clients.first?["tot-cmds"].isEmpty == false else { return nil }
-        // A rate needs a second look.
+        // A rate needs a second sample.
         guard let former = found[node.address] else { return 250 }
         let counts = Dictionary(former.clients.map { ($0["id"], $0.number("tot-cmds")) }) { first, _ in first }
         for (index, client) in clients.enumerated() {
@@ -127,7 +127,7 @@ final class ClientSurvey: Survey {
         for index in list.columns.indices where list.columns[index].title == order.title {
             list.columns[index].rank = 0
         }
-        // A blocked client takes little memory and sends nothing: it stands at the end of a long list.
+        // Blocked clients use little memory and send nothing, so they sort last.
         let waits = Dictionary(grouping: blocked) { "\($0.client["cmd"]) \($0.client["waits-for"])".trimmingBlanks }
         let most = waits.sorted { ($1.value.count, $0.key) < ($0.value.count, $1.key) }.prefix(3)
         if !most.isEmpty {

@@ -1,4 +1,4 @@
-/// `:events` and `:slow`: what the nodes have noted in their logs and slow logs, merged.
+/// `:events` and `:slow`: the merged event logs and slow logs of all nodes.
 import Base
 import OS
 
@@ -16,7 +16,7 @@ private struct SlowCommand {
         client = parts[4...].prefix(2).compactMap(\.text).joined(separator: " ").trimmingBlanks
     }
 
-    /// A console has sent it by itself.
+    /// An internal command of a console.
     var isOfConsole: Bool {
         client.hasSuffix(ClusterLink.clientName)
             || client.hasSuffix(Session.clientName) && words.hasPrefix("COMMAND")
@@ -36,7 +36,7 @@ final class SlowSurvey: Survey {
     func requests(to node: NodeReading) -> [[[UInt8]]] { [request("SLOWLOG GET 128")] }
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
-        // A slow log knows whole seconds.
+        // The slow log has one-second resolution.
         found[node.address] = (try replies[0].checked().elements ?? []).compactMap(SlowCommand.init).filter {
             $0.unixMilliseconds + 999 >= sinceMilliseconds
         }
@@ -76,7 +76,7 @@ final class EventSurvey: Survey {
         let unixMilliseconds: Int64
         let level: String
         let text: String
-        /// With peers called as the views call them.
+        /// With peers named as in the views.
         var shortText: String?
     }
 
@@ -157,6 +157,6 @@ final class EventSurvey: Survey {
 }
 
 extension ClusterReading {
-    /// Of a server that is no node of a2.
+    /// The version of a server other than a2.
     var foreignVersion: String? { nodes.first(where: \.condition.isForeign)?.version }
 }

@@ -1,5 +1,5 @@
-/// `:groups KEY`: the consumer groups of a stream, and what is pending with which consumer. Nodes that know the same
-/// share a row, so that a region which has handed out more than the others know of stands apart.
+/// `:groups KEY`: a stream's consumer groups and each consumer's pending entries. Nodes that agree share a row, so a
+/// region with unreplicated deliveries gets its own.
 import Base
 import OS
 

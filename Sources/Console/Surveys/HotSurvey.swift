@@ -1,4 +1,4 @@
-/// `:hot`: the keys that are used most. A node of a2 samples them itself; another server has to be listened to.
+/// `:hot`: the most used keys. An a2 node samples them itself; other servers need MONITOR.
 import Base
 import Client
 import OS
@@ -45,7 +45,7 @@ final class HotSurvey: Survey {
             if let error = try connection.call("MONITOR").errorText { throw .refused(error) }
             let start = SystemClock.monotonicMilliseconds
             var (lines, counts) = ([ReplyValue](), Counts())
-            // The lines are read first and counted later: what the console does not take piles up in the server.
+            // Read first and count later, because unread lines pile up in the server.
             while counts.milliseconds < milliseconds, lines.count < 200_000, !isStopped() {
                 _ = Readiness.wait(connection.descriptor, timeoutMilliseconds: 20)
                 _ = try connection.receive()
@@ -65,7 +65,7 @@ final class HotSurvey: Survey {
         guard let entry = Catalog.builtIn.find(words.prefix(1).map { String(decoding: $0, as: UTF8.self) })?.entry
         else { return }
         let database = Int64(parts.text(parts.ranges[1]).dropFirst()) ?? 0
-        // Behind the keys of BLPOP stands its timeout.
+        // BLPOP's timeout follows its keys.
         for index in words.indices.dropLast(max(-entry.keys.last - 1, 0)) where entry.isKey(at: index) {
             let key = Key(database: database, name: words[index])
             counts.uses += 1

@@ -1,12 +1,11 @@
-/// `:memory`: what fills a database, by prefix, with SCAN and MEMORY USAGE, which every server knows.
+/// `:memory`: memory use by key prefix, with SCAN and MEMORY USAGE, which every server supports.
 ///
-/// SCAN goes by the hashes of names, so the keys measured so far are a sample of all. A rare giant is found by the whole
-/// walk alone.
+/// SCAN goes in hash order, so the keys measured so far are a random sample. Only a full scan finds a rare huge key.
 import Base
 
 final class MemorySurvey: Survey {
     private struct Walk {
-        /// Nil behind the last key.
+        /// Nil after the last key.
         var cursor: [UInt8]? = [0x30]
         /// Found, and to be measured with the next step.
         var keys: [[UInt8]] = []
@@ -15,7 +14,7 @@ final class MemorySurvey: Survey {
         var isOver: Bool { cursor == nil && keys.isEmpty }
     }
 
-    /// Every node of a2 has all keys: the one that the user has named is asked.
+    /// Every a2 node has all keys, so only the named one is queried.
     private let address: String
     private var walks: [String: Walk] = [:]
     private let tree = PrefixTree()
@@ -42,7 +41,7 @@ final class MemorySurvey: Survey {
                 tree.add(key, bytes: reply.amount)
                 continue
             }
-            // One key may have moved or be closed to the user; another error would meet every key.
+            // One key may have moved or be denied by ACL; any other error would affect every key.
             guard Redirection(reply.value) != nil || error.hasPrefix("NOPERM") && error.contains("key") else {
                 throw SurveyFailure(reason: error)
             }
@@ -113,7 +112,7 @@ final class MemorySurvey: Survey {
 }
 
 extension PrefixTree.Tally {
-    /// The largest key counts once: one giant in a small sample does not stand for a thousand.
+    /// The largest key is not extrapolated, because one outlier would distort a small sample.
     func scaled(by factor: Double) -> Self {
         Self(
             keys: 1 + Int64(Double(keys - 1) * factor),

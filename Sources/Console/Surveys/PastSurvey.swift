@@ -1,8 +1,8 @@
-/// `:past`: the last hour of each node, out of A2.HISTORY. `:top` begins with it and adds what it reads itself.
+/// `:past`: each node's last hour, from A2.HISTORY. `:top` starts with it and appends its own readings.
 import Base
 import OS
 
-/// The figures of a node during a stretch of the console's clock.
+/// A node's metrics during a period of the console's clock.
 struct PastPeriod {
     var unixMilliseconds: ClosedRange<Int64>
     var commandsPerSecond: Int64
@@ -49,7 +49,7 @@ struct PastSpan {
         ]
     }
 
-    /// A row for each figure of a node that is known.
+    /// A row for each available metric of a node.
     func rows(_ all: [PastPeriod], of node: NodeReading, columns: Int, _ style: ViewStyle) -> [ViewList.Row] {
         let periods = all.filter { $0.unixMilliseconds.upperBound > endMilliseconds - lengthMilliseconds }
         func row(_ name: String, _ text: (Int64) -> String, _ figure: (PastPeriod) -> Int64?) -> ViewList.Row? {
@@ -81,7 +81,7 @@ struct PastSpan {
 final class PastSurvey: Survey {
     static let hourMilliseconds: Int64 = 3_600_000
 
-    /// Nil: as far back as a node knows.
+    /// Nil: all the history that a node has.
     var lengthMilliseconds: Int64?
     /// By address, oldest first.
     private(set) var found: [String: [PastPeriod]] = [:]

@@ -1,6 +1,6 @@
-/// Keys and their memory, added up by the pattern of their names: `user:17:profile` counts for `user:*:profile`.
+/// Keys and their memory, grouped by name pattern: `user:17:profile` counts for `user:*:profile`.
 ///
-/// A part of a name becomes `*` where it looks like an id, or where it is one of very many at its place.
+/// A name segment becomes `*` if it looks like an id, or if its position has very many different values.
 final class PrefixTree {
     struct Tally {
         var keys: Int64 = 0
@@ -14,7 +14,7 @@ final class PrefixTree {
         }
     }
 
-    /// Of all keys below this place.
+    /// Of all keys below this node.
     private(set) var tally = Tally()
     /// By part, with its separator. The last part of a name has none, and no children.
     private var children: [[UInt8]: PrefixTree] = [:]

@@ -1,4 +1,4 @@
-/// `:quota KEY`: what each node holds of a quota, and how much of that is free. Only a node itself knows the second.
+/// `:quota KEY`: each node's share of a quota, and how much of it is free, which only that node knows.
 import Base
 
 final class QuotaSurvey: Survey {

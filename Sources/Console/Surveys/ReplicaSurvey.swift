@@ -17,7 +17,7 @@ final class ReplicaSurvey: Survey {
 
     /// By address.
     private var walks: [String: Walk] = [:]
-    /// For the second look: the keys that differed in the first.
+    /// For the second pass: the keys that differed in the first.
     private let suspects: [[UInt8]]?
 
     init(suspects: [[UInt8]]? = nil) { self.suspects = suspects }

@@ -1,12 +1,12 @@
-/// A question to all nodes whose answer is a list: clients, events, hot keys. The same survey is a view of its own and a
-/// pane of `:top`, so nothing here waits.
+/// A query to all nodes that yields a list: clients, events, hot keys. A survey serves both as a view and as a pane of
+/// `:top`, so it must not block.
 import Client
 import OS
 
 protocol Survey: AnyObject {
-    /// What to send next; nothing for a node that is not concerned.
+    /// The next requests; none for a node that is not involved.
     func requests(to node: NodeReading) -> [[[UInt8]]]
-    /// Returns after how many milliseconds the node is to be asked on; nil when its answer is whole.
+    /// Returns the milliseconds until the node's next request; nil when its answer is complete.
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64?
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList
 }
@@ -23,7 +23,7 @@ extension ClusterReply {
     }
 }
 
-/// Asks each node at its own pace, over a connection of its own: a node that hangs holds no other up.
+/// Queries each node independently on its own connection, so a hung node delays no other.
 final class SurveyRun {
     private final class Asked {
         let link: ClusterLink
@@ -49,7 +49,7 @@ final class SurveyRun {
 
     var links: [ClusterLink] { asked.values.map(\.link) }
 
-    /// After a turn: every node has answered to the end once, or has failed.
+    /// After a turn: every node has completed once, or has failed.
     var isWhole: Bool { asked.values.allSatisfy(\.isWhole) }
 
     func commandsSent(to address: String) -> Int64 { asked[address]?.link.commandsSent ?? 0 }
@@ -110,11 +110,11 @@ final class SurveyRun {
 }
 
 extension ClusterReading {
-    /// What was found on each node that still answers, by its address.
+    /// Pairs each answering node with its result.
     func paired<Found>(with found: [String: Found]) -> [(node: NodeReading, found: Found)] {
         nodes.filter { !$0.condition.isSilent }.compactMap { node in found[node.address].map { (node, $0) } }
     }
 
-    /// Empty where there is one node, so that the column goes.
+    /// Empty for a single node, which hides the column.
     func nameCell(_ node: NodeReading) -> ViewCell { ViewCell(nodes.count > 1 ? node.label : "") }
 }

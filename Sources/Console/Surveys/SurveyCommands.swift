@@ -31,7 +31,7 @@ enum SurveyCommands {
         }
         let (first, database) = (ReplicaSurvey(), invocation.context.database)
         let list = invocation.gather(first, database: database) { _ in true }
-        // The second look is one request to each server, so it is for few keys.
+        // The second pass is one request per server, so it suits few keys only.
         guard (1...1000).contains(list.rows.count), list.failures.isEmpty, !invocation.context.isStopped() else {
             return invocation.show(list)
         }
@@ -68,7 +68,7 @@ enum SurveyCommands {
         let context = invocation.context
         let end = try invocation.milliseconds("limit").map { SystemClock.monotonicMilliseconds + $0 } ?? .max
         let survey = MemorySurvey(address: context.endpoints.first?.description ?? "")
-        // A peer that hangs would hold up the first guess, and has nothing to add to it.
+        // A hung peer would delay the first estimate, and adds nothing to it.
         invocation.questions.gatherer.discoversPeers = false
         let isLive = context.isTerminal && !context.isJSON
         var (block, nextDrawing) = (LiveBlock(), Int64(0))
@@ -88,7 +88,7 @@ enum SurveyCommands {
 }
 
 extension ViewInvocation {
-    /// With its sentence and notes, such a list fits a screen of 24 rows.
+    /// With its summary and notes, such a list fits a screen of 24 rows.
     static let rowsMax = 16
 
     func run(_ survey: some Survey, database: Int = 0, rowsMax: Int = rowsMax) -> Int32 {

@@ -1,4 +1,4 @@
-/// `:versions`: the vector clocks. Of each replica, the latest write that each node has applied, and in how many
+/// `:versions`: the version vectors. For each replica, the latest write that each node has applied, and in how many
 /// partitions another node has a later one.
 import Base
 import OS

@@ -1,5 +1,5 @@
-/// The names of the keys that have diverged, for the sentences of `:top`. The comparison waits for nodes, so it has a
-/// thread and connections of its own.
+/// Finds the names of diverged keys for the alerts of `:top`. The comparison blocks, so it has its own thread and
+/// connections.
 import Base
 import Client
 import OS
@@ -7,11 +7,11 @@ import OS
 final class DivergedKeySearch: Sendable {
     struct Key {
         let name: [UInt8]
-        /// Those that do not show what most show.
+        /// The nodes that differ from the majority.
         let nodes: [String]
     }
 
-    /// Those that had diverged when it began.
+    /// The partitions that had diverged when it began.
     let partitions: [Int]
     /// The search writes the keys, the console's thread cancels.
     private let state = Guarded<(keys: [Key]?, isCancelled: Bool)>((nil, false))

@@ -1,4 +1,4 @@
-/// How the user wants `:top` shown, and what the user has told it to do.
+/// The display state of `:top` and the user's pending action.
 import Base
 
 struct TopChoices {
@@ -8,26 +8,26 @@ struct TopChoices {
 
     enum Mode: Equatable {
         case browsing, help, filtering
-        /// The past of the selected node.
+        /// The history of the selected node.
         case opened
-        /// All that is known of a row, as it was when the user chose it.
+        /// A row's details, as of when it was selected.
         case reading(JSONValue)
         case confirming(NodeOrder)
     }
 
     var pane = Pane.nodes
     var mode = Mode.browsing
-    /// The selected row; of a text, the first line that is shown.
+    /// The selected row or, in a text, the first visible line.
     var row = 0
     var filter = ""
     var sort = ViewTop.Sort.name
     var isPaused = false
     var spanMilliseconds: Int64 = 60_000
-    /// What the last key has done.
+    /// Feedback for the last key press.
     var message: String?
 }
 
-/// A command that a key of `:top` sends. It is shown as one would type it.
+/// A command sent by a key press in `:top`, displayed in console syntax.
 struct NodeOrder: Equatable {
     let nodes: [String]
     let command: String

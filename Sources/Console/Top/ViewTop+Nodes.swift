@@ -1,4 +1,4 @@
-/// The table of nodes in `:top`, the pane of the selected one, and the same for programs.
+/// The node table of `:top`, the selected node's pane, and their JSON.
 import Base
 
 extension ViewTop {
@@ -6,8 +6,8 @@ extension ViewTop {
         reading.nodes[node].condition.isSilent || reading.nodes[node].isCutOff
     }
 
-    /// Of a node that is down or cut off, how long the others have not heard it; nil where it is unknown. The others lag
-    /// no more for that: what is shown of them is how old what they have of each other is.
+    /// For a node that is down or cut off, how long it has been silent; nil if unknown. That does not count against the
+    /// others, which show only their lag behind each other.
     private func lag(_ node: Int) -> Int64? {
         if isAway(node) { return reading.silentMilliseconds(of: node) }
         return reading.directions.filter { $0.reader == node }
@@ -25,7 +25,7 @@ extension ViewTop {
     }
 
     private func rate(_ node: Int) -> Int64 {
-        // What the node has kept is up to ten seconds old.
+        // The node's own history is up to ten seconds old.
         periods(node).last.flatMap { $0.unixMilliseconds.upperBound >= unixMilliseconds ? $0.commandsPerSecond : nil }
             ?? reading.nodes[node].operationsPerSecond
     }
@@ -102,7 +102,7 @@ extension ViewTop {
         ]
     }
 
-    /// What a node has of each peer, and its own figures where it has no peers or the user has opened it.
+    /// A node's lag behind each peer, and its own metrics if it has no peers or is opened.
     func detail(of index: Int, isOpened: Bool, _ style: ViewStyle) -> [ViewLine] {
         let node = reading.nodes[index]
         var peers = ViewTable(span.columns(style).dropLast() + [ViewColumn(title: "LINK")])

@@ -1,6 +1,6 @@
-/// The first lines of `:top`: which node has what trouble, since when, why, and what the user can do.
+/// The alerts at the top of `:top`: the node, its problem, since when, the cause and the remedy.
 extension ViewTop {
-    /// The worst first; none where all is well. `hasKeys`: the user sits before the live screen.
+    /// The worst first; empty if all is well. `hasKeys`: the screen is interactive.
     func sentences(hasKeys: Bool) -> [ViewCell] {
         let events = hasKeys ? "press 7 for events" : ":events shows more"
         var found = reading.nodes.indices.compactMap { absence(of: $0, advice: events) }
@@ -38,7 +38,7 @@ extension ViewTop {
         return ViewCell("\(name) is down\(since): \(reason)" + (reading.answering.isEmpty ? "" : "; " + advice), .bad)
     }
 
-    /// The commands that end a cut which A2.LINK has made.
+    /// The commands that restore links taken down by A2.LINK.
     private func remedy(for cut: ClusterCut) -> String? {
         let commands = cut.others.flatMap { [(cut.node, $0), ($0, cut.node)] }.compactMap { near, far in
             reading.nodes[near].peers.first {
@@ -104,7 +104,7 @@ extension ViewTop {
         if count > 0 { return ViewCell(ViewNumber.count(count, "warning"), .warning) }
         guard reading.answering.count > 1 else { return ViewCell("all well", .dim) }
         guard let digest else { return ViewCell("comparing", .dim) }
-        // Much data is compared seldom.
+        // Large data sets are compared less often.
         let age =
             digest.ageMilliseconds < 10_000
             ? "" : " (compared \(ViewNumber.duration(seconds: digest.ageMilliseconds / 1000)) ago)"

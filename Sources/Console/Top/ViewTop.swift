@@ -1,6 +1,6 @@
-/// `:top`, as what stands on the screen: sentences about what is wrong, then one pane, for a width and a height.
+/// The screen contents of `:top` for a width and a height: alerts, then one pane.
 ///
-/// Pure: `ViewTopSession` has the keys and asks the nodes, `ViewTopScreen` has the terminal and the clock.
+/// Pure: `ViewTopSession` handles keys and queries, `ViewTopScreen` the terminal and the clock.
 import Base
 
 struct ViewTop: ClusterView {
@@ -21,11 +21,11 @@ struct ViewTop: ClusterView {
         var next: Sort { Sort(rawValue: (rawValue + 1) % Sort.allCases.count) ?? .name }
     }
 
-    /// What the last comparison of digests said.
+    /// The result of the last digest comparison.
     struct Digest: Equatable {
         var inFlight = 0
         var diverged = 0
-        /// By node of the reading: partitions it shows otherwise than most; nil where it was not compared.
+        /// By node: partitions that differ from the majority; nil if it was not compared.
         var byNode: [(inFlight: Int, diverged: Int)?] = []
         var ageMilliseconds: Int64 = 0
 
@@ -47,7 +47,7 @@ struct ViewTop: ClusterView {
     /// By node of the reading, oldest first.
     var past: [[PastPeriod]] = []
     var divergedKeys: [DivergedKeySearch.Key] = []
-    /// Of the pane; below the nodes, the events.
+    /// The pane's list; in the nodes pane, the events.
     var list: ViewList?
     var digest: Digest?
     /// By node: the last repair seen since the view was opened.
@@ -69,7 +69,7 @@ struct ViewTop: ClusterView {
 
     // MARK: Screen
 
-    /// From this width on the selected node stands at the right.
+    /// From this width, the selected node is shown on the right.
     private static let wideColumns = 180
     private static let detailColumns = 66
 
@@ -82,7 +82,7 @@ struct ViewTop: ClusterView {
         return Array((top + (body + repeatElement(.empty, count: room)).prefix(room) + foot).prefix(height))
     }
 
-    /// How far down the arrows go.
+    /// The last selectable row.
     func rowMax(height: Int, _ style: ViewStyle) -> Int {
         text(style).map { $0.count - frame(height: height, style).room }
             ?? (choices.pane == .nodes ? reading.nodes.count : list?.rows.count ?? 0) - 1
@@ -152,7 +152,7 @@ struct ViewTop: ClusterView {
 
     // MARK: Panes
 
-    /// What is scrolled, where the pane has no rows to select.
+    /// The scrollable text, if the pane has no rows to select.
     private func text(_ style: ViewStyle) -> [ViewLine]? {
         if choices.mode == .help { return Self.help.map { ViewLine($0) }.wrapped(style) }
         if case .reading(let row) = choices.mode {

@@ -1,4 +1,4 @@
-/// The loop of `:top` on a terminal: asks, draws, takes keys, and gives the terminal back.
+/// The terminal loop of `:top`: polls, draws, reads keys and restores the terminal.
 import CEdit
 import Glibc
 import OS
@@ -8,7 +8,7 @@ enum ViewTopScreen {
     /// Ctrl-Z.
     private static let suspendKey: UInt8 = 26
 
-    /// Until the user leaves. The status for a script: that of the last reading.
+    /// Runs until the user quits. Returns the exit status of the last reading.
     static func run(_ session: ViewTopSession) -> Int32? {
         guard var screen = ViewScreen() else { return nil }
         var (style, height, view, raised) = (session.context.style, 0, ViewTop?.none, Int32(0))
@@ -22,13 +22,13 @@ enum ViewTopScreen {
             (style.width, height) = ViewScreen.size
             view = session.view(style)
             screen.draw(view?.screen(height: height, style) ?? [ViewLine("asking the nodes", .dim)], style)
-            // The pane of memory has news a thousand times a second.
+            // The memory pane updates a thousand times a second.
             (isNew, nextDrawing) = (false, SystemClock.monotonicMilliseconds + 100)
         }
         while true {
             if session.turn() || ViewScreen.size != (style.width, height) { isNew = true }
             if isNew, view == nil || SystemClock.monotonicMilliseconds >= nextDrawing { draw() }
-            // Short enough to notice another size of the terminal and signals.
+            // Short enough to notice resizes and signals.
             ClusterPoll.sleep(until: session.links, others: [0], timeoutMilliseconds: 50)
             if let signal = screen.pendingSignal() {
                 raised = signal

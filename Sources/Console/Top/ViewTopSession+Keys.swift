@@ -1,4 +1,4 @@
-/// What the keys of `:top` do.
+/// The key bindings of `:top`.
 import Base
 import OS
 
@@ -8,7 +8,7 @@ extension ViewTopSession {
         case up, down, left, right, pageUp, pageDown, escape
     }
 
-    /// `view` is what the user sees. Returns whether it is to be left.
+    /// `view` is the current screen. Returns whether to quit.
     func press(_ key: Key, on view: ViewTop?, height: Int, _ style: ViewStyle) -> Bool {
         if key == .character(3) { return true }
         choices.message = nil
@@ -94,7 +94,7 @@ extension ViewTopSession {
         if !context.isReadOnly { self.order = SurveyRun(OrderSurvey(order), watch.gatherer) }
     }
 
-    /// For the owner alone: the screen names keys and clients.
+    /// Readable only by the owner, since the screen names keys and clients.
     private func save(_ view: ViewTop, height: Int, _ style: ViewStyle) {
         let digits = ViewNumber.moment(unixMilliseconds: SystemClock.wallMilliseconds).filter(\.isNumber)
         let name = "a2-\(choices.pane.rawValue)-\(digits.prefix(8))-\(digits.dropFirst(8).prefix(6))"
@@ -107,7 +107,7 @@ extension ViewTopSession {
         } catch { choices.message = "not saved: \(error)" }
     }
 
-    /// More often is the previous choice.
+    /// A negative step refreshes more often.
     private func changeRefresh(by step: Int) {
         let choices = Self.refreshChoices
         let index = choices.lastIndex { $0 <= watch.refreshMilliseconds } ?? 0
@@ -115,7 +115,7 @@ extension ViewTopSession {
         watch.refreshNow()
     }
 
-    /// Keys out of what the terminal sent; a lone escape byte is the escape key.
+    /// Parses terminal input; a lone escape byte is the escape key.
     static func keys(_ bytes: [UInt8]) -> [Key] {
         var keys: [Key] = []
         var at = 0

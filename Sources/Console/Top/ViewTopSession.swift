@@ -1,5 +1,5 @@
-/// What `:top` asks and remembers between two screens. Only the pane that is shown asks, so that an open `:top` costs a
-/// node less than five commands a second.
+/// The queries and state of `:top` between redraws. Only the visible pane queries, so `:top` costs a node under five
+/// commands a second.
 import Client
 import OS
 
@@ -21,7 +21,7 @@ final class ViewTopSession {
     let context: ViewContext
     var choices = TopChoices()
     let clients = ClientSurvey()
-    /// What a key has sent, until it is answered.
+    /// The command sent by a key press, until it is answered.
     var order: SurveyRun?
     private let past = PastSurvey()
     private let pastRun: SurveyRun
@@ -53,7 +53,7 @@ final class ViewTopSession {
 
     var links: [ClusterLink] { (choices.isPaused ? [] : watch.links) + activeRuns.flatMap(\.links) }
 
-    /// All is there that a script is to see.
+    /// All data for non-interactive output has arrived.
     var isComplete: Bool { hasCompared && activeRuns.allSatisfy(\.isWhole) && (search == nil || search?.keys != nil) }
 
     func close() {
@@ -61,7 +61,7 @@ final class ViewTopSession {
         watch.close()
     }
 
-    /// Does what can be done without waiting. Whether there is something new.
+    /// Makes progress without blocking. Returns whether there is new data.
     func turn() -> Bool {
         var isNew = !choices.isPaused && watch.turn(SystemClock.monotonicMilliseconds)
         guard let reading = watch.reading else { return false }
@@ -78,7 +78,7 @@ final class ViewTopSession {
 
     private func searchKeys(_ reading: ClusterReading) {
         let partitions = (watch.digests?.agreements ?? []).enumerated().filter { $0.element == .diverged }.map(\.offset)
-        // A search in vain is tried again, unless a script waits for the end.
+        // An empty search is retried, unless a script is waiting.
         guard partitions != search?.partitions || search?.keys?.isEmpty == true && !watch.isHurried else { return }
         search.take()?.cancel()
         if partitions.isEmpty { return }
@@ -97,7 +97,7 @@ final class ViewTopSession {
                 tracks[node.address]?.frames = .max
                 continue
             }
-            // What this view itself asks is no load worth showing.
+            // Exclude this view's own commands from the load.
             let own = runs.values.reduce(watch.commandsSent(place)) { $0 + $1.commandsSent(to: node.address) }
             var track = Track(
                 commands: node.commandsTotal - own, frames: node.number("a2_frames_applied"),
@@ -105,9 +105,9 @@ final class ViewTopSession {
                 repliedNanoseconds: watch.gatherer.link(place).firstReplyNanoseconds)
             if let former = tracks[node.address] {
                 let elapsed = max(now - former.milliseconds, 1)
-                // A reading ends with the slowest node: the others have counted until their own replies.
+                // A reading ends with the slowest node, so use each node's own reply time.
                 let counted = max((track.repliedNanoseconds - former.repliedNanoseconds) / 1_000_000, 1)
-                // A node that was started anew counts from 0.
+                // A restarted node counts from 0.
                 func rate(_ count: Int64, _ before: Int64) -> Int64 {
                     count > before ? (count - before) * 1000 / counted : 0
                 }
@@ -130,7 +130,7 @@ final class ViewTopSession {
         }
     }
 
-    /// What the node has kept, then what was read here. The seconds between the two count for the later.
+    /// The node's history, then local readings. A gap between them is added to the first reading.
     private func periods(of node: NodeReading) -> [PastPeriod] {
         let kept = past.found[node.address] ?? []
         var read = tracks[node.address]?.periods ?? []

@@ -1,4 +1,4 @@
-/// Lines below the prompt that are drawn again in their place. The last ones stay on the screen.
+/// Lines below the prompt that are redrawn in place. The last version stays on the screen.
 import OS
 
 struct LiveBlock {
@@ -8,7 +8,7 @@ struct LiveBlock {
         var style = style
         let (width, height) = ViewScreen.size
         style.width = width
-        // What has scrolled away cannot be reached again.
+        // Lines that have scrolled off cannot be redrawn.
         let room = max(height - 2, 1)
         let shown =
             lines.count > room

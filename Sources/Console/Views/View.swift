@@ -1,18 +1,18 @@
-/// What all views have in common: text for a width, a document for programs, and whether the answer is bad news.
+/// A view: text for a given width, a JSON document, and whether it reports a problem.
 import Base
 import Options
 
 protocol ClusterView {
     func lines(_ style: ViewStyle) -> [ViewLine]
     var json: JSONValue { get }
-    /// Something is diverged, down or missing: a script that asked ends with 1.
+    /// Something is diverged, down or missing, so the exit status is 1.
     var isNegative: Bool { get }
     /// The nodes that were asked.
     var asked: [NodeReading] { get }
 }
 
 extension ClusterView {
-    /// For a script. Where no node answers there is no news, neither good nor bad.
+    /// The exit status. If no node answers, it is a network or authentication failure.
     var status: Int32 {
         let reasons = asked.compactMap { node in
             if case .silent(let reason) = node.condition { reason } else { nil }
@@ -25,7 +25,7 @@ extension ClusterView {
 }
 
 extension NodeReading {
-    /// It is there, and wants to know who asks.
+    /// It is reachable, but denies access.
     var isRefusing: Bool {
         guard case .silent(let reason) = condition else { return false }
         return ["NOAUTH", "WRONGPASS", "NOPERM"].contains { reason.contains($0) }
@@ -42,7 +42,7 @@ extension NodeReading {
         }
     }
 
-    /// The word that stands for the condition in documents.
+    /// The condition's name in JSON.
     var stateWord: String {
         switch condition {
         case .answering: isCutOff ? "cut-off" : "up"
@@ -51,7 +51,7 @@ extension NodeReading {
         }
     }
 
-    /// What there is to say beyond one word, for the lines under a table.
+    /// Details for the lines under a table.
     var remark: ViewLine? {
         switch condition {
         case .answering where writeGate.isEmpty:

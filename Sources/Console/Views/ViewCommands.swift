@@ -1,14 +1,14 @@
 /// The views as commands: `:lag`, `:digest --partitions` and the like, typed or given with -c.
 ///
-/// To add one: a row of Options/ConsoleCommands and one here, and a `Survey`, or a question in `ClusterQuestions` with
-/// its view. All take --json and --timeout.
+/// To add one, add a row to Options/ConsoleCommands and one here, and either a `Survey` or a query in
+/// `ClusterQuestions` with its view. All take --json and --timeout.
 import Base
 import Client
 import Glibc
 import OS
 import Options
 
-/// What a view needs to know of the console it is asked from.
+/// The console state that a view needs.
 struct ViewContext {
     /// The nodes that were named; the others are learned from them.
     var endpoints: [Endpoint]
@@ -23,14 +23,14 @@ struct ViewContext {
     var print: (String) -> Void = { Terminal.draw($0) }
 }
 
-/// Words that make no sense, and what would.
+/// A usage error, with the correct usage.
 struct ViewUsage: Error, Equatable, CustomStringConvertible {
     let description: String
 }
 
 struct ViewCommand: Sendable {
     let row: ConsoleCommand
-    /// Flags of its own: those that stand alone, and those with a value.
+    /// Its own flags, without and with a value.
     let flags: [String]
     let valued: [String]
     let takesKey: Bool
@@ -76,7 +76,7 @@ struct ViewCommand: Sendable {
 
     static func named(_ name: String) -> ViewCommand? { all.first { $0.name == name } }
 
-    /// The words behind the name. Returns the status for a script.
+    /// Takes the words after the name. Returns the exit status.
     func run(_ words: [[UInt8]], _ context: ViewContext) throws(ViewUsage) -> Int32 {
         let invocation = try ViewInvocation(self, words, context)
         defer { invocation.questions.gatherer.close() }
@@ -212,7 +212,7 @@ private func top(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     let session = ViewTopSession(watch, context)
     defer { session.close() }
     if context.isTerminal, !context.isJSON, let status = ViewTopScreen.run(session) { return status }
-    // Once, for a script: when the digests have been compared, and what differed has been looked at again.
+    // For a script, print once, after digests were compared and differences resampled.
     watch.isHurried = true
     while !context.isStopped() {
         _ = session.turn()

@@ -1,4 +1,4 @@
-/// `:digest`: whether the nodes show the same, and if not, which keys differ and why.
+/// `:digest`: whether the nodes agree, and if not, which keys differ and why.
 import Base
 
 struct ViewDigest: ClusterView {
@@ -8,7 +8,7 @@ struct ViewDigest: ClusterView {
     /// Every key in flight, and not only some.
     var showsAll = false
 
-    /// What is in flight mends itself; a long list of it would hide what does not.
+    /// In-flight differences resolve themselves; a long list of them would hide real divergence.
     private static let inFlightMax = 10
 
     private var shownKeys: [KeyDifference] {
@@ -119,7 +119,7 @@ struct ViewDigest: ClusterView {
     // MARK: Keys
 
     private func keyLines(_ style: ViewStyle) -> [ViewLine] {
-        // Some of the fingerprints would be of no use.
+        // A partial set of fingerprints would be useless.
         let full = keyTable(showsFingerprints: true).lines(ViewStyle(width: .max))
         let isTight = full.contains { $0.width > style.width }
         var lines = isTight ? keyTable(showsFingerprints: false).lines(style) : full

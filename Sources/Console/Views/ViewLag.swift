@@ -1,7 +1,7 @@
 /// `:lag`: how far each node is behind each other, in time and in frames.
 ///
-/// A row is a reader, a column is a writer: the cell says how old what the reader has of the writer's writes is, and how
-/// many of its frames it has not acknowledged. Where the matrix does not fit, its cells are listed, the worst first.
+/// Rows are readers and columns are writers. A cell shows the reader's lag and the number of the writer's frames that
+/// it has not acknowledged. If the matrix does not fit, its cells are listed, the worst first.
 import Base
 
 struct ViewLag: ClusterView {
@@ -64,7 +64,7 @@ struct ViewLag: ClusterView {
         return leftLag != rightLag ? leftLag > rightLag : (left.pendingFrames ?? 0) > (right.pendingFrames ?? 0)
     }
 
-    /// "1 ms", "240 ms +37", "syncing", "down 12.3 s +840": the plus is frames that wait.
+    /// "1 ms", "240 ms +37", "syncing", "down 12.3 s +840": the plus counts pending frames.
     static func cell(_ link: LinkReading, _ style: ViewStyle) -> ViewCell {
         var words: [String] = []
         var tone = ViewTone.plain

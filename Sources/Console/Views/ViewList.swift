@@ -1,11 +1,11 @@
-/// What a survey has found: a sentence, and a table with a document for each row.
+/// A survey's result: a summary, and a table with a JSON document for each row.
 import Base
 
 struct ViewList: ClusterView {
     struct Row {
         var cells: [ViewCell]
         var json: JSONValue
-        /// What `k` does with it in `:top`.
+        /// The command that `k` sends in `:top`.
         var removal: NodeOrder?
     }
 
@@ -16,9 +16,9 @@ struct ViewList: ClusterView {
     var rows: [Row]
     var facts: JSONValue = [:]
     var notes: [String] = []
-    /// Read like a log: the first row stands at the bottom, and the last column goes on in further lines.
+    /// Displayed like a log: the first row is at the bottom, and the last column wraps.
     var isLog = false
-    /// What was asked for is not there.
+    /// The requested item does not exist.
     var isMissing = false
     var rowsMax = Int.max
     var asked: [NodeReading] = []
@@ -76,8 +76,8 @@ enum ViewBars {
         return ViewCell(String(repeating: style.sign("█", "#"), count: Int(length.rounded())), .dim)
     }
 
-    /// The largest is as high as a line, unless it is below `mostMin`: a full bar would make much of nothing. A time of
-    /// which nothing is known stays blank.
+    /// Scaled to the largest value, but at least `mostMin`, so that small values do not look large. Unknown values stay
+    /// blank.
     static func sparkline(_ values: [Int64?], mostMin: Int64 = 20, _ style: ViewStyle) -> ViewCell {
         guard let most = values.compactMap({ $0 }).max().map({ max($0, mostMin) }) else { return ViewCell("") }
         // A full block would touch the row above.

@@ -25,7 +25,7 @@ struct ViewMap: ClusterView {
         return lines + reading.remarks.wrapped(style)
     }
 
-    /// Where the node's writes go.
+    /// The node's outgoing links.
     private func links(of writer: Int, _ style: ViewStyle) -> [ViewLine] {
         let readers = reading.directions.filter { $0.writer == writer }.map(\.reader)
         var table = ViewTable([

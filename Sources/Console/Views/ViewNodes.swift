@@ -1,4 +1,4 @@
-/// `:nodes`: which nodes there are, where, and how each does.
+/// `:nodes`: the nodes, with their addresses and health.
 import Base
 
 struct ViewNodes: ClusterView {
@@ -70,7 +70,7 @@ struct ViewNodes: ClusterView {
 }
 
 extension ViewNumber {
-    /// A clock's lead over the console's: what is below the precision of asking over a network is no lead.
+    /// A clock's offset from the console's, highlighted only above the network's measurement error.
     static func offset(milliseconds: Double) -> ViewCell {
         let magnitude = milliseconds.magnitude
         let tone: ViewTone = magnitude >= 1000 ? .bad : magnitude >= 100 ? .warning : .plain

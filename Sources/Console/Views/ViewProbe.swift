@@ -1,8 +1,8 @@
-/// `:probe`: how long a write on one node takes until each other node shows it.
+/// `:probe`: how long a write on one node takes to become visible on each other.
 import Base
 
 enum ProbeOutcome: Equatable {
-    /// After the writer's reply; what was there before the first look is 0.
+    /// Measured from the writer's reply; 0 if it was already there.
     case seen(microseconds: Int64)
     case missing
     case failed(String)

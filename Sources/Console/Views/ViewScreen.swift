@@ -1,4 +1,4 @@
-/// The whole terminal, taken for a while: raw keys, the alternate screen, and both given back whatever happens.
+/// Full-screen mode: raw input and the alternate screen, both restored on any exit.
 import Base
 import CEdit
 import Glibc
@@ -6,7 +6,7 @@ import OS
 import Options
 
 final class ViewScreen {
-    /// Lets the loop see that the process is to end, instead of ending in the middle of the screen.
+    /// Blocked, so that the loop can restore the screen before the process ends.
     private static let endings: [Int32] = [SIGTERM, SIGHUP, SIGQUIT, SIGINT]
 
     private let former: termios
@@ -14,7 +14,7 @@ final class ViewScreen {
     private var blocked = sigset_t()
     private var isOpen = true
 
-    /// Nil where there is no terminal to take.
+    /// Nil without a terminal.
     init?() {
         var current = termios()
         guard isatty(0) == 1, isatty(1) == 1, tcgetattr(0, &current) == 0 else { return nil }
@@ -22,7 +22,7 @@ final class ViewScreen {
         sigemptyset(&blocked)
         for signal in Self.endings { sigaddset(&blocked, signal) }
         pthread_sigmask(SIG_BLOCK, &blocked, &formerMask)
-        // Keys one by one, unseen; control characters are keys like others.
+        // Unbuffered input without echo; control characters are ordinary keys.
         current.c_lflag &= ~tcflag_t(ICANON | ECHO | ISIG | IEXTEN)
         current.c_iflag &= ~tcflag_t(IXON | ICRNL)
         tcsetattr(0, TCSADRAIN, &current)
@@ -56,7 +56,7 @@ final class ViewScreen {
     }
 
     func draw(_ lines: [ViewLine], _ style: ViewStyle) {
-        // Each line clears what stood behind it: without that the screen would flicker.
+        // Each line clears its own remainder, since clearing the screen would flicker.
         var text = "\u{1B}[H"
         for (index, line) in lines.enumerated() {
             text += (index > 0 ? "\r\n" : "") + line.written(style) + (line.width < style.width ? "\u{1B}[K" : "")
@@ -64,7 +64,7 @@ final class ViewScreen {
         Terminal.draw(text)
     }
 
-    /// Keys that have been pressed; nil at the end of the terminal.
+    /// The keys pressed; nil at end of input.
     func keys() -> [ViewTopSession.Key]? {
         guard Readiness.wait(0, timeoutMilliseconds: 0) == .ready else { return [] }
         var bytes = [UInt8](repeating: 0, count: 256)

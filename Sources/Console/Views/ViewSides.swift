@@ -1,4 +1,4 @@
-/// Nodes side by side: a row for each thing they could differ in, a column for each node. What `:diff` and `:meta` show.
+/// The table of `:diff` and `:meta`: a row for each attribute and a column for each node.
 import Base
 
 struct SideCell: Equatable {
@@ -13,9 +13,9 @@ struct SideCell: Equatable {
 
 struct SideRow: Equatable {
     var name: String
-    /// By node; nil where the node says nothing of it.
+    /// By node; nil if the node has no value.
     var cells: [SideCell?]
-    /// Nodes that agree show the same here. Other rows are each node's own matter, such as how it keeps a value.
+    /// Equal on converged nodes. Other rows are node-local, such as a value's encoding.
     var isShared = true
 
     /// Of the nodes that were asked and answered.
@@ -24,7 +24,7 @@ struct SideRow: Equatable {
         return nodes.contains { cells[$0]?.json != cells[first]?.json }
     }
 
-    /// Those that do not say what most say.
+    /// The nodes that differ from the majority.
     func outliers(among nodes: [Int]) -> [Int] {
         guard differs(among: nodes) else { return [] }
         let look = AgreementLook(fingerprints: nodes.map { cells[$0]?.json.text }, versions: [])
@@ -38,9 +38,9 @@ struct ViewSides: ClusterView {
     var key: [UInt8]
     var nodes: [NodeReading]
     var rows: [SideRow]
-    /// Those whose answers are compared: they answered, and the question was one for them.
+    /// The nodes that were queried and answered.
     var answering: [Int]
-    /// What a second look said of a difference; nil: there was none, or there is no node to tell.
+    /// The verdict of the second sample; nil if there was no difference or no comparison.
     var agreement: Agreement?
     var waitedMilliseconds: Int64 = 0
 

@@ -1,12 +1,12 @@
-/// Lines and tables for a width: what all views are printed with.
+/// The width-aware lines and tables that all views print.
 ///
-/// A line is a row of cells, each with a tone; colour is added when the line is written out, so that what is cut and
-/// padded is text alone. A table that does not fit leaves out its least important columns, then cuts its widest texts.
+/// A line is a row of cells, each with a tone. Colour is added on output, so truncation and padding see only text. A
+/// table that does not fit drops its least important columns, then truncates its widest texts.
 
-/// What a cell says besides its text. Without colour the text says it alone.
+/// A cell's highlighting. The text must also be clear without colour.
 enum ViewTone: Equatable {
     case plain, dim, strong, good, warning, bad
-    /// Of a key or a field; of a word of the syntax or a number; of what has changed.
+    /// For a key or field; a keyword or number; a changed value.
     case name, keyword, marked
 
     func paint(_ text: String) -> String { self == .plain ? text : escape + text + "\u{1B}[0m" }
@@ -31,7 +31,7 @@ struct ViewStyle: Equatable {
     var usesColour = false
     var isUnicode = true
 
-    /// A sign, or its stand-in for terminals without it.
+    /// A Unicode symbol, or its ASCII fallback.
     func sign(_ unicode: String, _ ascii: String) -> String { isUnicode ? unicode : ascii }
 
     var none: String { sign("—", "-") }
@@ -75,7 +75,7 @@ struct ViewLine: Equatable {
 }
 
 extension [ViewLine] {
-    /// Each line with its end.
+    /// Each line with its newline.
     func written(_ style: ViewStyle) -> String { map { $0.written(style) + "\n" }.joined() }
 
     /// These lines in `width` columns, and others at their right.
@@ -110,11 +110,11 @@ extension ViewLine {
 struct ViewColumn {
     var title: String
     var isRight = false
-    /// Never cut: names that are alike at their beginning.
+    /// Never truncated, for names with a common prefix.
     var isWhole = false
-    /// 0 stays whatever the width; of the others the highest leaves first.
+    /// 0 is always shown; of the others, the highest is dropped first.
     var rank = 0
-    /// Others leave for it only until it has this width; then it is cut.
+    /// Other columns are dropped for it only up to this width; then it is truncated.
     var sufficientWidth = Int.max
 }
 
@@ -147,12 +147,12 @@ struct ViewTable {
             shown.removeAll { $0 == leaving }
         }
         while total() > style.width {
-            // Numbers that are cut would be other numbers.
+            // A truncated number would be misread.
             let cuttable = shown.filter { column in
                 !columns[column].isRight && !columns[column].isWhole && widths[column] > Self.cutWidthMin
             }
             guard let most = cuttable.map({ widths[$0] }).max() else { break }
-            // Down to the next widest and no further: columns that are alike stay alike.
+            // Shrink only to the next widest, so that equal columns stay equal.
             let widest = cuttable.filter { widths[$0] == most }
             let next = cuttable.map { widths[$0] }.filter { $0 < most }.max() ?? 0
             let share = (total() - style.width + widest.count - 1) / widest.count

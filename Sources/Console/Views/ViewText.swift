@@ -1,9 +1,9 @@
-/// How wide text stands in a terminal, and how it is made to fit: what every view measures by.
+/// Measures text in terminal columns and makes it fit, for all views.
 import Base
 import Client
 
 enum ViewText {
-    /// Columns of a terminal; 0 for what combines with the character before it.
+    /// Terminal columns; 0 for combining characters.
     static func width(_ scalar: Unicode.Scalar) -> Int {
         let value = scalar.value
         if value < 0x300 { return 1 }
@@ -14,7 +14,7 @@ enum ViewText {
         return wide.contains { $0.contains(value) } ? 2 : 1
     }
 
-    /// East Asian wide and full width, and pictures.
+    /// East Asian wide and full-width characters, and emoji.
     private static let wide: [ClosedRange<UInt32>] = [
         0x1100...0x115F, 0x2E80...0x303E, 0x3041...0x33FF, 0x3400...0x4DBF, 0x4E00...0x9FFF, 0xA000...0xA4CF,
         0xAC00...0xD7A3, 0xF900...0xFAFF, 0xFE30...0xFE6F, 0xFF00...0xFF60, 0xFFE0...0xFFE6, 0x1F300...0x1F64F,
@@ -42,7 +42,7 @@ enum ViewText {
         return isRight ? space + text : text + space
     }
 
-    /// What others say of themselves, on one line and without steering the terminal.
+    /// Untrusted text on one line, with control characters replaced.
     static func plain(_ text: String) -> String {
         guard text.unicodeScalars.contains(where: isControl) else { return text }
         var kept = String.UnicodeScalarView()
@@ -62,7 +62,7 @@ enum ViewText {
     }
 
     static func quoted(_ bytes: [UInt8]) -> String {
-        // Whole characters of UTF-8 stay readable; what is none is spelled byte by byte.
+        // Valid UTF-8 stays readable; anything else is escaped byte by byte.
         guard let text = String(validating: bytes, as: UTF8.self), text.unicodeScalars.count < bytes.count else {
             return Quoting.quoted(bytes)
         }
@@ -77,13 +77,13 @@ enum ViewText {
         return result + "\""
     }
 
-    /// It would steer the terminal, or let two different texts look the same. The joiner of emoji does neither.
+    /// Could control the terminal or make different texts look the same. The emoji joiner does neither.
     static func isHidden(_ scalar: Unicode.Scalar) -> Bool {
         isControl(scalar) || !scalar.isASCII && scalar.value != 0x200D && scalar.properties.generalCategory == .format
     }
 }
 
-/// Numbers as people read them.
+/// Human-readable numbers.
 enum ViewNumber {
     /// "840 ms", "12.3 s", "4 m 10 s", "3 h 5 m", "2 d 4 h".
     static func duration(milliseconds: Int64) -> String {
@@ -96,7 +96,7 @@ enum ViewNumber {
         return "\(seconds / 86_400) d \(seconds / 3600 % 24) h"
     }
 
-    /// For what is known to the second.
+    /// For durations with one-second resolution.
     static func duration(seconds: Int64) -> String {
         seconds < 60 ? "\(seconds) s" : duration(milliseconds: min(seconds, 1 << 50) * 1000)
     }

@@ -1,9 +1,9 @@
 /// Anti-entropy: finds keys that differ although both nodes have applied the same writes.
 ///
-/// The downstream asks for fingerprints of all partitions. Where they differ under equal versions, it asks for those of the
-/// partition's buckets, then of a bucket's keys, and then exchanges the states of the keys that differ. The later state stays
-/// on both sides. A difference under unequal versions is a write in flight. Every answer names its subject, so no step
-/// depends on an earlier one.
+/// The downstream requests the digests of all partitions. If one differs under equal version vectors, it requests those
+/// of the partition's buckets, then of a bucket's keys, and then exchanges the states of the differing keys. The later
+/// state wins on both sides. A difference under unequal vectors is just a write in flight. Every answer names its
+/// subject, so the steps are stateless.
 ///
 /// A large collection takes one more step: the sums of ranges of its cells, and the states of the ranges that differ.
 /// Each step needs a `PartitionSurvey`, which `SurveyScheduler` runs in slices.
@@ -17,11 +17,11 @@ private let cellsPerRange = 64
 private let cellsOfWholeKeyMax = 256
 
 extension Int64 {
-    /// Keys about to expire are left out on both sides; whole minutes, so that sums can be kept for a while.
+    /// Both sides exclude keys about to expire. Rounded to whole minutes, so that sums can be cached for a while.
     fileprivate var nearFutureMinute: Int64 { (self / 60_000 + 2) * 60_000 }
 }
 
-/// What stands in front of every answer.
+/// The tag that begins every answer.
 private enum Level: UInt8 {
     case partitions, buckets, keys, ranges
 
@@ -103,7 +103,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
 
     func nextTickMilliseconds(_ now: Moment) -> Int64 { surveys.nextMilliseconds(now) ?? .max }
 
-    /// A2.SYNC asks for one that is not paced.
+    /// A2.SYNC starts a comparison that is not paced.
     func startComparison(_ link: PeerLink, isPaced: Bool, _ now: Moment) {
         dueMilliseconds[link.number] = now.monotonicMilliseconds + settings.timing.antiEntropyMilliseconds
         network.counters.digestRounds &+= 1
@@ -111,8 +111,8 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         ask(.partitions(isPaced: isPaced), expiry: comparable(now.unixMilliseconds.nearFutureMinute), link)
     }
 
-    /// A time that both sides can speak of: what expired up to the settle cut may have been forgotten, by one of them
-    /// or by both, and the clock of the asking node, which may be minutes behind, says nothing of that.
+    /// An expiry time that both sides can evaluate. Keys that expired up to the settle cut may have been reclaimed on
+    /// either side, and the requester's clock, which may be minutes behind, does not reflect that.
     private func comparable(_ asked: Int64) -> Int64 {
         max(asked, settleMilliseconds.nearFutureMinute)
     }
@@ -122,7 +122,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         link.send(.digestRequest(DigestRequest(request: request, expiryUnixMilliseconds: expiry, level: level)))
     }
 
-    /// What fingerprints are made with: the same on every node of the cluster.
+    /// The fingerprint key, which is the same on every node of the cluster.
     private var clusterKey: (UInt64, UInt64) {
         settings.cluster.withBytes { Fingerprint.key(named: $0) }
     }
@@ -265,7 +265,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
             let versions = reader.littleEndian(UInt64.self)
             let sums = reader.view(level == .partitions ? MemoryLayout<UInt128>.size : reader.remaining)
             guard reader.isValid else { return network.fail(link, "a malformed digest") }
-            // Under unequal versions a difference means nothing, so the survey is not worth starting.
+            // Under unequal version vectors a difference means nothing, so skip the survey.
             guard PartitionDigest.name(of: replicator.executor.versions(partition), key: clusterKey) == versions else {
                 continue
             }
@@ -276,7 +276,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         } while !reader.isAtEnd
     }
 
-    /// Both sides have surveyed the same versions.
+    /// Both sides have surveyed at the same version vector.
     private func compare(
         _ level: DigestRequest.Level, _ job: SurveyScheduler.Job, with sums: ByteView, _ link: PeerLink
     ) {
@@ -313,7 +313,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
             guard reader.isValid else { return }
             if byName.removeValue(forKey: name) != fingerprint { differing.append(name) }
         }
-        // What the peer did not list, it does not have.
+        // The peer lacks the keys that it did not list.
         for key in here {
             let name = DatabaseKeyName(database: key.database, name: key.name)
             if byName[name] != nil { differing.append(name) }

@@ -1,19 +1,19 @@
-/// Decides which part of a digest comparison runs when.
+/// Schedules the work of anti-entropy digest comparisons.
 ///
-/// Fingerprinting a large database takes seconds, on the thread that also applies frames and sends heartbeats. So the work is
-/// done in slices, one for each turn of that thread. The periodic round is also paced to about 1% of a core. It pauses
-/// between partitions and not inside one, because a write to the partition would void a paused survey.
+/// Fingerprinting a large database takes seconds, on the thread that also applies frames and sends heartbeats. So the
+/// work is done in slices, one for each turn of that thread. The periodic round is also paced to about 1% of a core. It
+/// pauses only between partitions, because a write to the partition would invalidate a paused survey.
 import Base
 import Engine
 import Replication
 
 struct SurveyScheduler {
-    /// The use of a finished survey.
+    /// What the finished survey is for.
     enum Purpose {
         /// The next partition of the link's `Round`.
         case round
         case answer(request: UInt64, DigestRequest.Level)
-        /// With the fields of the peer's answer that follow its versions.
+        /// `sums` holds the fields of the peer's answer that follow `versions`.
         case compare(DigestRequest.Level, versions: UInt64, sums: [UInt8])
     }
 
@@ -38,7 +38,7 @@ struct SurveyScheduler {
     static let pacedStepsPerMillisecond = 24
     /// A small database is compared without any pause.
     private static let burstSteps = 250_000
-    /// Enough for every slot to differ on two links. The next round finds again what is dropped beyond that.
+    /// Enough for every slot to differ on two links. Jobs beyond that are dropped, and the next round finds them again.
     private static let jobsMax = 2 * Slots.partitionCount * Slots.perPartition
 
     private var lastRequest: UInt64 = 0
@@ -71,7 +71,7 @@ struct SurveyScheduler {
         rounds.removeAll { $0.link == link }
     }
 
-    /// The job to work on. An unfinished one goes back with `resume`.
+    /// The next job. Return an unfinished one with `resume`.
     mutating func takeJob() -> Job? { current.take() ?? jobs.popFirst() }
 
     mutating func resume(_ job: Job) { current = job }
@@ -91,7 +91,7 @@ struct SurveyScheduler {
 
     /// Surveys for comparisons count too: a peer's round makes this node do the same work.
     mutating func charge(steps: Int) {
-        // Work that the operator asked for must not silence the periodic round for long.
+        // Work that the operator requested must not suspend the periodic round for long.
         creditSteps = max(creditSteps - steps, -Self.pauseMillisecondsMax * Self.pacedStepsPerMillisecond)
     }
 

@@ -1,7 +1,7 @@
-/// The memory that the commands of one transaction or script have taken so far.
+/// Tracks the memory that the commands of one transaction or script have allocated so far.
 ///
-/// The node counts a draft only when it is committed, and admits a transaction or a script as a whole. Without this count
-/// a hundred small commands could each take as much as one may.
+/// The node counts a draft only at commit, and admits a transaction or a script as a whole. Without this count each of
+/// a hundred small commands could take the maximum allowed for one.
 import Base
 import Commands
 import Engine
@@ -11,15 +11,15 @@ import RESP
 struct DraftGrowth {
     private var bytes: Int
 
-    /// The request's own bytes are not held against it: they count among the clients' already.
+    /// Excludes the request's own bytes, which already count as client memory.
     init(requestBytes: Int = 0) { bytes = -requestBytes }
 
-    /// Commands that remove or read are neither counted nor refused.
+    /// Commands that remove or read are neither counted nor rejected.
     static func counts(_ flags: CommandFlags) -> Bool {
         !flags.isDisjoint(with: [.denyOutOfMemory, .copiesElements]) || flags.contains([.pubsub, .mayReplicate])
     }
 
-    /// Runs a command, unless those before it have taken too much already.
+    /// Runs a command, unless the earlier ones have already taken too much memory.
     mutating func measure(_ call: inout Invocation, in named: PartitionSet, _ run: (inout Invocation) -> Void)
         throws(CommandError)
     {
@@ -30,7 +30,7 @@ struct DraftGrowth {
         let before = Self.footprintBytes(call, named)
         run(&call)
         bytes += Self.footprintBytes(call, named) - before
-        // A message waits for the commit.
+        // A published message is buffered until the commit.
         if call.command.pointee.flags.contains(.pubsub) { bytes += call.arguments.totalBytes }
     }
 

@@ -1,4 +1,4 @@
-/// Fingerprints of what a partition holds, for comparing nodes, and the states of single keys that differ.
+/// Anti-entropy: digests of a partition's data, and the states of single keys that differ.
 import Base
 import Commands
 import Engine
@@ -6,7 +6,7 @@ import NodeState
 import Replication
 
 extension Executor {
-    /// Holds the partition for one slice. Returns whether the survey is over.
+    /// Locks the partition for one slice. Returns whether the survey has ended.
     func advance(_ survey: inout PartitionSurvey, _ partition: Int) -> Bool {
         locking.acquire(partition)
         defer { locking.handOver(partition) }
@@ -21,7 +21,7 @@ extension Executor {
         KeyStates.write(keys, of: partitions[partition].pointee, into: &output)
     }
 
-    /// Takes over those states that win.
+    /// Adopts the states that win.
     mutating func adoptKeyStates(
         _ partition: Int, _ states: ByteView, limit: Stamp, key: (UInt64, UInt64)
     ) -> StateJoinOutcome {

@@ -64,7 +64,7 @@ extension Executor {
         return effect
     }
 
-    /// Runs an admitted command, and what its handler leaves to be done as far as Core can do it.
+    /// Runs an admitted command, and carries out those of its effects that Core can handle.
     mutating func run(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>

@@ -1,11 +1,11 @@
-/// Running what may need more partitions than it names, and keeping out of those that another thread has reserved.
+/// Runs commands that may need more partitions than they declare, and avoids those that another thread has reserved.
 import Base
 import Commands
 import Engine
 import NodeState
 import RESP
 
-/// Why nothing of a run is to stay.
+/// Why a run must be rolled back.
 enum Interruption {
     /// Another thread holds these.
     case missing(PartitionSet)
@@ -13,15 +13,15 @@ enum Interruption {
     case failed(CommandError)
 }
 
-/// What is left to do in a partition once it is no longer reserved.
+/// Work deferred until a partition is no longer reserved.
 enum Errand {
     case unwatch(client: UInt64)
     case removeWaiter(WaitedKey)
 }
 
 extension Executor {
-    /// Holds partitions while `body` writes into a draft, and commits that. Where `body` has asked for others that are taken,
-    /// everything is taken back and it runs again with them. Returns nil, or what the script thread needs to run it instead.
+    /// Locks partitions while `body` writes into a draft, then commits. If `body` needs others that are locked, it is
+    /// rolled back and retried with them. Returns nil, or the partitions to hand to the script thread.
     mutating func runHolding(
         _ named: PartitionSet, _ reply: UnsafeMutablePointer<ReplyWriter>, _ session: UnsafeMutablePointer<Session>,
         _ body: (inout Self) -> Void
@@ -53,10 +53,10 @@ extension Executor {
         return nil
     }
 
-    /// After so many times in vain it holds all partitions, and cannot miss one.
+    /// After this many retries it locks all partitions, so that the next attempt succeeds.
     private static var roundsMax: Int { 3 }
 
-    /// Whether the partition is held now. Trying never waits, so the order does not matter.
+    /// Tries to lock the partition. It never waits, so lock order does not matter.
     @inline(__always)
     mutating func tryToHold(_ partition: Int) -> Bool {
         if held.contains(partition) { return true }
@@ -65,7 +65,7 @@ extension Executor {
         return true
     }
 
-    /// The same of several; where one is taken, the run is interrupted.
+    /// Tries to lock several partitions, and interrupts the run if one is busy.
     mutating func take(_ named: PartitionSet) -> Bool {
         var holdsAll = true
         named.forEach { holdsAll = holdsAll && tryToHold($0) }
@@ -73,15 +73,15 @@ extension Executor {
         return holdsAll
     }
 
-    /// A copy of so many takes about 20 ms.
+    /// Copying this many takes about 20 ms.
     private static var copiedElementsMax: Int { 16_384 }
 
-    /// Whether a command that `copiesElements` would hold this loop's other clients up. Its partitions are held.
+    /// Whether a command that `copiesElements` would stall this loop's other clients. Its partitions must be locked.
     func takesTooLong(_ call: borrowing Invocation) -> Bool {
         longScripts == .handOver && StorePlan.elements(of: call) > Self.copiedElementsMax
     }
 
-    // MARK: partitions of a long script
+    // MARK: partitions held by a long script
 
     /// From now on this executor locks none of these.
     public mutating func keepOut(of partitions: PartitionSet) {

@@ -1,7 +1,7 @@
-/// Entering into the log what did not begin as a command of this node: what came from peers, and what happened to
-/// the node as a whole. Nothing where the node keeps no log.
+/// Logs changes that did not originate in a local command: data from peers, and node-wide events. A no-op without a
+/// log.
 ///
-/// What concerns a partition is entered while it is held, so that the log has it in the order of its application.
+/// An entry for a partition is appended under its lock, so that the log has the order of application.
 import Base
 import Commands
 import Engine
@@ -9,8 +9,8 @@ import NodeState
 import Replication
 
 extension Executor {
-    /// What is too large for the ring stands beside it.
-    /// `spare` is a copy of the body that the caller has made before it locked a partition.
+    /// A body too large for the ring is stored outside it. `spare` is a copy of the body, made before locking a
+    /// partition.
     func enter(_ kind: Backlog.Kind, _ head: ByteView, _ body: ByteView, spare: SpareCopy? = nil) {
         guard node.backlog.log != nil else { return }
         context.pointee.logEntriesWritten &+= 1
@@ -40,7 +40,7 @@ extension Executor {
         enter(.event, .empty, bytes.view)
     }
 
-    /// All that a partition holds, after it was changed in a way that no other entry tells. The partition is held.
+    /// Logs a partition's whole state, after a change that no other entry records. The partition must be locked.
     func enterWhole(_ partition: Int) {
         guard node.backlog.log != nil else { return }
         var export = StateExport(.everything)
@@ -51,7 +51,7 @@ extension Executor {
     }
 }
 
-/// Bytes that the log is to keep.
+/// A copy of an entry's body, for the log to own.
 final class SpareCopy {
     private var bytes: ByteBuffer
 

@@ -1,7 +1,7 @@
-/// maxmemory: client writes are gated, peers' frames always apply.
+/// maxmemory: client writes are limited, but peers' frames always apply.
 ///
-/// Expired keys go first, under every policy. An eviction is an observed delete like any other, with its own frame. Keys are sampled from random
-/// partitions, as Redis samples its table; the best candidate of a round goes.
+/// Expired keys are removed first, under every policy. An eviction is an ordinary delete with its own frame. Keys are
+/// sampled from random partitions, as Redis samples its table, and the best candidate of a round is evicted.
 import Base
 import Commands
 import Engine
@@ -9,11 +9,11 @@ import NodeState
 import Synchronization
 
 extension Executor {
-    /// Frees memory until under the limit, or says that there is none to free.
+    /// Frees memory until usage is under the limit. Returns true if nothing can be freed.
     mutating func isOutOfMemory() -> Bool {
         guard node.memory.isOverLimit else { return false }
         let policy = node.memory.evictionPolicy
-        // An eviction is no client's own write.
+        // Do not attribute an eviction to the current client.
         let client = writer.take()
         defer { writer = client }
         if freesExpired(canEvict: policy != .noEviction) { return false }
@@ -23,12 +23,12 @@ extension Executor {
             node.statistics.noteEvent(
                 .evictionCycle, ticks: locking.ticks() &- start, nowMilliseconds: context.pointee.nowMilliseconds)
         }
-        // Bounded: a write waits for a few evictions at most, and the next one goes on.
+        // Bound the evictions that one write waits for; the next write continues.
         var delayed = 0
         for _ in 0..<128 {
             guard node.memory.evictableBytes > 0, let freedBytes = evictOne(policy) else { return true }
             if !node.memory.isOverLimit { return false }
-            // A peer's counter is freed with that peer's next heartbeat. Evicting until then would empty the cache.
+            // A peer's counter is freed only after its next heartbeat. Evicting until then would empty the cache.
             if freedBytes <= 0 { delayed += 1 }
             let limit = node.memory.limitBytes
             if delayed >= 2, node.memory.dataBytes - limit < limit / 32 { return false }
@@ -44,7 +44,7 @@ extension Executor {
             defer { expiredSearches[index] = search }
             if run(&search) { return true }
             let hasRoom = !node.memory.isOverLimit
-            // Without eviction a pause means refused writes, so a search that has made room is worth its cost.
+            // Without eviction a pause means rejected writes, so a search that has made room is worth its cost.
             if canEvict || !hasRoom { search.pause(at: now) }
             if hasRoom { return true }
         }
@@ -68,7 +68,7 @@ extension Executor {
         return removed * ExpiredSearch.stepsPerKeyMax >= partitionsSeen + buckets
     }
 
-    /// Returns the bytes that it has freed, nil if there is nothing to evict.
+    /// Returns the bytes freed, or nil if there is nothing to evict.
     private mutating func evictOne(_ policy: EvictionPolicy) -> Int? {
         var sampler = EvictionSampler(policy)
         let start = context.pointee.random.below(Slots.partitionCount)

@@ -1,5 +1,4 @@
-/// The two sides of replication that need a partition: telling peers what has been applied here, and taking in
-/// what they wrote.
+/// The replication steps that lock a partition: fences and cuts, and applying peers' frames.
 import Base
 import CRDT
 import Commands
@@ -8,15 +7,15 @@ import NodeState
 import Replication
 
 extension Executor {
-    /// Promises that nothing is written here any more with a tick at or below this.
+    /// Ensures that no later local write has a tick at or below this one.
     public mutating func raiseFence(_ partition: Int, tick: UInt64) {
         locking.acquire(partition)
         partitions[partition].pointee.causal.raiseFence(tick: tick)
         locking.release(partition)
     }
 
-    /// Hands a partition the node's cuts and fences, and lets it forget what they allow. It packs patches up to `shared` in the
-    /// same step, because only now is its cut known to be as high as the one that the node has announced.
+    /// Passes the node's cuts and fences to a partition and settles it. Patches are packed up to `shared` in the same
+    /// step, because only now is the partition's cut known to be as high as the one that the node has announced.
     public mutating func adopt(
         _ partition: Int, cut: Stamp, settleCut: Stamp, fences: VersionVector,
         members: MemberProgress = MemberProgress(),
@@ -33,7 +32,7 @@ extension Executor {
         locking.release(partition)
     }
 
-    /// Takes in a peer's frame. `bytes` is the frame as it came, for the log.
+    /// Applies a peer's frame. `bytes` is the encoded frame, for the log.
     public mutating func receive(_ header: FrameHeader, records: ByteView, bytes: ByteView) -> MergeOutcome {
         node.backlog.log?.reserve(header.stamp)
         locking.acquire(header.partition)
@@ -47,12 +46,12 @@ extension Executor {
         if partitions[header.partition].pointee.hasWaiters {
             node.listeners[header.partition].wakeStalledReaders(node.clientEvents)
         }
-        // Before any peer hears that the deadline is known here: then it could forget the collection.
+        // Write these before any peer learns that the deadline arrived here and can reclaim the collection.
         writeAmendments(header.partition)
         return outcome
     }
 
-    /// Lets ordered readers on other nodes see the stream entries that have arrived here: see `StreamOrder`.
+    /// Lets ordered readers on other nodes see the stream entries that have arrived here; see `StreamReceipts`.
     mutating func writeStreamReceipts() {
         guard let streams = context.pointee.streamReceipts?.takeAll(), !streams.isEmpty, node.shutGate == nil else {
             return
@@ -66,8 +65,8 @@ extension Executor {
         }
     }
 
-    /// Removes the expired parts of collections, the groups that a peer has removed, and the types that an expired value
-    /// hides. The partition is held.
+    /// Removes the expired parts of collections, the groups that a peer has removed, and the types that an expired
+    /// value hides. The partition must be locked.
     @inline(__always)
     mutating func writeAmendments(_ partition: Int) {
         guard partitions[partition].pointee.hasAmendments, node.shutGate == nil else { return }

@@ -1,4 +1,4 @@
-/// What replication asks of a partition: each call locks it, does one thing, and lets it go.
+/// Replication's operations on partitions. Each call locks a partition, does one thing, and releases it.
 import Base
 import Commands
 import Engine
@@ -12,7 +12,7 @@ extension Executor {
         return partitions[partition].pointee.versions
     }
 
-    /// How far ahead the clock of any partition has been driven.
+    /// The latest time of any partition's hybrid logical clock.
     func latestMomentMilliseconds() -> Int64 {
         var latest = Int64.min
         for partition in 0..<Slots.partitionCount {
@@ -23,7 +23,7 @@ extension Executor {
         return latest
     }
 
-    /// From here on what only this node has is not stable.
+    /// Leaves standalone mode: writes that only this node has are no longer stable.
     public mutating func startCounting(_ partition: Int) {
         locking.acquire(partition)
         defer { locking.release(partition) }
@@ -34,7 +34,7 @@ extension Executor {
         if partitions[partition].pointee.hasForgottenExpired { enterWhole(partition) }
     }
 
-    /// Of the partitions that have applied any write.
+    /// The lowest cut among the partitions that have applied any write.
     func lowestCut() -> Stamp {
         (0..<Slots.partitionCount).reduce(.distantFuture) { lowest, partition in
             locking.acquire(partition)
@@ -65,15 +65,15 @@ extension Executor {
         locking.release(partition)
     }
 
-    /// What this node has of a partition, for the peer that fills in the rest.
+    /// A request that describes the partition's contents, so that a peer can send the rest.
     func stateRequest(_ partition: Int) -> StateRequest {
         locking.acquire(partition)
         defer { locking.release(partition) }
         return partitions[partition].pointee.stateRequest()
     }
 
-    /// Writes the next piece of a partition's state, in slices short enough for clients to come in between.
-    /// Returns whether that was the last.
+    /// Writes the next piece of a partition's state, in slices short enough not to stall clients. Returns whether it
+    /// was the last.
     func export(
         _ export: inout StateExport, _ partition: Int, includesHead: Bool, bytesMax: Int,
         into output: UnsafeMutablePointer<ByteBuffer>
@@ -98,16 +98,16 @@ extension Executor {
     private static var briefJoinCellsMax: Int { 2048 }
     static var sliceCellsMax: Int { 256 }
 
-    /// Joins a peer's state of a partition with what is here.
+    /// Joins a peer's state into the partition.
     mutating func join(
         _ partition: Int, state: ByteView, limit: Stamp, adoptsOwnPast: Bool
     ) -> StateJoinOutcome {
-        // A join reads the state, and looks at every cell that is here.
+        // A join reads the whole state and examines every local cell.
         locking.acquire(partition)
         let isRehearsal = partitions[partition].pointee.causal.takesLargePaths
         var takesLong = isRehearsal || state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
         locking.release(partition)
-        // A node that loads has no clients to spare, and a walk only takes longer.
+        // A loading node has no clients to protect, and an incremental join takes longer.
         let walk =
             takesLong && !adoptsOwnPast && !node.isLoading
             ? JoinWalk(state, for: partitions[partition], largeCellsMin: isRehearsal ? 1 : Self.sliceCellsMax) : nil
@@ -126,15 +126,15 @@ extension Executor {
         }
     }
 
-    /// Holds the partition for `body`. A thread that waits for it gets it next.
+    /// Locks the partition for `body`, then hands it to any waiting thread.
     func slice<Result>(of partition: Int, _ body: () -> Result) -> Result {
         locking.acquire(partition)
         defer { locking.handOver(partition) }
         return body()
     }
 
-    /// Takes in a state of a peer, whose clock may be ahead: the disk knows of its stamps before a partition goes on from
-    /// them. `take` gets the latest stamp that it may follow, at first the latest that the disk knows of.
+    /// Joins a peer's state, whose stamps may be ahead, and extends the clock lease before a partition observes them.
+    /// `take` receives the latest stamp that it may accept, initially the end of the current lease.
     static func reserving(
         _ log: LogBuffer?, upTo limit: Stamp, _ take: (_ limit: Stamp) -> StateJoinOutcome
     ) -> StateJoinOutcome {

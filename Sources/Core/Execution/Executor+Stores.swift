@@ -1,8 +1,9 @@
-/// A large COPY, RENAME or STORE in parts.
+/// Runs a large COPY, RENAME or STORE in slices.
 ///
-/// The script thread prepares the result, and holds a partition for one part at a time. A STORE first copies its sources into
-/// a partition of its own and runs its handler there. The sources are watched all along: clients' writes of them wait, but a
-/// peer's write or an expiry voids the result. Then the command runs as any other, and takes the result if it still holds.
+/// The script thread prepares the result, locking a partition for one slice at a time. A STORE first copies its sources
+/// into a private partition and runs its handler there. The sources are watched throughout: client writes to them wait,
+/// but a peer's write or an expiry invalidates the result. The command then runs normally, and uses the result if it is
+/// still valid.
 import Base
 import CRDT
 import Commands
@@ -42,7 +43,7 @@ extension Executor {
         return key.isIn(partitions[index]) ? slice(of: index, body) : body()
     }
 
-    /// Nil where the source is no collection, or has changed.
+    /// Nil if the source is not a collection, or has changed.
     private func copy(_ source: KeyHandle, to destination: KeyHandle) -> PreparedStore? {
         guard let (type, count) = lend(source, { source.peekCollection().map { ($0.type, $0.count) } }), type != .quota
         else { return nil }
@@ -50,7 +51,7 @@ extension Executor {
         var position: UInt64? = 0
         while let start = position {
             let isRead = lend(source) {
-                // A watch does not see one type expire where another stands behind it.
+                // A watch does not detect the expiry of a type that hides another.
                 guard case .found(let cells) = source.peekCollection(type), !cells.isContested,
                     !PreparedStore.hasChanged(source)
                 else { return false }
@@ -64,7 +65,7 @@ extension Executor {
         return prepared
     }
 
-    /// Nil where the handler fails: it will do so again for the client.
+    /// Nil if the handler fails; it will fail again when run for the client.
     private func compute(_ call: borrowing Invocation, _ sources: [KeyHandle], _ destination: KeyHandle)
         -> PreparedStore?
     {
@@ -75,12 +76,12 @@ extension Executor {
             bench.take(prepared, as: source)
         }
         guard bench.run(call) else { return nil }
-        // Of an empty result the type does not matter.
+        // The type of an empty result does not matter.
         return copy(bench.key(destination), to: destination) ?? PreparedStore(.set, for: destination, cellsExpected: 0)
     }
 }
 
-/// One partition for all keys of a command. No other thread knows it, and its frames go nowhere.
+/// A scratch partition that holds all keys of a command. It is private to the thread, and its frames are discarded.
 private final class PrivatePartition {
     private let partition = UnsafeMutablePointer<Partition>.allocate(capacity: 1)
     private let context = UnsafeMutablePointer<ExecutionContext>.allocate(capacity: 1)

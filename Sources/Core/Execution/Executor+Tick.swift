@@ -1,10 +1,10 @@
-/// What a loop tells the node, and the node the loop, about ten times a second.
+/// The exchange of counters and settings between a loop and the node, about ten times a second.
 import Commands
 import Engine
 import NodeState
 
 extension Executor {
-    /// Makes this loop's counters readable to INFO and takes over changed settings.
+    /// Publishes this loop's counters for INFO and picks up changed settings.
     public mutating func publishCounters() {
         samplePace.tick()
         var counts = LoopCounts.Values()

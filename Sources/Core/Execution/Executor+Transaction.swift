@@ -1,7 +1,7 @@
 /// MULTI, WATCH and EXEC.
 ///
-/// EXEC acquires every partition that the queued commands name or the client watches, so no client of this node
-/// sees half of it; each partition written gets one frame, and the frames form a group.
+/// EXEC locks every partition that the queued commands name or the client watches, so it is atomic for this node's
+/// clients. Each written partition gets one frame, and the frames form a group.
 import Base
 import Commands
 import Engine
@@ -33,7 +33,7 @@ extension Executor {
                 if case .reject(let refusal) = executor.route(command, arguments, session, from: .exec) {
                     return executor.refuse(refusal, reply)
                 }
-                // The client will be disconnected: its writes all take effect, as in Redis, but reading is in vain.
+                // The client will be disconnected. All its writes take effect, as in Redis, but reads are pointless.
                 if reply.pointee.hasOverflowed, command.pointee.flags.contains(.readOnly) { return }
                 guard executor.interruption == nil,
                     let request = executor.call(command, arguments, reply: reply, session: session)
@@ -50,8 +50,8 @@ extension Executor {
         return effects.isEmpty ? .none : .hostList(ordered(effects, reply))
     }
 
-    /// Runs a command inside another, which holds the partitions of its keys, and the draft. What looks at every partition
-    /// does so at once. Returns what only the server can answer.
+    /// Runs a command inside a transaction or script, which holds its keys' partitions and the draft. A scan of all
+    /// partitions runs to completion. Returns a request that only the server can answer.
     mutating func call(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>, scriptTicksAtStart: UInt64? = nil
@@ -79,7 +79,7 @@ extension Executor {
         }
         switch call.effect {
         case .walk(let walk):
-            // A script's time limit also holds inside KEYS. Only a walk that changes nothing can be abandoned.
+            // A script's time limit also applies inside KEYS. Only a read-only scan can be aborted.
             let start = command.pointee.flags.contains(.readOnly) ? scriptTicksAtStart : nil
             while let at = walk.partition {
                 var visit = PartitionVisit(
@@ -97,13 +97,13 @@ extension Executor {
         }
     }
 
-    /// A request of the transaction and the place in its reply where the answer belongs.
+    /// A request in a transaction, and the position of its answer in the reply.
     private struct PlacedRequest {
         let request: HostRequest
         let place: ReplyWriter.Mark
     }
 
-    /// Takes the reply back up to the first answer that is missing, piece by piece from its end.
+    /// Splits the reply at each missing answer, working back from its end, and truncates it to the first.
     private func ordered(
         _ placed: [PlacedRequest], _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> [OrderedRequest] {
@@ -131,14 +131,14 @@ extension Executor {
         return .none
     }
 
-    /// UNWATCH, and what DISCARD, EXEC, RESET and the end of a connection do.
+    /// UNWATCH; also used by DISCARD, EXEC, RESET and when a connection closes.
     public mutating func unwatch(_ session: UnsafeMutablePointer<Session>) {
         guard session.pointee.isWatching else { return }
         session.pointee.watchedPartitions.forEach { run(.unwatch(client: session.pointee.id), in: $0) }
         session.pointee.watchedPartitions = PartitionSet()
     }
 
-    /// Whether a key that the client watches has been written since. The partitions are held.
+    /// Whether a key that the client watches has been written since. The partitions must be locked.
     private func hasFailedWatch(_ session: UnsafeMutablePointer<Session>) -> Bool {
         var hasFailed = false
         session.pointee.watchedPartitions.forEach {

@@ -1,4 +1,4 @@
-/// Taking back what a command or a transaction has written, before anyone has heard of it.
+/// Rolls back the writes of a command or a transaction before they become visible.
 import Base
 import Commands
 import Engine
@@ -6,7 +6,7 @@ import NodeState
 import RESP
 
 extension Executor {
-    /// Takes back the draft in these partitions, which are held, and what was replied since `mark`.
+    /// Rolls back the draft in these partitions, which must be locked, and truncates the reply to `mark`.
     mutating func undo(
         _ named: PartitionSet, _ reply: UnsafeMutablePointer<ReplyWriter>, to mark: ReplyWriter.Mark
     ) {
@@ -17,12 +17,12 @@ extension Executor {
         monitoredCalls?.removeAll()
         context.pointee.announcements.removeAll { !$0.outlastsUndo }
         tellListeners()
-        // This thread may have compiled a library or a user that is gone now.
+        // This thread may have compiled a library or a user that was just rolled back.
         if named.contains(StoredCode.partition) { rereadSystemDatabases() }
     }
 
     #if DEBUG
-        /// Runs `body`, which drafts in the partitions held; every tenth time twice, the first time in vain.
+        /// Runs `body`, which drafts in the locked partitions. Every tenth run is rolled back and repeated as a test.
         mutating func rehearse(
             _ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>,
             _ body: (inout Self) -> Void

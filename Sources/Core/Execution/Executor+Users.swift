@@ -11,13 +11,13 @@ extension Executor {
         locking.release(StoredUsers.partition)
     }
 
-    /// After a change that the engine does not announce. Their partition is held.
+    /// Call after a change that the engine does not announce. Their partition must be locked.
     func rereadSystemDatabases() {
         node.scripts.noteChange()
         readUsers()
     }
 
-    /// The partition is held.
+    /// The partition must be locked.
     func readUsers() {
         Transaction.placeholder.forEach { command, arguments in
             Invocation(

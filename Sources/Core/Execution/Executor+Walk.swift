@@ -1,4 +1,4 @@
-/// Commands that look at every partition, in slices: between two slices each other client gets its turn.
+/// Commands that scan every partition. They run in slices, and other clients are served between two slices.
 import Base
 import Commands
 import Engine
@@ -33,9 +33,8 @@ extension Executor {
         walk.finish(&call)
     }
 
-    /// One slice of the upkeep of a partition: expired keys are freed, history
-    /// that has become stable is forgotten, tables go on moving. Returns whether
-    /// there is more to do at once.
+    /// One slice of a partition's background work: frees expired keys, compacts stable history, and resizes tables.
+    /// Returns whether more is ready.
     public mutating func maintain(_ index: Int, bucketsMax: Int) -> Bool {
         if reserved.contains(index) { return false }
         locking.acquire(index)
@@ -60,8 +59,8 @@ extension Executor {
 
     var takesWrites: Bool { node.shutGate == nil && !node.isLoading }
 
-    /// Writes the frames that remove the expired cells which a walk has selected, and returns how many cells those are. The
-    /// partition is held.
+    /// Writes the frames that remove the selected expired cells, and returns the number of cells. The partition must be
+    /// locked.
     @discardableResult
     mutating func removeSelected(_ index: Int) -> Int {
         var removed = 0

@@ -19,26 +19,26 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     public let context: UnsafeMutablePointer<ExecutionContext>
     public let statistics: LoopStatistics
     private var frames: FrameWriter
-    /// When the command being run began.
+    /// When the current command began.
     var ticksAtStart: UInt64 = 0
     var samplePace = SamplePace()
     #if DEBUG
-        /// For the simulator: whether every tenth frame of several writes is taken back and run again.
+        /// For the simulator: whether every tenth draft is rolled back and run again.
         public var takesBack = false
         var draftsSeen = 0
     #endif
-    /// Of the command under way.
+    /// The partitions locked for the current command.
     var held = PartitionSet()
     var interruption: Interruption?
     var growth = DraftGrowth()
-    /// Young keys go first: an absent member may have extended the others.
+    /// Try young keys first: an unreachable member may have extended the others.
     var expiredSearches = [ExpiredSearch(.young), ExpiredSearch(.all)]
     let scratch: StandIn
-    /// Blocked clients that the draft under way has served.
+    /// Blocked clients that the current draft has served.
     var served: [(waiter: Waiter, reply: [UInt8])] = []
-    /// The client whose command runs, where it tracks keys.
+    /// The current command's client, if it tracks keys.
     var writer: UInt64?
-    /// Tracking clients have yet to hear of a flush.
+    /// Tracking clients have not yet been notified of a flush.
     var hasFlushed = false
     /// Partitions that this executor must not lock: on a loop those of a long script, on the script thread all others.
     public internal(set) var reserved = PartitionSet()
@@ -46,7 +46,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// Opened by the thread's first script.
     var scripts: (run: ScriptRun, lua: ScriptState)?
     public var longScripts = LongScriptPolicy.runHere
-    /// What scripts have called, while a client monitors; nil otherwise.
+    /// Commands that scripts have called, while a client runs MONITOR; nil otherwise.
     public var monitoredCalls: [(database: Int, words: [[UInt8]])]?
 
     public init(node: Node, locking: Locking, statistics: LoopStatistics, random: SeededRandom) {
@@ -66,7 +66,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         context.deallocate()
     }
 
-    /// A command with one key, whose partition and hash are known: the path of GET, SET and INCR.
+    /// The fast path for a single-key command whose partition and hash are known, such as GET, SET and INCR.
     @inline(__always)
     public mutating func runSingleKey(
         _ command: Command.Reference, _ arguments: Arguments, partition: Int, hash: UInt64,
@@ -86,7 +86,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         return call.effect
     }
 
-    /// Any other command: no key, several keys, or one not yet looked at.
+    /// Runs any other command: with no key, several keys, or a key not yet hashed.
     @inline(never)
     mutating func runKeyed(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
@@ -114,7 +114,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             rehearse(session, reply) { $0.invokeObserved(&call) }
         } else if context.pointee.quotas.isRepeated, command.pointee.group.isWord("string"), call.key(1).type != .quota
         {
-            // The quota has gone while INCR or DECR waited: a counter would admit the request.
+            // The quota was removed while INCR or DECR waited, and a plain counter would admit the request.
             fail(&call, .fixed("ERR no such key"))
         } else {
             invokeObserved(&call)
@@ -140,7 +140,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         written.forEach { if !partitions[$0].pointee.draftStamp.isZero { count += 1 } }
         if count > 0 {
             let isLimited = node.memory.limitBytes > 0
-            // A peer applies the frames one by one, and the destination of a RENAME has to come before its source.
+            // A peer applies the frames one by one, so the destination of a RENAME must precede its source.
             var (mixed, removing) = (PartitionSet(), PartitionSet())
             written.forEach {
                 switch count > 1 ? partitions[$0].pointee.draftKind(&context.pointee) : .writes {
@@ -177,7 +177,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         tellListeners()
     }
 
-    /// To be called before the first command of a batch.
+    /// Call before the first command of a batch.
     @inline(__always)
     public mutating func startTiming() { ticksAtStart = locking.ticks() }
 
@@ -194,7 +194,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
 
     @inline(__always)
     mutating func count(_ call: inout Invocation) {
-        // One reading a command: where one ends the next begins.
+        // Read the clock once per command: one command's end is the next one's start.
         let now = locking.ticks()
         let elapsed = now &- ticksAtStart
         ticksAtStart = now

@@ -1,7 +1,7 @@
-/// The search for expired keys that a node at maxmemory makes before it evicts a live key or refuses a write.
+/// The search for expired keys that a node at maxmemory runs before it evicts a live key or rejects a write.
 ///
-/// No index lists the expired keys, so the search walks the partitions in turn. Where it finds few it pauses: otherwise every
-/// write to a full cache would pay for a walk.
+/// Expired keys are not indexed, so the search scans the partitions in turn. If it finds few it pauses; otherwise every
+/// write to a full cache would pay for a scan.
 import Base
 import Engine
 
@@ -13,7 +13,7 @@ struct ExpiredSearch {
     static let bucketsPerPartition = 64
     /// For one write.
     static let bucketsMax = 512
-    /// A search that looks at more partitions and buckets than this for each key has found few.
+    /// A search that examines more partitions and buckets than this per key found is unproductive.
     static let stepsPerKeyMax = 16
     private static let pauseMilliseconds: Int64 = 10
 

@@ -1,4 +1,4 @@
-/// Encodes a partition's draft once, as a frame, into the node's log buffer.
+/// Encodes a partition's draft as a frame, once, into the backlog.
 import Base
 import CRDT
 import Commands
@@ -60,7 +60,7 @@ struct FrameWriter: ~Copyable {
         partition.pointee.closeDraft()
     }
 
-    /// Hands the buffer of records over to the backlog, without a copy.
+    /// Passes the record buffer to the backlog without a copy.
     @inline(never)
     private mutating func appendLarge(
         _ context: UnsafeMutablePointer<ExecutionContext>, isGrouped: Bool, isForPeers: Bool
@@ -81,7 +81,7 @@ struct FrameWriter: ~Copyable {
 
     private mutating func appendToGroup(_ records: ByteView) {
         if group.count + header.count + records.count > backlog.frameBytesMax {
-            // For peers it goes in pieces; the log takes what stands between two marks at once.
+            // Peers receive it in pieces; the log writes everything between two markers as one batch.
             beginLargeGroup()
             appendPiece()
         }

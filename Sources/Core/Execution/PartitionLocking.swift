@@ -1,22 +1,22 @@
-/// The seam between Core and threads.
+/// Abstracts the partition locks, so that Core does not depend on threads.
 ///
-/// Core names the partitions it needs, in ascending order, and is lent them; it never learns whether a lock
-/// stands behind that. The server lends under locks, the simulator lends what no other thread can reach.
+/// Core acquires the partitions that it needs in ascending order. The server implements this with locks; the simulator
+/// is single-threaded and needs none.
 public protocol PartitionLocking: Sendable {
     func acquire(_ partition: Int)
-    /// Returns whether it is lent: at once, in any order.
+    /// Returns whether it was acquired. Never waits, so any order is safe.
     func tryAcquire(_ partition: Int) -> Bool
     func release(_ partition: Int)
-    /// Releases between two slices: a thread that waits gets the partition before the caller takes it again.
+    /// Releases between two slices, and lets a waiting thread acquire the partition before the caller does again.
     func handOver(_ partition: Int)
-    /// A steadily rising count for measuring how long commands take; its rate is the server's affair.
+    /// A monotonic counter for timing commands. The server determines its rate.
     func ticks() -> UInt64
 }
 
 extension PartitionLocking {
     public func handOver(_ partition: Int) { release(partition) }
 
-    /// Where one thread runs everything.
+    /// The default, for a single thread.
     public func tryAcquire(_ partition: Int) -> Bool {
         acquire(partition)
         return true

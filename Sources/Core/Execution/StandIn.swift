@@ -1,4 +1,4 @@
-/// A session and a reply for commands that run where the client's own are out of reach: those belong to its loop.
+/// A substitute session and reply buffer, for commands that run outside the loop that owns the client's.
 import Commands
 import NodeState
 import RESP

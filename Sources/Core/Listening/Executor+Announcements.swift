@@ -1,4 +1,4 @@
-/// Handing out what the engine has announced: to caches, subscribers and blocked clients. The partitions are still held.
+/// Delivers the engine's announcements to client caches, subscribers and blocked clients, under the partition locks.
 import Base
 import CRDT
 import Commands
@@ -8,7 +8,7 @@ import Replication
 import Synchronization
 
 extension Executor {
-    /// `hasServed`: the blocked clients have had what the frame brought.
+    /// `hasServed`: the blocked clients have already been served from this frame.
     @inline(__always)
     mutating func tellListeners(hasServed: Bool = false) {
         if !context.pointee.announcements.isEmpty { handOutAnnouncements(hasServed) }
@@ -16,14 +16,14 @@ extension Executor {
 
     @inline(never)
     private mutating func handOutAnnouncements(_ hasServed: Bool) {
-        // Caches first: a subscriber that reads on a message must not find the old value in its own.
+        // Invalidate caches first, so that a subscriber reading on a message does not find the old value cached.
         for announcement in context.pointee.announcements {
             switch announcement {
             case .written(StoredUsers.database, _): readUsers()
             case .written(StoredCode.database, _): node.scripts.noteChange()
             case .written(QuotaLedger.database, let key):
                 if !node.quotas.isUsed.load(ordering: .relaxed) { node.quotas.isUsed.store(true, ordering: .relaxed) }
-                // Caches hold what remains of a budget under the same name.
+                // Clients cache a budget's remainder under the same name.
                 tell(WaitedKey(database: QuotaLedger.database, name: key), true)
             case .written(let database, let key): tell(WaitedKey(database: database, name: key), hasServed)
             case .flushed(let partition):
@@ -62,15 +62,15 @@ extension Executor {
         }
     }
 
-    /// Behind the last partition of a flush, and at each tick for one that takes long or has lost its client.
+    /// Called after the last partition of a flush, and at each tick in case a flush is slow or has lost its client.
     public mutating func tellOfFlush() {
         guard exchange(&hasFlushed, with: false), node.listeners.tracking.clientCount > 0 else { return }
         for loop in node.clientEvents.loops { node.clientEvents.post(.invalidateAll, to: loop) }
     }
 
-    /// To this node's subscribers only: each peer tells its own when it applies the frame.
+    /// Notifies only local subscribers: each peer notifies its own when it applies the frame.
     private func notify(_ name: StaticString, _ database: Int, _ key: [UInt8]) {
-        // Some events are called as their command, whose row has capitals.
+        // Some events are named after their command, whose name is in upper case.
         let event = ByteView(name).raw.map(asciiLowercased)
         func publish(_ space: String, _ subject: [UInt8], _ payload: [UInt8]) {
             let channel = Topic(.channel, Array("__\(space)@\(database)__:".utf8) + subject)
@@ -80,9 +80,9 @@ extension Executor {
         if node.listeners.audience.events.contains(.onEventChannel) { publish("keyevent", event, key) }
     }
 
-    // MARK: what listeners want to know of any command
+    // MARK: command observers
 
-    /// `invoke`, off the short path.
+    /// `invoke` for the slow path, which also notifies listeners.
     @inline(__always)
     mutating func invokeObserved(_ call: inout Invocation) {
         if call.command.pointee.flags.contains(.copiesElements) {

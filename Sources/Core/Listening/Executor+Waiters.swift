@@ -1,8 +1,8 @@
-/// Serving blocked clients.
+/// Serves blocked clients.
 ///
-/// The thread that pushes runs the waiting pops before it commits, in the same draft: no other client gets in between, and the
-/// frame does not mention an element that was taken at once. What comes another way (a peer's frame, a turn) has the loop of the
-/// first waiter look at the key.
+/// The thread that pushes runs the waiting pops before it commits, in the same draft. No other client can intervene,
+/// and the frame omits an element that was popped at once. For other changes (a peer's frame, a turn), the first
+/// waiter's loop is asked to check the key.
 import Base
 import CRDT
 import Commands
@@ -11,12 +11,12 @@ import NodeState
 import RESP
 
 extension Executor {
-    /// The partitions of its keys are held, since before the command found nothing.
+    /// The partitions of its keys must have stayed locked since the command found nothing.
     func enqueue(_ waiter: Waiter) {
         for key in waiter.keys { node.listeners[key.partition].add(waiter, to: key) }
     }
 
-    /// By the waiter's loop, once it is claimed.
+    /// Called by the waiter's loop, once the waiter is claimed.
     public mutating func dequeue(_ waiter: Waiter) {
         for key in waiter.keys { run(.removeWaiter(key), in: key.partition) }
     }
@@ -31,7 +31,7 @@ extension Executor {
         commitHeld()
     }
 
-    /// Puts back what was popped for a client that has gone. False where that has to wait.
+    /// Pushes back an element that was popped for a disconnected client. Returns false if that must wait.
     public mutating func giveBack(_ waiter: Waiter) -> Bool {
         let command = Transaction(words: waiter.restitution)
         if command.partitions.intersects(reserved) { return false }
@@ -42,7 +42,7 @@ extension Executor {
         return true
     }
 
-    /// Whether the command writes one key, and clients wait for that. Its partition is held.
+    /// Whether the command writes a key on which clients are blocked. Its partition must be locked.
     @inline(never)
     func isAwaited(_ call: borrowing Invocation, in partition: Int) -> Bool {
         guard call.command.pointee.flags.contains(.write) else { return false }
@@ -50,7 +50,7 @@ extension Executor {
         return node.listeners[partition].queues[WaitedKey(database: call.session.database, name: name)] != nil
     }
 
-    /// Before the commit of a draft.
+    /// Call before committing a draft.
     @inline(__always)
     mutating func serveWaiters() {
         var ready: [WaitedKey] = []
@@ -78,7 +78,7 @@ extension Executor {
                     break
                 }
                 if run(for: waiter), let destination = waiter.destination { ready.append(destination) }
-                // It is no element's turn, for the next client no more than for this one.
+                // No element is in this node's turn, so the next client would find none either.
                 if !waiter.isClaimed, !queue.hasReaders { break }
             }
         }
@@ -117,12 +117,12 @@ extension Executor {
         reply.pointee.removeAll(release: ReplyWriter.release)
         guard serving.hasClaimed else { return false }
         served.append((waiter, bytes))
-        // The frame is no longer one client's own.
+        // The frame no longer belongs to a single client.
         writer = nil
         return true
     }
 
-    /// After the commit, so that a reply never leaves ahead of its frame.
+    /// Call after the commit, so that a reply is never sent ahead of its frame.
     mutating func postServed() {
         for (waiter, reply) in served { node.clientEvents.post(.served(waiter, reply: reply), to: waiter.client.loop) }
         served.removeAll(keepingCapacity: true)

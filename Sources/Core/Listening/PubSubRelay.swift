@@ -1,19 +1,19 @@
-/// Interest and messages between nodes.
+/// Pub/sub between nodes: subscriptions and published messages.
 ///
-/// Both travel on the sender's own link. Interest leaves before any frame that was written later: a client that subscribes and
-/// then pushes a request is heard by the node that answers. A message leaves behind every frame that was written before it, and its
-/// receiver keeps it until those are applied. Nothing is relayed, logged or repeated.
+/// Both travel on the sender's own link. A subscription is sent before any later frame, so a client that subscribes and
+/// then pushes a request receives the answer from another node. A message is sent after every earlier frame, and its
+/// receiver holds it until those are applied. Nothing is relayed, logged or resent.
 import Base
 import NodeState
 import Replication
 import Synchronization
 
-/// Messages that wait for data, the oldest first.
+/// Published messages that wait for earlier frames, oldest first.
 private struct MessageQueue {
     private(set) var messages: ArraySlice<Publication> = []
     private var bytes = 0
 
-    /// False where there is no room.
+    /// Returns false if there is no room.
     mutating func append(_ message: Publication) -> Bool {
         guard bytes < PeerInterest.messageBytesMax else { return false }
         bytes += message.footprintBytes
@@ -87,7 +87,7 @@ final class PubSubRelay: PeerProtocol {
         queues[link.number, default: MessageQueue()].append(message)
     }
 
-    /// To be called between reading where the backlog ends and sending the frames up to there.
+    /// Call between reading the backlog's end and sending the frames up to there.
     private func passOnNews() {
         guard node.listeners.interest.hasNews else { return }
         let news = node.listeners.interest.takeNews()
@@ -107,7 +107,7 @@ final class PubSubRelay: PeerProtocol {
         }
     }
 
-    /// Some of those whose frames have gone before. Returns whether there were any.
+    /// Sends some of the messages whose preceding frames have been sent. Returns whether there were any.
     func send(on link: PeerLink, _ now: Moment) -> Bool {
         guard link.isUpstream else { return false }
         var bytes = 0
@@ -125,13 +125,13 @@ final class PubSubRelay: PeerProtocol {
         if !link.isUpstream, let peer = link.peer { node.listeners.interest.forget(peer.replica.node) }
     }
 
-    /// Everything that the link has brought is applied.
+    /// Call when everything received on the link has been applied.
     private func deliverMessages(_ link: PeerLink) {
         while let message = queues[link.number]?.popFirst(upTo: .max) { node.listeners.channels.deliver(message) }
     }
 
-    /// For turns: a heartbeat's age has the way and the clocks' difference in it. The round trip is for a peer that has yet to
-    /// hear that this node takes turns too.
+    /// Estimates the delay for queue turns. A heartbeat's age includes latency and clock skew. The round trip allows
+    /// for a peer that has not yet learned that this node takes turns too.
     private func noteDelay(_ heartbeat: Heartbeat, of replica: Replica, _ now: Moment) {
         let age = now.unixMilliseconds - min(max(heartbeat.unixMilliseconds, 0), now.unixMilliseconds)
         node.listeners.interest.note(

@@ -4,18 +4,18 @@ import Replication
 
 struct DialTarget {
     enum State: Equatable {
-        /// For its time to come.
+        /// Waiting for the next dial time.
         case waiting
         case dialling
-        /// There is a connection; its link says how far it has come.
+        /// There is a connection; its link tracks the handshake.
         case connected
     }
 
-    /// What the last dial has found there.
+    /// The result of the last dial.
     enum Finding {
         case nothingWrong
         case unreachable
-        /// A member that takes this node for a second running node of its id.
+        /// A member that considers this node a duplicate of a running node with the same id.
         case refusesAsDuplicate
         case thisNode
         /// A node that has no data of this cluster, and does not link with it.
@@ -32,7 +32,7 @@ struct DialTarget {
     /// The replica that answered there.
     var replica: Replica?
     var finding = Finding.nothingWrong
-    /// What was last wrong with it, so that the same is not logged again and again.
+    /// The last logged problem, so that it is not logged repeatedly.
     var complaint = ""
 
     var isUnreachable: Bool { finding == .unreachable }

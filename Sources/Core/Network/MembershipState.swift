@@ -2,7 +2,7 @@
 import Base
 import Replication
 
-/// A member says that this node is one no more.
+/// A member's notice that this node is no longer a member.
 struct RemovalNotice {
     let author: Replica
     /// The row of the member table that says so.
@@ -13,13 +13,13 @@ struct RemovalNotice {
 struct MembershipState {
     private enum Phase {
         case member
-        /// Peers still lack some of this node's writes. The fence is the first one behind its last write.
+        /// Peers still lack some of this node's writes. The fence is the first one after its last write.
         case leaving(fence: Stamp?)
         case out
     }
 
     private var phase = Phase.member
-    /// At most one of each member.
+    /// At most one per member.
     private(set) var removalNotices: [RemovalNotice] = []
     var isLeaving: Bool { if case .leaving = phase { true } else { false } }
     var isOut: Bool { if case .out = phase { true } else { false } }

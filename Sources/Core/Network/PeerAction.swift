@@ -1,50 +1,49 @@
-/// What the replication of a node wants done by the shell around it, which alone has sockets.
+/// An I/O request from the replication state machine to its host, which owns the sockets.
 import Base
 import Replication
 
 public enum PeerAction: Sendable {
-    /// To be answered with `dialled` or `dialFailed` for that target.
+    /// The host answers with `dialled` or `dialFailed` for that target.
     case dial(target: Int, address: PeerAddress)
-    /// After what `output` still holds has been sent, within a second; to be answered with `closed`.
+    /// Close after flushing `output`, within a second. The host answers with `closed`.
     case close(link: Int)
-    /// To be answered with `logRead`, unless the link ends before. One at a time is asked for of each link.
+    /// The host answers with `logRead`, unless the link closes first. Each link has at most one read outstanding.
     case readLog(link: Int, LogRead)
     /// Nothing more will be read for this link.
     case endLogRead(link: Int)
-    /// To be remembered over restarts.
+    /// Persist the member table.
     case keepMembers([MemberEntry])
-    /// To be remembered over restarts with what is written next; the replicator does not wait for it. `onceSynced`:
-    /// they hold when all that has been entered into the log is on the disk, at the end of a process that ends in
-    /// order.
+    /// Persist these with the next write; the replicator does not wait for it. `onceSynced`: they are valid only once
+    /// the whole log is durable, at a clean shutdown.
     case noteResumePoints([HandshakeFacts.ResumePoint], onceSynced: Bool)
-    /// To be remembered before anything more is sent.
+    /// Persist this before anything more is sent.
     case keepCluster(KeptCluster)
-    /// To be remembered before anything is written under it. `isUnsure`: not every peer has said whether the name has
-    /// been used before.
+    /// Persist this before anything is written under it. `isUnsure`: not every peer has confirmed that the replica id
+    /// is unused.
     case keepReplica(Replica, incarnation: UInt128, isUnsure: Bool)
-    /// The directory is no copy any more: all that was ever written under its names is in it, or known to be lost.
+    /// The directory no longer counts as a copy: every write under its replica ids is in it, or known to be lost.
     case keepHome
-    /// Frames wait for the disk, whatever the fsync policy.
+    /// Sync the log because frames are waiting for it, under any fsync policy.
     case syncLog
-    /// The log has all meters of quotas, if it ends in order.
+    /// The log will have all quota meters if it is closed cleanly.
     case noteMetersBooked
-    /// One line.
+    /// Write one line to the server log.
     case log(LogSeverity, String)
 }
 
-/// A piece of the log, for a peer.
+/// A request to read part of the write-ahead log for a peer.
 public struct LogRead: Equatable, Sendable {
-    /// Where in the log a batch begins, and where the last one that is wanted ends.
+    /// The log positions at which the first wanted batch begins and the last one ends.
     public let from: UInt64
     public let upTo: UInt64
-    /// Whose frames are wanted.
+    /// The replica whose frames are wanted.
     public let origin: Replica
-    /// Enough once there are so many bytes of frames. An entry of them may be this large.
+    /// Stop after this many bytes of frames. A single entry may be as large as `entryBytesMax`.
     public let bytesWanted: Int
     public let entryBytesMax: Int
 }
 
-/// What a read has brought: frames one behind the other, and where in the log it has come to.
+/// The result of a read: consecutive frames, and the log position after them.
 public struct LogChunk: Sendable {
     public let frames: [UInt8]
     public let next: UInt64
@@ -57,7 +56,7 @@ public struct LogChunk: Sendable {
 
 public enum LogReadOutcome: Sendable {
     case read(LogChunk)
-    /// Gone, damaged, or nothing that a peer could go on with.
+    /// The log is deleted, corrupt, or not usable for catch-up.
     case failed(String)
 }
 

@@ -1,19 +1,19 @@
-/// Large messages of a link go in pieces, so that small ones pass them.
+/// Multiplexing on a link: large messages are sent in pieces, so that small ones can overtake them.
 ///
-/// A link is one stream of bytes. A value of 500 MB that was put into it whole would hold up everything said after it,
-/// signs of life included, for as long as it takes. So a large message waits in a lane, and the output gets it piece by
-/// piece, with whatever else there is to say in between. The other end puts the pieces of a lane together again.
+/// A link is one byte stream. A 500 MB value written to it whole would block everything after it, including heartbeats.
+/// So a large message waits in a lane and is moved to the output piece by piece, interleaved with other messages. The
+/// other end reassembles each lane's pieces.
 ///
-/// There are two lanes, and each keeps its order:
+/// There are two lanes, each in FIFO order:
 ///
-///     stream   frames, and what must not be heard before them: whatever is written later waits behind
-///     bulk     states and other repair: frames pass it, because what they change is joined in any order
+///     stream   frames, and messages that must not arrive before them
+///     bulk     state transfer and anti-entropy; frames may overtake it, because joins commute
 ///
-/// A heartbeat passes neither. Its receiver moves its cut by it, and a state that was made before must find the cut
-/// where it was.
+/// A heartbeat overtakes neither: it advances the receiver's cut, and an earlier state must be joined under the earlier
+/// cut.
 ///
-/// A lane also keeps back what the disk has to have first. A state, and a report of versions, say what this node has
-/// written up to now; where a crash must not take back what peers know, the lane stands still until the log is that far.
+/// A lane also holds back data that must be durable first. States and version reports reveal this node's latest writes;
+/// if a crash must not lose what peers have seen, the lane pauses until the log is durable that far.
 import Base
 import Replication
 
@@ -21,11 +21,11 @@ import Replication
 final class LaneBuffer {
     /// Whole messages that wait to be sent.
     let waiting: UnsafeMutablePointer<ByteBuffer>
-    /// What has come of the other end's lane, from its next message on.
+    /// The received bytes of the other end's lane, starting at its next message.
     let arriving: UnsafeMutablePointer<ByteBuffer>
     /// How much of the lane has been sent since the link began.
     private(set) var sentEnd: UInt64 = 0
-    /// What waits tells of writes that stand in our backlog before this position.
+    /// The waiting messages reveal writes before this position of the local backlog.
     var tellsUpTo: UInt64 = 0
 
     private static let bytesKept = 64 * 1024
@@ -46,7 +46,7 @@ final class LaneBuffer {
 
     var isEmpty: Bool { waiting.pointee.isEmpty }
 
-    /// Where what waits now ends.
+    /// The lane offset at which the waiting bytes end.
     var end: UInt64 { sentEnd + UInt64(waiting.pointee.count) }
 
     fileprivate func noteSent(_ byteCount: Int) {
@@ -55,7 +55,7 @@ final class LaneBuffer {
         waiting.pointee.shrink(to: Self.bytesKept)
     }
 
-    /// A message of the other end has been taken.
+    /// Call after handling a message from the other end.
     func noteTaken(_ byteCount: Int) {
         arriving.pointee.consume(byteCount)
         arriving.pointee.shrink(to: Self.bytesKept)
@@ -70,7 +70,7 @@ extension PeerLink {
         }
     }
 
-    /// Something is sent in pieces: the output is kept short, so that what is small is soon sent.
+    /// Something is being sent in pieces, so the output is kept short and small messages are not delayed.
     var hasPieces: Bool { !stream.isEmpty || !bulk.isEmpty || sending.largeFrame != nil }
 
     func send(_ message: LinkMessage) {
@@ -79,8 +79,8 @@ extension PeerLink {
         if !message.kind.passesLanes { keepInOrder(from: mark) }
     }
 
-    /// The output ends with a message that began at `mark`: it goes to the lane where it is large or has to wait, or where
-    /// something waits that it must not pass.
+    /// Moves the message at `mark`, the last in the output, to the stream lane if it is large, must wait, or must not
+    /// overtake a waiting message.
     func keepInOrder(from mark: Int, hasToWait: Bool = false) {
         let isLarge = output.pointee.count - mark > MessageEnvelope.wholeBytesMax
         guard isLarge || hasToWait || !stream.isEmpty else { return }
@@ -88,8 +88,8 @@ extension PeerLink {
         output.pointee.truncate(to: mark)
     }
 
-    /// Moves the next piece of a lane to the output. Returns whether there was one that peers may have: the backlog may be
-    /// told of up to `tellableEnd`.
+    /// Moves the next piece of a lane to the output, and returns whether there was one. Peers may learn of the backlog
+    /// only up to `tellableEnd`.
     func sendPiece(of lane: LinkLane, tellableEnd: UInt64) -> Bool {
         let buffer = self.lane(lane)
         if buffer.isEmpty || buffer.tellsUpTo > tellableEnd { return false }
@@ -99,7 +99,7 @@ extension PeerLink {
         return true
     }
 
-    /// What waits because the peer asked for it. States do not count, of which one is made at a time.
+    /// The size of the unsent answers to the peer's requests, excluding states, which are produced one at a time.
     var waitingByteCount: Int {
         let answers = bulk.end - max(bulk.sentEnd, sending.stateEnd)
         return unsentByteCount + stream.waiting.pointee.count + Int(answers)
@@ -107,7 +107,7 @@ extension PeerLink {
 }
 
 extension MessageKind {
-    /// Says nothing that depends on what was sent before it, or is sent when nothing waits.
+    /// The message does not depend on earlier ones, or is sent only when nothing waits.
     fileprivate var passesLanes: Bool {
         switch self {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: true

@@ -5,15 +5,15 @@ import Replication
 
 final class SealedConnection {
     enum State {
-        /// Neither end has proved anything, and no message of the link goes out or is taken.
+        /// Authentication is in progress, and no link message is sent or accepted.
         case opening(LinkOpening)
         case open(LinkSeal?)
     }
 
     private(set) var state: State
-    /// What is to go over the connection.
+    /// Bytes ready for the connection.
     let outgoing: UnsafeMutablePointer<ByteBuffer>
-    /// Messages that have come and carried the seal, the last one perhaps not whole.
+    /// Received and verified messages; the last may be incomplete.
     let incoming: UnsafeMutablePointer<ByteBuffer>
 
     private static let bytesKept = 256 * 1024
@@ -43,14 +43,14 @@ final class SealedConnection {
         state = .opening(opening)
     }
 
-    /// The dialler begins.
+    /// Sends the dialler's greeting.
     func start() {
         guard case .opening(var opening) = state, let greeting = opening.start() else { return }
         state = .opening(opening)
         outgoing.pointee.append(greeting)
     }
 
-    /// Takes one message of the opening from the front of what has come. Nil while there is none, or none any more.
+    /// Handles one authentication message from the front of `bytes`. Nil if there is none, or authentication is over.
     func takeOpening(_ bytes: inout ByteBuffer) -> LinkOpening.Step? {
         guard case .opening(var opening) = state else { return nil }
         let step: LinkOpening.Step
@@ -98,13 +98,13 @@ final class SealedConnection {
 }
 
 extension PeerLink {
-    /// What is to go over the connection now.
+    /// The bytes to write to the connection now.
     var outgoing: UnsafeMutablePointer<ByteBuffer> {
         guard let sealed else { return output }
         sealed.seal(&output.pointee)
         return sealed.outgoing
     }
 
-    /// Said, and not taken by the connection yet.
+    /// Bytes queued but not yet accepted by the connection.
     var unsentByteCount: Int { output.pointee.count + (sealed?.outgoing.pointee.count ?? 0) }
 }

@@ -6,39 +6,39 @@ import Base
 import Replication
 
 final class PeerLink {
-    /// The shell's number for the connection, never used twice.
+    /// The host's number for the connection, never reused.
     let number: Int
-    /// We dialled: our frames go out on it.
+    /// This node dialled, so its frames are sent on this link.
     let isUpstream: Bool
     /// The dial target this came from.
     let target: Int?
     /// Messages to be sent.
     let output: UnsafeMutablePointer<ByteBuffer>
-    /// What puts a seal on them; nil where the cluster has no secret.
+    /// The authentication layer; nil if the cluster has no secret.
     let sealed: SealedConnection?
-    /// What the upstream has said of itself.
+    /// The client address that the upstream has advertised.
     var entrance: Entrance?
-    /// The pieces of a state that is coming.
+    /// The pieces of a state being received.
     let state: UnsafeMutablePointer<ByteBuffer>
-    /// Where large messages wait, and are put together.
+    /// The lanes in which large messages are queued and reassembled.
     let stream = LaneBuffer()
     let bulk = LaneBuffer()
     let openedMilliseconds: Int64
-    /// The version of the member table then.
+    /// The version of the member table when the link was opened.
     let tableAtOpening: UInt64
-    /// Where the other end is: what the log calls a node that has not said its name.
+    /// The other end's address, which the log uses until the node has identified itself.
     let place: String
 
     var handshake: Handshake
-    /// Known and trusted since the handshake is over.
+    /// Set when the handshake has succeeded.
     var peer: PeerIdentity?
     var isClosing = false
     /// This node has sent its introduction; the other end has sent one.
     var hasIntroduced = false
     var isIntroduced = false
-    /// Monotonic: when the other end last showed that it lives, by sending something or by taking what had to wait.
+    /// The monotonic time of the other end's last sign of life: sending data or draining blocked output.
     var heardMilliseconds: Int64
-    /// The version of the member table that the peer was last told.
+    /// The version of the member table last sent to the peer.
     private var tableTold: UInt64 = 0
     /// The connection did not take all of the output when it was last tried.
     var waitsForRoom = false
@@ -79,7 +79,7 @@ final class PeerLink {
 
     var isEstablished: Bool { peer != nil && !isClosing }
 
-    /// What has changed in the member table since the peer was last told.
+    /// Sends the changes to the member table since the last time.
     func tell(_ members: MemberTable) {
         for rows in members.changes(since: tableTold) { send(.members(rows)) }
         tableTold = members.version

@@ -1,8 +1,8 @@
-/// Clocks: how far ahead of ours a peer's stamps are followed, and whether our own time can be trusted with stamps.
+/// Clock skew limits: how far ahead a peer's stamps may be, and whether the local clock can be trusted for stamps.
 ///
-/// A clock that has followed a stamp never goes back behind it, and tells its own peers. So one limit holds for every stamp
-/// of a peer, wherever it stands. Frames and states beyond it wait until their time has come; they are told by where
-/// they are read. All else that a message names is seen by `believed` before anything is done with it.
+/// A hybrid logical clock never goes back below a stamp that it has observed, and passes it on to its peers. So one
+/// limit applies to every stamp from a peer, in any message. Frames and states beyond it are checked where they are
+/// decoded, and wait until their time has come. All other messages pass through `believed` first.
 import Base
 import NodeState
 import Replication
@@ -15,8 +15,8 @@ extension PeerNetwork {
     /// The latest stamp that a state may hold to be joined now.
     func latestFollowed(_ now: Moment) -> Stamp { clockGuard?.latestFollowed(now) ?? .distantFuture }
 
-    /// What of a message counts that names stamps up to `latest`. Fences and cuts beyond the limit prove nothing, and
-    /// neither does what stands beside them: the peer's clock is wrong, or ours, or it is damaged.
+    /// Sanitizes a message whose stamps reach up to `latest`. Fences and cuts beyond the limit are not trusted, nor is
+    /// the progress reported with them: one of the two clocks is wrong, or the peer is faulty.
     func believed(_ message: LinkMessage, latest: Stamp, _ link: PeerLink, _ now: Moment) -> LinkMessage {
         let limit = latestFollowed(now)
         guard latest > limit else { return message }
@@ -25,7 +25,7 @@ extension PeerNetwork {
         switch message {
         case .heartbeat(let heartbeat): return .heartbeat(heartbeat.sign)
         case .versions(let report):
-            // What the partitions lack is asked for when its time has come.
+            // Missing writes are requested once their time has come.
             return .versions(VersionsReport(applied: [], partitions: report.partitions))
         case .members(let entries):
             return .members(

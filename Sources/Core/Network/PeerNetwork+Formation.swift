@@ -12,7 +12,7 @@ extension PeerNetwork {
         let own = members.entry(of: replica, incarnation: incarnation)
         let mustLoad = recovered.cluster.isLoading || hasLostData && hasEverMet
         var phase: ClusterFormation.Phase = mustLoad ? .joining(id) : .member(id)
-        // A2.LEAVE has handed over all its writes, so the node may drop its data. The last member has no one to ask.
+        // A2.LEAVE has handed over all writes, so the node may drop its data. The last member has no peer to rejoin.
         if own?.status == .left, own?.shares.isOff == true, !members.present.isEmpty { phase = .departed(id) }
         formation = ClusterFormation(phase, settings, ticket: formation.ticket)
     }
@@ -107,7 +107,7 @@ extension PeerNetwork {
             _ = formation.noteDialler(theirs)
             return
         }
-        // An answer to a question from the time of waiting.
+        // A late answer to a poll from the waiting phase.
         if isOurs, theirs.phase != .refused { return }
         if let target = link.target {
             targets[target].finding = theirs.phase.admitsJoiners ? .otherCluster : .noMember
@@ -125,7 +125,7 @@ extension PeerNetwork {
         noteClaim(of: other, theirs, text)
     }
 
-    /// A member that restarted empty without --peer has founded a cluster beside its own. Its writes would be lost there.
+    /// A member that restarted empty without --peer has founded a second cluster. Writes to it would be lost.
     private func noteClaim(of cluster: ClusterID, _ theirs: Introduction, _ text: String) {
         guard theirs.phase == .member, formation.isMember else { return }
         let isAlone = members.present.allSatisfy { $0.replica.node == replica.node }

@@ -5,7 +5,7 @@ import NodeState
 import Replication
 
 extension PeerNetwork {
-    /// How this node introduces itself: the name may have changed since the start.
+    /// This node's identity in handshakes. Its replica may have changed since startup.
     var identity: PeerIdentity {
         var identity = settings.identity
         identity.replica = replica
@@ -27,7 +27,7 @@ extension PeerNetwork {
 
     var linksWithPeers: Bool { formation.isJoining || formation.isMember }
 
-    /// The dialler's first message.
+    /// Sends the dialler's first message.
     func greet(_ link: PeerLink) {
         guard link.isUpstream else { return }
         guard linksWithPeers else { return introduce(link) }
@@ -48,7 +48,7 @@ extension PeerNetwork {
         links.first { $0.number == number }?.sealed?.bind(to: binding)
     }
 
-    /// Takes what comes before both ends have proved that they know the secret.
+    /// Handles input until both ends have authenticated.
     func open(_ link: PeerLink, _ sealed: SealedConnection, _ bytes: inout ByteBuffer, _ now: Moment) {
         while !link.isClosing, let step = sealed.takeOpening(&bytes) {
             switch step {
@@ -66,7 +66,7 @@ extension PeerNetwork {
         }
     }
 
-    /// What the handshake has to know of the other peers.
+    /// The handshake's view of the other peers.
     private var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
         facts.holders = nodeIDs.holders(members)
@@ -107,8 +107,8 @@ extension PeerNetwork {
         }
     }
 
-    /// An address that we dial is our own: the hello that has come is one of ours. The other end of that link will only
-    /// hear that it is refused, which any stranger could say.
+    /// This node has dialled its own address and received its own hello. Mark the target here, because the dialling end
+    /// sees only a refusal, which any unauthenticated host could send.
     private func noteOneself(_ hello: Hello, _ link: PeerLink, _ now: Moment) {
         for other in links where other.handshake.nonce == hello.nonce {
             if let target = other.target { targets[target].finding = .thisNode }
@@ -116,18 +116,18 @@ extension PeerNetwork {
         close(link)
     }
 
-    /// What comes before a proof is a reason to dial again later, and nothing more.
+    /// A refusal before authentication only causes a later redial.
     func noteRefusal(
         _ refusal: Refusal, isTheirs: Bool, isProved: Bool, _ link: PeerLink, _ now: Moment
     ) {
         if refusal.code == .oneself, let target = link.target, targets[target].isSelf {
-            // Another node may be there one day.
+            // Another node may have this address later.
             targets[target].nextDialMilliseconds =
                 now.monotonicMilliseconds + targets[target].backoff.refused(&random)
             return
         }
         counters.refusals &+= 1
-        // Before the proofs a refusal names no node.
+        // Before authentication a refusal names no node.
         let text = link.sealed?.isOpen == false ? "\(link.place): \(refusal.text)" : refusal.text
         guard let target = link.target else {
             return logRefusal("refused a peer: \(text)", &complaints.refusedPeers, now)
@@ -135,7 +135,7 @@ extension PeerNetwork {
         let isDuplicate = isTheirs && isProved && refusal.code == .duplicateNode
         if !link.isIntroduced { targets[target].finding = isDuplicate ? .refusesAsDuplicate : .nothingWrong }
         if isDuplicate { notify(.duplicateDetected) }
-        // Our own former self goes away by itself, and a link kept down comes up.
+        // These refusals are transient: this node's previous process times out, and a link that is kept down comes up.
         let isPassing = refusal.code == .duplicateNode || refusal.code == .busy
         let delay = isPassing ? targets[target].backoff.failed(&random) : targets[target].backoff.refused(&random)
         targets[target].nextDialMilliseconds = now.monotonicMilliseconds + delay
@@ -153,8 +153,8 @@ extension PeerNetwork {
         if let former = link.isUpstream ? self.peer(replica)?.upstream : self.peer(replica)?.downstream,
             let old = self.link(former)
         {
-            // The peer has come back before we noticed that it was gone, or has two addresses. Both sides keep the
-            // newer one.
+            // The peer reconnected before the failure was noticed, or has two addresses. Both sides keep the newer
+            // link.
             close(old)
         }
         if let welcome { link.send(welcome) }
@@ -171,7 +171,7 @@ extension PeerNetwork {
         detector.heard(from: replica, now)
         membership.forgetNotice(of: replica)
         announce(peer.identity, now)
-        // A node whose disk names no peer asks none after a crash.
+        // Persist the peer now: a node whose disk lists no peer asks none after a crash.
         keepMembers()
         if link.isUpstream {
             link.tell(members)
@@ -190,7 +190,7 @@ extension PeerNetwork {
         if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {
             return "another process has joined as node \(node) during this handshake"
         }
-        // A joiner writes later than the cluster's cuts: not at a time that is an hour away.
+        // A joiner must write above the cluster's cuts, which is not acceptable if they are far in the future.
         guard !hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
         let lead = (peer.horizon.unixMilliseconds - now.unixMilliseconds) / 1000
         let reason =
@@ -200,7 +200,7 @@ extension PeerNetwork {
         return reason
     }
 
-    /// Notes the peer. A new incarnation of a known replica has nothing of what the former had.
+    /// Registers the peer. A new incarnation of a known replica has none of the previous one's data.
     private func meet(_ identity: PeerIdentity, _ now: Moment) {
         guard let index = peers.firstIndex(where: { $0.identity.replica == identity.replica }) else {
             let position = peers.firstIndex { $0.identity.replica > identity.replica } ?? peers.count
@@ -218,7 +218,7 @@ extension PeerNetwork {
 
     // MARK: resume points
 
-    /// How far of each peer's backlog everything is on the disk here, once a second where that has become more.
+    /// Persists how far each peer's backlog is durable here, once a second if it has advanced.
     func keepResumePoints(_ now: Moment) {
         guard node.backlog.log != nil, now.monotonicMilliseconds >= nextResumePointsMilliseconds else { return }
         nextResumePointsMilliseconds = now.monotonicMilliseconds + 1000
@@ -228,7 +228,7 @@ extension PeerNetwork {
         actions.append(.noteResumePoints(points, onceSynced: false))
     }
 
-    /// The same for the last time: what has been applied is on the disk when the log has been written to its end.
+    /// Persists the final resume points, which become valid once the log is synced to its end.
     func keepLastResumePoints() {
         guard node.backlog.log != nil else { return }
         actions.append(.noteResumePoints(resumePoints { $0.resumePosition }, onceSynced: true))

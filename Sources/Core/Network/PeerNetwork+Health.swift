@@ -1,5 +1,5 @@
-/// Which peers are up, as far as this node can tell. Health is reported and decides whom we dial; the one thing it ends
-/// is what an operator has asked for with --stability-timeout: a member dead for that long is expelled.
+/// Runs the failure detector. Health is reported and determines which peers are dialled. It affects membership only
+/// with --stability-timeout, which expels a member that has been dead for that long.
 import Base
 import NodeState
 import Replication
@@ -33,8 +33,8 @@ extension PeerNetwork {
         if condition == .dead { notify(.peerDied) }
     }
 
-    /// The member that admits a node's next generation closes the former one. A member that hears of the former one only
-    /// later closes it here: no other member will, and joiners wait for its word.
+    /// The member that admits a node's next generation marks the previous one as left. A member that learns of the
+    /// previous one only later does so here, because no other member will, and joiners wait for its acknowledgement.
     private func closeFormerGenerations(_ now: Moment) {
         let present = members.present
         guard present.contains(where: { detector.condition(of: $0.replica) == .dead }) else { return }
@@ -59,7 +59,7 @@ extension PeerNetwork {
         }
     }
 
-    /// What a heartbeat says of its sender's clock and of the members' health.
+    /// Records a heartbeat's clock reading and health reports.
     func observe(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         link.isShutOut = heartbeat.isShutOut

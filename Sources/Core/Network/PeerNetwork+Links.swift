@@ -12,7 +12,7 @@ extension PeerNetwork {
             backoff: Backoff(
                 millisecondsMin: settings.timing.dialMillisecondsMin,
                 millisecondsMax: settings.timing.dialMillisecondsMax))
-        // Nodes that come under new addresses again and again leave no more targets than there are nodes.
+        // Reuse a stale slot, so that nodes that keep changing addresses do not grow the list.
         if let place = targets.firstIndex(where: { !$0.isSeed && $0.state == .waiting && isDeserted($0) }) {
             targets[place] = target
         } else {
@@ -37,20 +37,20 @@ extension PeerNetwork {
     func isWorthDialling(_ target: DialTarget) -> Bool {
         if isGone, !formation.isDeparted { return false }
         guard let replica = target.replica else { return target.isSeed || !isDeserted(target) }
-        // Another address of a peer that we are linked with already.
+        // Another address of a peer that is already connected.
         if let peer = peer(replica), peer.upstream != nil { return false }
         return !policies.isDown(replica.node) && !isDeserted(target)
     }
 
-    /// We have left, or were expelled: no member would link with us.
+    /// This node has left or was expelled, so no member would link with it.
     var isGone: Bool { members.entry(of: replica, incarnation: incarnation)?.status.isGone == true }
 
-    /// A row of the table that speaks of this node, by whatever name.
+    /// Whether the row belongs to this node, under any generation.
     func isOurs(_ entry: MemberEntry) -> Bool {
         entry.replica.node == replica.node && Incarnation.isOfOneDirectory(entry.incarnation, incarnation)
     }
 
-    /// A peer that has linked to this node can be reached: the backoff ends.
+    /// A peer that has connected to this node is reachable, so skip the backoff.
     func dialAtOnce(_ identity: PeerIdentity, _ now: Moment) {
         for index in targets.indices
         where targets[index].replica == identity.replica || targets[index].address == identity.address {
@@ -59,7 +59,7 @@ extension PeerNetwork {
         }
     }
 
-    /// The member at this address is gone, and no other has come. A node's next generation counts as another member.
+    /// The member at this address has departed, and none has replaced it. A node's next generation is a replacement.
     func isDeserted(_ target: DialTarget) -> Bool {
         if members.present.contains(where: { $0.address == target.address }) { return false }
         // The first member table has not come yet.
@@ -116,7 +116,7 @@ extension PeerNetwork {
         if let target = link.target {
             targets[target].state = .waiting
             if formation.isWaiting, !link.isIntroduced { formation.note(nil, from: targets[target].address) }
-            // A link that came up and broke at once is no success: it would be dialled without a pause for ever.
+            // A link that broke right after connecting is no success, or it would be redialled in a tight loop.
             let age = now.monotonicMilliseconds - link.openedMilliseconds
             if link.peer != nil, age > settings.timing.dialMillisecondsMax { targets[target].backoff.succeeded() }
             if targets[target].nextDialMilliseconds <= now.monotonicMilliseconds {
@@ -146,7 +146,7 @@ extension PeerNetwork {
         notify(.linkClosed(link, wasCurrent: wasCurrent))
     }
 
-    /// Ends a link from our side, for a reason that has been logged or needs no line.
+    /// Closes a link from this side, for a reason that has been logged or need not be.
     func close(_ link: PeerLink) {
         guard !link.isClosing else { return }
         link.isClosing = true
@@ -154,7 +154,7 @@ extension PeerNetwork {
         forget(link)
     }
 
-    /// The peer has sent what no correct peer sends.
+    /// Closes a link after a protocol violation.
     func fail(_ link: PeerLink, _ reason: String) {
         guard !link.isClosing else { return }
         log(
@@ -164,7 +164,7 @@ extension PeerNetwork {
         close(link)
     }
 
-    /// Peers that say nothing any more, and handshakes that take too long.
+    /// Closes silent links, and handshakes that have timed out.
     func dropSilent(_ now: Moment) {
         for link in links where !link.isClosing {
             let silence = now.monotonicMilliseconds - link.heardMilliseconds
@@ -186,24 +186,24 @@ extension PeerNetwork {
     /// The other end has proved that it belongs to the cluster.
     public func isProved(link number: Int) -> Bool { link(number)?.peer != nil }
 
-    /// The shell has tried to send a link's output, and the connection took so much of it.
+    /// The host has tried to send a link's output, and the connection accepted `byteCount` bytes.
     public func noteSent(link number: Int, byteCount: Int, _ now: Moment) {
         guard let link = link(number) else { return }
         link.bytesSent &+= UInt64(byteCount)
-        // What had to wait has got room, so the other end has taken something: it lives, however long its answer takes.
+        // Blocked output has drained, so the other end is alive, however long its answer takes.
         if link.waitsForRoom, byteCount > 0 { noteLife(of: link, now) }
         link.waitsForRoom = link.unsentByteCount > 0
     }
 
-    /// What waits to be sent on a link because the peer asked for it: while it is too much, nothing more is read.
+    /// The size of the unsent answers to the peer's requests. While it is too large, the link is not read.
     public func waitingByteCount(link number: Int) -> Int { link(number)?.waitingByteCount ?? 0 }
 
-    /// What there is to be sent on a link; nil for one that is gone.
+    /// The bytes to send on a link; nil if the link is gone.
     public func output(link number: Int) -> UnsafeMutablePointer<ByteBuffer>? { link(number)?.outgoing }
 
     // MARK: messages
 
-    /// Takes what has arrived; leaves a message that is not whole yet.
+    /// Handles the received messages, and leaves an incomplete one in `bytes`.
     public func receive(link number: Int, _ bytes: inout ByteBuffer, _ now: Moment) {
         guard let link = link(number), !link.isClosing else { return bytes.removeAll() }
         setClock(now)
@@ -237,7 +237,7 @@ extension PeerNetwork {
         bytes.removeAll()
     }
 
-    /// Takes the messages that a piece makes whole.
+    /// Handles the messages that a piece completes.
     private func take(_ piece: ByteView, of lane: LaneBuffer, _ link: PeerLink, _ now: Moment) {
         lane.arriving.pointee.append(piece)
         while !link.isClosing {
@@ -295,14 +295,14 @@ extension PeerNetwork {
         }
     }
 
-    /// How much later than it came what comes over a link is to be received: A2.LINK DELAY.
+    /// The artificial receive delay of a link, set by A2.LINK DELAY.
     public func deliveryDelayMilliseconds(link number: Int) -> Int {
         guard policies.hasDelays, let peer = link(number)?.peer else { return 0 }
         return policies.delayMilliseconds(peer.replica.node)
     }
 }
 
-/// What A2.LINK has asked for, by node id.
+/// The settings made by A2.LINK, by node id.
 struct LinkPolicies {
     private var down: Set<UInt8> = []
     private var delays: [UInt8: Int] = [:]

@@ -1,7 +1,7 @@
-/// Membership: admitting joiners, telling the peers, leaving, expelling.
+/// Membership changes: admitting joiners, gossiping the table, leaving and expelling.
 ///
-/// The table goes out on every link the moment it changes, so before any heartbeat that follows from it: a peer that
-/// hears that we have applied something after a joiner came knows of the joiner already.
+/// The table is sent on every link as soon as it changes, before any heartbeat derived from it. A peer that learns of
+/// progress made after a join therefore already knows the joiner.
 import Base
 import NodeState
 import Replication
@@ -23,7 +23,7 @@ extension PeerNetwork {
         for link in links where link.isEstablished { link.tell(members) }
     }
 
-    /// What has changed in a peer's table.
+    /// Merges changes from a peer's table.
     func receive(_ entries: [MemberEntry], _ link: PeerLink, _ now: Moment) {
         let before = members.version
         guard members.merge(withoutRemovalNotices(entries, link, now)) else { return }
@@ -42,7 +42,7 @@ extension PeerNetwork {
         notify(.membersDeparted(Set(departed).sorted().filter { noteDeparture($0, now) }))
     }
 
-    /// Whether the replica is gone under every incarnation.
+    /// Returns whether every incarnation of the replica has departed.
     private func noteDeparture(_ replica: Replica, _ now: Moment) -> Bool {
         clockGuard?.forget(replica)
         guard let entry = members.current(replica), entry.status.isGone else { return false }
@@ -70,7 +70,7 @@ extension PeerNetwork {
         notify(.membersChanged)
     }
 
-    /// The table is kept on the disk whenever it has changed.
+    /// Persists the member table if it has changed.
     func keepMembers() {
         guard storedMembersVersion != members.version else { return }
         storedMembersVersion = members.version

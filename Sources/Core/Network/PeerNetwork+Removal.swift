@@ -1,15 +1,16 @@
-/// Whether this node is still a member.
+/// Decides whether this node is still a member.
 ///
-/// One member may have expelled it, or taken another node for its successor, while the others count on it. So it goes
-/// for good once several say so and no member counts on it any more. Until then it writes on as long as a member that
-/// counts on it gets what it writes. Without one it waits, as long as it is refused: no peer would take its writes.
+/// One member may have expelled it, or accepted another node as its successor, while the others still count it. So it
+/// leaves for good only once several members say so and none counts it any more. Until then it accepts writes as long
+/// as a member that counts it receives them. Without one it rejects writes while it is refused, since no peer would
+/// accept them.
 import Base
 import NodeState
 import Replication
 
 extension PeerNetwork {
-    /// Puts aside what a member's table says of this node's end. That member does not decide here which others are gone
-    /// either: they may be the ones that would contradict it.
+    /// Filters out the rows of a member's table that remove this node. That member's removals of other nodes are
+    /// ignored too, because those may be the ones that would contradict it.
     func withoutRemovalNotices(_ entries: [MemberEntry], _ link: PeerLink, _ now: Moment) -> [MemberEntry] {
         guard membership.isStaying, let author = link.peer?.replica else { return entries }
         if let own = entries.first(where: removesThisNode) { membership.addNotice(own, by: author, now) }
@@ -20,12 +21,12 @@ extension PeerNetwork {
     }
 
     private func removesThisNode(_ entry: MemberEntry) -> Bool {
-        // An expelled process stays expelled, whatever name it has taken since.
+        // An expelled process stays expelled, whatever generation it has taken since.
         let isMeant = entry.status == .expelled || entry.replica == replica && entry.incarnation == incarnation
         return isMeant && entry.status.isGone && isOurs(entry)
     }
 
-    /// A member refuses this node because it is none any more.
+    /// A member refuses this node because it is no longer a member.
     func noteShutOut(by refusal: Refusal, from author: Replica, _ now: Moment) {
         guard refusal.code == .expelled, membership.isStaying,
             var own = members.entry(of: replica, incarnation: incarnation), !own.status.isGone
@@ -38,10 +39,10 @@ extension PeerNetwork {
         checkMembership(now)
     }
 
-    /// To be looked at each turn: links come and go.
+    /// Call on each turn, because links come and go.
     func checkMembership(_ now: Moment) {
         guard membership.isStaying else { return }
-        // A member that means it refuses this node each time this node dials.
+        // A notice that still applies is repeated each time this node dials, so older ones can be dropped.
         let oldest = now.monotonicMilliseconds - 4 * settings.timing.dialMillisecondsMax
         membership.forgetNotices(before: oldest)
         let removalNotices = membership.removalNotices
@@ -59,7 +60,7 @@ extension PeerNetwork {
         if isHeard { endDoubt() } else { doubt(removalNotices[0]) }
     }
 
-    /// Nodes that were expelled together would vouch for each other for ever: one that has been shut out has no word here.
+    /// Nodes that were expelled together would vouch for each other forever, so an excluded node does not count.
     private func mayCountOnUs(_ other: Replica) -> Bool {
         if other.node == replica.node || membership.hasNotice(of: other) { return false }
         return !links.contains { $0.isEstablished && $0.peer?.replica == other && $0.isShutOut }
@@ -83,7 +84,7 @@ extension PeerNetwork {
         log(.warning, text)
     }
 
-    /// This node has been expelled, or another one has taken its place. The disk remembers it.
+    /// Handles this node's expulsion or replacement, which is persisted.
     func noteOwnEntry(_ now: Moment) {
         let expelled = members.entries.first { isOurs($0) && $0.status == .expelled }
         guard let entry = expelled ?? members.entry(of: replica, incarnation: incarnation), entry.status.isGone,
@@ -95,7 +96,7 @@ extension PeerNetwork {
         log(.error, "\(reason) and rejects writes: restart it with an empty data directory to rejoin")
     }
 
-    /// What we write a peer cannot take beside what it has under our name, and will not: clients have to know.
+    /// A peer permanently refuses this node's writes because they conflict with its history, so clients must be told.
     func noteFork(_ refusal: Refusal) {
         guard refusal.code == .otherHistory || refusal.code == .nameUsed, !membership.isOut,
             node[gate: .barred]?.text.hasSuffix(refusal.text) != true

@@ -8,9 +8,9 @@ import NodeState
 import Replication
 import Synchronization
 
-/// Of a link's output, where the bound is not lower: more would only wait here instead of in the backlog.
+/// The target size of a link's output, unless the limit is lower. More would just wait here instead of in the backlog.
 private let outputBytesWanted = 1024 * 1024
-/// The same while pieces of large messages are sent: what is small waits behind no more than this.
+/// The target size while large messages are sent in pieces, which bounds the delay of small ones.
 private let outputBytesBesidePieces = 16 * 1024
 
 public final class PeerNetwork {
@@ -25,10 +25,10 @@ public final class PeerNetwork {
     /// Ascending by number.
     var links: [PeerLink] = []
     var targets: [DialTarget] = []
-    /// Ascending by replica: every peer that we have ever shaken hands with.
+    /// Every peer that has ever completed a handshake, ascending by replica.
     var peers: [Peer] = []
     var policies = LinkPolicies()
-    /// How far the disk has each peer's backlog, former runs included.
+    /// How far each peer's backlog is durable here, including from earlier runs.
     var storedResumePoints: [HandshakeFacts.ResumePoint] = []
     var nextResumePointsMilliseconds: Int64 = 0
 
@@ -37,14 +37,14 @@ public final class PeerNetwork {
     var members = MemberTable()
     var storedMembersVersion: UInt64 = 0
     var membership = MembershipState()
-    /// The one of our directory under which we are known.
+    /// The incarnation of this directory by which peers know the node.
     var incarnation: UInt128
     /// Another cluster that lists this node as a member, while this node's cluster has no other.
     var claimant: ClusterID?
 
     var detector: FailureDetector
     var health = HealthWatch()
-    /// Made at the start, when the clocks are known.
+    /// Created at startup, when the clocks are known.
     var clockGuard: ClockGuard?
     var complaints = Complaints()
     /// The counters of the report, for all protocols. `ClusterReporter` adds the rest.
@@ -73,7 +73,7 @@ public final class PeerNetwork {
         self.random = random
     }
 
-    /// The replica this node writes as: the next generation once it could not be sure of its past.
+    /// The replica that this node writes as. It moves to the next generation if the node may have lost its own writes.
     var replica: Replica { node.replica }
 
     public var hasEverMet: Bool { members.replicas.contains { $0.node != replica.node } }
@@ -162,7 +162,7 @@ public final class PeerNetwork {
         link.sendPiece(of: lane, tellableEnd: faults.contains(.tellsUnsynced) ? .max : tellableEnd)
     }
 
-    /// How far peers may be told of the backlog, in whatever form: with `fsync always` as far as it would survive a crash.
+    /// How much of the backlog peers may learn of, in any form. With `fsync always`, only the durable part.
     var tellableEnd: UInt64 {
         guard let log = node.backlog.log, log.tellsOnlyDurable else {
             return node.backlog.end
@@ -178,7 +178,7 @@ public final class PeerNetwork {
 
     func link(_ number: Int) -> PeerLink? { links.first { $0.number == number } }
 
-    /// The link on which a peer tells us what it has.
+    /// The link on which a peer sends its data to this node.
     func downstream(from replica: Replica) -> PeerLink? {
         guard let number = peer(replica)?.downstream, let link = link(number), link.isEstablished else { return nil }
         return link
@@ -200,18 +200,18 @@ public final class PeerNetwork {
     }
 }
 
-/// A node that we have shaken hands with.
+/// A node that has completed a handshake with this one.
 struct Peer {
     var identity: PeerIdentity
-    /// What of its backlog has been applied here, for going on where a link broke off.
+    /// How far its backlog has been applied here, for resuming after a link failure.
     var resumePosition: UInt64?
-    /// The same, as far as it is on the disk.
+    /// The durable part of `resumePosition`.
     var resumeOnDisk: UInt64?
-    /// Link numbers; we to it, and it to us.
+    /// The numbers of the links to and from the peer.
     var upstream: Int?
     var downstream: Int?
     var roundTripMilliseconds: Int64?
-    /// Its maxmemory, 0 for none; nil while it has not said.
+    /// Its maxmemory, 0 for none; nil until it has reported one.
     var memoryLimitBytes: UInt64?
     var framesReceived: UInt64 = 0
     var framesSent: UInt64 = 0
@@ -225,11 +225,11 @@ extension PeerIdentity {
     var logName: String { "node \(replica) (\(name)\(region.isEmpty ? "" : " in \(region)"), \(address))" }
 }
 
-/// Keeps the log from repeating what other machines can cause at will.
+/// Rate limits for log messages that other machines can trigger at will.
 struct Complaints {
     /// Two limiters, so that a port scanner does not hide a refused peer.
     var unauthenticated = LogLimiter(intervalMilliseconds: 10_000)
     var refusedPeers = LogLimiter(intervalMilliseconds: 10_000)
-    /// A peer whose clock leads shows it with every heartbeat.
+    /// A peer whose clock is ahead triggers this with every heartbeat.
     var stamps = LogLimiter(intervalMilliseconds: 60_000)
 }

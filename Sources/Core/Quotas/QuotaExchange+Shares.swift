@@ -1,8 +1,9 @@
-/// When a node may use its share of quotas, and when the others may have it.
+/// Decides when a node may use its share of quotas, and when the others may take it over.
 ///
-/// A newcomer is admitted when every node has said that it has made room. An admitted node spends while a majority has
-/// acknowledged one of its heartbeats within `quota-isolation`. So a majority that has expelled it knows, that much later, that it
-/// has stopped: it retires the node by one change of the member table, without work for each key.
+/// A joining node is admitted when every node has reported reducing its own share. An admitted node holds a lease: it
+/// may spend while a majority has acknowledged one of its heartbeats within `quota-isolation`. A majority that has
+/// expelled it therefore knows, that much later, that it has stopped, and retires it with one change of the member
+/// table and no per-key work.
 import Base
 import CRDT
 import Engine
@@ -10,23 +11,23 @@ import NodeState
 import Replication
 import Synchronization
 
-/// The peer thread owns it.
+/// Owned by the peer thread.
 struct Shares {
     var roster: QuotaRoster
     var holders: [Shareholder] = []
     var tableVersion: UInt64?
     /// By link number: the report in the last heartbeat that counted. Looked up, never iterated.
     var reports: [Int: ShareReport] = [:]
-    /// By node id: until when its last acknowledgement holds. Looked up, never iterated.
+    /// By node id: when the lease from its last acknowledgement ends. Looked up, never iterated.
     var promises: [UInt8: Moment] = [:]
-    /// By node id: since when all members have shut it out.
+    /// By node id: since when all members have excluded it.
     var shutOutMilliseconds: [UInt8: Int64] = [:]
-    /// What the process before has left.
+    /// The meter state left by the previous process.
     var meters: RecoveredState.Meters
-    /// The process has booked its meters, and ends.
+    /// The process has booked its meters and is stopping.
     var isClosed = false
     var wasIsolated = false
-    /// The wall clock less the steady one, when the rests were dated.
+    /// The wall clock minus the monotonic clock, when the `QuotaRest` times were computed.
     var clockOffsetMilliseconds = Int64.min / 2
 }
 
@@ -43,7 +44,7 @@ extension QuotaExchange {
             restUnbooked(now)
             node.quotas.noteUnbookedUse(steady: now.monotonicMilliseconds)
         }
-        // An operator who restores the only node has chosen to go back.
+        // An operator who restores the only node has accepted the rollback.
         if shares.meters == .lostWithLog, replicator.recovery.hadPeers { noteLoss(now) }
         if (0..<Slots.partitionCount).contains(where: { replicator.executor.hasQuotaLedgers($0) }) {
             node.quotas.isUsed.store(true, ordering: .relaxed)
@@ -51,10 +52,10 @@ extension QuotaExchange {
         reviewShares(now)
     }
 
-    /// With each heartbeat, before the fences: what a loop spends by an older roster stands before that heartbeat.
+    /// Call for each heartbeat before raising the fences, so that spending under an older roster precedes it.
     func reviewShares(_ now: Moment) {
         if isClockSetBack(now) {
-            // A clock that was ahead has made them seem over.
+            // A clock that was ahead made these waits appear to be over.
             shares.roster.shareRest = nil
             for index in shares.roster.members.indices { shares.roster.members[index].retirement = nil }
         }
@@ -71,14 +72,14 @@ extension QuotaExchange {
             - QuotaTime.stepMillisecondsMin
     }
 
-    /// A node that spends nothing looks again with every sign of a peer.
+    /// A node that cannot spend checks again on every message from a peer.
     func reviewSharesIfHindered(_ now: Moment) {
         if !shares.roster.isAdmitted || !hasLease(now) { reviewShares(now) }
     }
 
     func annotate(_ heartbeat: inout Heartbeat, _ now: Moment) {
         var report = ShareReport()
-        // A node that has not found its cluster cannot make room in it.
+        // A node that has not found its cluster cannot report making room in it.
         let makesRoom = isFounder || ownHolder?.isAdmitted == true || hasHeardMostSeeds
         report.nodes = shares.roster.members.filter { $0.retirement == nil }.map(\.owner.node)
             .filter { makesRoom || $0 == replica.node }
@@ -116,13 +117,13 @@ extension QuotaExchange {
     }
 
     private func restUnbooked(_ now: Moment) {
-        // The fences show the peers' clocks.
+        // The fences reveal the peers' clocks.
         let latest = replicator.fences.stamps.reduce(latestMilliseconds(now)) { max($0, $1.unixMilliseconds) }
         shares.roster.unbookedRest = rest(since: latest, now)
         shares.roster.unbookedRest?.leadMilliseconds = 0
     }
 
-    /// The node begins another life: it rests, and owns nothing of the budgets that there are.
+    /// Records a data loss: the node waits out a period, and owns no part of the existing budgets.
     private func noteLoss(_ now: Moment) {
         let before =
             network.members.entries.filter { $0.replica.node == replica.node }.map(\.shares.admittedMilliseconds).max()
@@ -133,13 +134,13 @@ extension QuotaExchange {
 
     // MARK: admission
 
-    /// It was started without peers and had all of every quota.
+    /// It was started without peers, so it owned every quota entirely.
     private var isFounder: Bool {
         settings.seeds.isEmpty && !replicator.recovery.hadPeers && !network.formation.hasJoined
             && ownHolder?.record.forgotMilliseconds ?? 0 == 0
     }
 
-    /// Seeds that have not answered may be a cluster of their own.
+    /// Seeds that have not answered may form a cluster of their own.
     private var hasHeardMostSeeds: Bool {
         // Newcomers that have dialled this node must not outvote the seeds of its configuration.
         let hasFoundCluster = otherHolders.contains { $0.isAdmitted }
@@ -147,7 +148,7 @@ extension QuotaExchange {
         return 2 * (seeds.count(where: { replicator.hasTold($0) }) + 1) > seeds.count + 1
     }
 
-    /// The link of a member from which this node has everything.
+    /// The link from a member, if this node has all of that member's data.
     private func toldLink(_ holder: Shareholder) -> PeerLink? {
         holder.replica.flatMap { network.downstream(from: $0) }.flatMap {
             replicator.hasShownAll($0) && !replicator.hasHoles($0) ? $0 : nil
@@ -178,7 +179,7 @@ extension QuotaExchange {
 
     // MARK: isolation
 
-    /// A peer has acknowledged the heartbeat that left at `sent`.
+    /// Extends the lease, because a peer has acknowledged the heartbeat sent at `sent`.
     func notePromise(of peer: Replica, since sent: Moment, _ now: Moment) {
         guard let report = network.downstream(from: peer).flatMap(report) else { return }
         let length = min(report.isolationMilliseconds, settings.timing.quotaIsolationMilliseconds)
@@ -280,7 +281,7 @@ extension QuotaExchange {
             guard holder.presence == .retired, holder.node != own.node else { return member }
             member.hasLeftInOrder = holder.hasLeftInOrder
             member.retirement = shares.roster.members.first { $0.owner == holder.owner }?.retirement
-            // Only a member may have some of the gifts that the node made.
+            // Some of that node's transfers may so far have reached only another member.
             if member.retirement == nil, replicator.departures.isEmpty,
                 otherHolders.allSatisfy({ $0.replica == nil || toldLink($0) != nil })
             {

@@ -8,7 +8,7 @@ import Synchronization
 
 private let tickMilliseconds: Int64 = 125
 private let keysPerTickMax = 1024
-/// Each has its upkeep once a second.
+/// Each partition gets its upkeep once a second.
 private let partitionsPerTick = Slots.partitionCount / 8
 private let waitingMessagesMax = 4096
 
@@ -19,11 +19,11 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     let replicator: Replicator<Locking>
     var shares: Shares
 
-    /// Keys of which a node is short, and approximate ones that are being spent; the next to be looked at first.
+    /// Keys on which some node is short, and approximate quotas in use, in processing order.
     private var listed: [DatabaseKey] = []
     private var dueMilliseconds: Int64 = 0
     private var nextPartition = 0
-    /// What the log was last asked to sync.
+    /// The position up to which a log sync was last requested.
     private var syncedPosition: UInt64 = 0
     /// By link number. Each message waits for the frames before its position. Looked up, never iterated.
     private var outboxes: [Int: [(position: UInt64, message: QuotaMessage)]] = [:]
@@ -77,7 +77,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
                 node.quotas.changeCount.add(1, ordering: .sequentiallyConsistent)
             case .question(let life, let wanted, let needed):
                 let offer = pursue(message.key, now) { quota in
-                    // A gift to a node that hears nothing of it would be of use to neither.
+                    // Do not transfer to a node that cannot receive the frame: neither could use the tokens.
                     if mayWrite(now), upstream(to: sender) != nil {
                         quota.answer(QuotaOwner(sender, life: life), wanted: wanted, needed: needed)
                     }
@@ -90,7 +90,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// Those whose frames have gone before. Returns whether there were some.
+    /// Sends the messages whose preceding frames have been sent. Returns whether there were any.
     func send(on link: PeerLink, _ now: Moment) -> Bool {
         guard link.stream.isEmpty,
             let due = outboxes[link.number]?.prefix(QuotaMessage.perMessageMax)
@@ -101,9 +101,9 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         return true
     }
 
-    /// The process ends in order: the next need not rest.
+    /// Persists the meters at a clean shutdown, so that the next process need not wait out a period.
     func bookMeters(_ now: Moment) {
-        // The next process of a node without a disk owns nothing.
+        // A diskless node owns nothing after a restart.
         if node.backlog.log == nil, mayWrite(now) { bequeathBudgets(now) }
         shares.isClosed = true
         reviewShares(now)
@@ -121,7 +121,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// The node leaves, and its clients can spend no more.
+    /// Transfers the budgets of a leaving node, whose clients can no longer spend.
     func bequeathBudgets(_ now: Moment) {
         for partition in 0..<Slots.partitionCount where node.quotas.isUsed.load(ordering: .relaxed) {
             var position: UInt64? = 0
@@ -149,7 +149,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
 
     private var withholdsTransfers: Bool { !shares.roster.faults.contains(.tellsGiftsUnsynced) }
 
-    /// Runs `body`, has the key listed, and asks for tokens where that is due.
+    /// Runs `body`, lists the key, and requests tokens if that is due.
     private func pursue<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
         let patience = 400 + 2 * (network.peers.compactMap(\.roundTripMilliseconds).max().map { min($0, 2000) } ?? 0)
         return withQuota(key, now) { quota in
@@ -189,7 +189,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         let (coordinator, context) = (node.quotas, replicator.executor.context)
         for _ in 0..<partitionsPerTick {
             nextPartition = (nextPartition + 1) % Slots.partitionCount
-            // Every account has its turn within about half a minute, however many there are.
+            // Every account is visited within about half a minute, however many there are.
             for slice in 1... {
                 let accounts = replicator.executor.holdingQuotas(nextPartition, withholds: withholdsTransfers) {
                     partition in
@@ -205,7 +205,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         network.upstreams.first { $0.peer?.replica.node == node }
     }
 
-    /// A message that finds no room is lost, as with its link: the question runs out.
+    /// A message is dropped if there is no link or no room; the request then times out.
     private func post(_ message: QuotaMessage, to receiver: UInt8) {
         guard let link = upstream(to: receiver), outboxes[link.number]?.count ?? 0 < waitingMessagesMax else {
             return
@@ -221,7 +221,7 @@ extension Executor {
         return partitions[partition].hasQuotaLedgers
     }
 
-    /// Holds a partition, and commits what `body` writes. Peers hear of a change of holdings when the disk has it.
+    /// Locks a partition and commits the writes of `body`. A change of shares is sent to peers only once it is durable.
     fileprivate mutating func holdingQuotas<Result>(
         _ index: Int, withholds: Bool = true, _ body: (UnsafeMutablePointer<Partition>) -> Result
     ) -> Result {

@@ -1,25 +1,23 @@
-/// What the replication of a node keeps in its identity, as bytes.
+/// The encoding of the replication state in a node's identity file.
 ///
 ///     version    u8 5
-///     members    the member table, as the messages that tell it to peers, and one without a row
-///     points     varint count, then replica(2) incarnation(16) position(8) each: how far of a peer's backlog everything is
-///                on this disk
-///     places     varint count, then backlog(8) log(8) each: where former positions of this node's own backlog stand in
-///                its log
-///     flags      u8; 1: it took writes before all peers had said whether its name had been used before; 2: its peers
-///                have not yet told it all they had when it began with nothing; 4: it booked its quotas' meters before it ended
-///     known      incarnation(16): as what the node is known; 0: as its directory says
-///     home       u64: where the identity lay when it was written, see `Disk.home`; 0: unknown
-///     cluster    id(16), 0 for none, then the promised node ids as an introduction has them
+///     members    the member table as `members` messages, ended by an empty one
+///     points     varint count, then replica(2) incarnation(16) position(8) each: a peer's backlog that is durable here
+///     places     varint count, then backlog(8) log(8) each: earlier backlog positions and their log positions
+///     flags      u8; 1: accepted writes before all peers had confirmed that its replica id was unused; 2: started
+///                empty and has not finished loading; 4: booked its quota meters at shutdown
+///     known      incarnation(16): the one by which peers know the node; 0: the directory's
+///     home       u64: the identity file's location when it was written, see `Disk.home`; 0: unknown
+///     cluster    id(16), 0 for none, then the promised node ids, encoded as in an introduction
 ///
-/// No bytes at all are a node that has no cluster. Another version is refused.
+/// Empty input means a node without a cluster. Other versions are rejected.
 import Base
 import Replication
 
 /// The cluster that a directory belongs to.
 public struct KeptCluster: Equatable, Sendable {
     public var id: ClusterID?
-    /// The data is incomplete. Without an id it is that of a cluster which the node has given up.
+    /// The data is incomplete. Without an id, it belongs to a cluster that the node has abandoned.
     public var isLoading: Bool
     public var promises: [NodeIDHolder]
 
@@ -37,7 +35,7 @@ public struct KeptReplication: Equatable, Sendable {
     public var isUnsure: Bool
     public var cluster: KeptCluster
     public var hasBookedMeters = false
-    /// Nil: that of the directory.
+    /// Nil for the directory's own incarnation.
     public var incarnation: UInt128?
     public var home: UInt64
 
@@ -83,7 +81,7 @@ public struct KeptReplication: Equatable, Sendable {
         return bytes.array
     }
 
-    /// Nil where the bytes are none.
+    /// Nil for malformed input.
     public init?(_ bytes: [UInt8]) {
         self.init()
         if bytes.isEmpty { return }
@@ -105,7 +103,7 @@ public struct KeptReplication: Equatable, Sendable {
         guard isRead else { return nil }
     }
 
-    /// Returns what is behind the table.
+    /// Returns the bytes after the table.
     private mutating func readMembers(_ bytes: ByteView) -> ByteView? {
         var rest = bytes
         while let (message, byteCount, _) = try? LinkMessage.decode(rest, bytesMax: rest.count) {

@@ -1,14 +1,14 @@
-/// Making a node again out of its snapshot and its log.
+/// Crash recovery: rebuilds a node from its snapshot and its write-ahead log.
 ///
-/// Several may work at once, each on its share of the partitions: every one is shown the whole log, and takes what
-/// concerns its own. Nothing is entered into a log here, and no other thread uses the partitions meanwhile.
+/// Several replayers may run in parallel, each on its share of the partitions. Each reads the whole log and applies the
+/// entries for its own. Nothing is logged meanwhile, and no other thread uses the partitions.
 import Base
 import Commands
 import Engine
 import NodeState
 import Replication
 
-/// Why the log does not make a node: it is damaged in a way that checksums do not show, or not this node's.
+/// Why replay failed: the log is corrupt in a way that checksums do not detect, or belongs to another node.
 public enum ReplayFailure: Error, Equatable, CustomStringConvertible {
     case unknownKind(Int)
     case malformed(String)
@@ -29,24 +29,24 @@ public enum ReplayFailure: Error, Equatable, CustomStringConvertible {
 }
 
 public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
-    /// The first, because ThreadSanitizer takes the first word of this struct for what changes when the context does; if
-    /// that were the node, it would see a race between threads that work at once.
+    /// Must be first: ThreadSanitizer attributes changes of the context to this struct's first word. If that were the
+    /// node, it would report a race between parallel replayers.
     private let context: UnsafeMutablePointer<ExecutionContext>
     private let node: Node
     private let partitions: PartitionArray
     private let clusterKey: (UInt64, UInt64)
-    /// Every `shareCount`th partition from `share` on and below `shareEnd` is this one's.
+    /// This replayer owns every `shareCount`th partition from `share` up to, but excluding, `shareEnd`.
     private let share: Int
     private let shareCount: Int
     private let shareEnd: Int
-    /// The replica that the node writes as where the log has come to.
+    /// The node's replica at the current point of the log.
     public private(set) var replica: Replica
     public private(set) var framesReplayed = 0
     private var framesSinceSettling = 0
 
     private static var framesBetweenSettling: Int { 4096 }
 
-    /// `countsOthers`: the node had met others before the snapshot, or there is none.
+    /// `countsOthers`: the node had met peers before the snapshot, or there is no snapshot.
     public init(
         node: Node, cluster: String, share: Int, of shareCount: Int, below shareEnd: Int = Slots.partitionCount,
         countsOthers: Bool, nowMilliseconds: Int64
@@ -79,7 +79,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         partition >= share && partition < shareEnd && (partition - share) % shareCount == 0
     }
 
-    /// A partition's part of a snapshot.
+    /// Loads a partition's section of a snapshot.
     public mutating func reload(_ partition: Int, _ state: ByteView) throws(ReplayFailure) {
         guard isOwn(partition) else { return }
         try check(partitions[partition].pointee.reload(state, &context.pointee))
@@ -94,7 +94,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         }
     }
 
-    /// The next entry of the log.
+    /// Replays the next entry of the log.
     public mutating func replay(kind: Int, _ content: ByteView) throws(ReplayFailure) {
         guard kind != LogRecordKind.frames.rawValue else { return try replayFrames(content) }
         try replay(LogRecord(checking: kind, content))
@@ -169,7 +169,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         }
     }
 
-    /// After the last entry. `lease`: stamps up to this time may have been used.
+    /// Call after the last entry. Stamps up to `leaseMilliseconds` may have been used.
     public mutating func finish(as latest: Replica, leaseMilliseconds: Int64) {
         replay(.goesOn(as: latest))
         let sinceEpoch = UInt64(max(leaseMilliseconds - Stamp.epochMilliseconds, 0))
@@ -179,7 +179,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         }
     }
 
-    /// The highest cuts of this share, for going on where the node stood.
+    /// The highest cuts in this share, from which the node resumes.
     public var cuts: (cut: Stamp, settleCut: Stamp) {
         var highest = (cut: Stamp.zero, settleCut: Stamp.zero)
         for partition in stride(from: share, to: shareEnd, by: shareCount) {

@@ -1,22 +1,22 @@
-/// Making partitions what they were at a moment, out of an earlier snapshot and all of the log behind it.
+/// Point-in-time recovery: rebuilds partitions as of a given time, from an earlier snapshot and the log after it.
 ///
-/// A write belongs to the past if the node had logged it by then, or if its stamp is earlier. The first alone would miss
-/// what peers had written and not yet delivered. The second alone would miss writes whose stamps lead the clock, as they
-/// do after a restart. Either way the past has an unbroken front of each origin's frames.
+/// A write is included if the node had logged it by then, or if its stamp is earlier. The first test alone would miss
+/// peers' writes still in flight. The second alone would miss writes whose stamps run ahead of the clock, as after a
+/// restart. Either way the result is a gapless prefix of each origin's frames.
 
 import Base
 import CRDT
 import Engine
 import Replication
 
-/// Where the past ends.
+/// The recovery target.
 public struct PastEnd: Sendable {
-    /// The first millisecond that is left out.
+    /// The first millisecond that is excluded.
     public let unixMilliseconds: Int64
-    /// By partition, the frame that the past ends before, in place of the time. A FLUSHALL reaches each at another time.
+    /// By partition, the first excluded frame, which overrides the time. A FLUSHALL reaches each at a different time.
     public let frames: [Int: Stamp]
 
-    /// No flush takes longer from one partition to the next.
+    /// An upper bound on a flush's delay from one partition to the next.
     public static let flushPauseMillisecondsMax: Int64 = 10_000
 
     public init(unixMilliseconds: Int64, frames: [Int: Stamp] = [:]) {
@@ -24,7 +24,7 @@ public struct PastEnd: Sendable {
         self.frames = frames
     }
 
-    /// The latest time that leaves a frame out.
+    /// The latest target time that excludes a frame.
     public static func unixMilliseconds(of stamp: Stamp, loggedAt logged: Int64) -> Int64 {
         min(stamp.unixMilliseconds, logged)
     }
@@ -37,18 +37,18 @@ public struct PastEnd: Sendable {
 
 public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     private enum Phase {
-        /// The log has not come to the moment: every entry counts.
+        /// The log has not reached the target, so every entry applies.
         case beforeTime, beforeFrame
-        /// Only what was written earlier counts.
+        /// Only writes with earlier stamps apply.
         case after
-        /// A state has replaced the partition since: no later entry speaks of the moment.
+        /// A state has since replaced the partition, so no later entry is relevant.
         case replaced
     }
 
     private struct Course {
         let end: Stamp
         var phase: Phase
-        /// What the node has applied after the moment, replayed or not.
+        /// The writes that the node applied after the target, replayed or not.
         var arrived = VersionVector()
         var wasAlone = false
         var hasDoubt = false
@@ -62,13 +62,13 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     private let end: PastEnd
     private var courses: [Course]
     private var hasPassedTime = false
-    /// As the log has last told them.
+    /// The latest values from the log.
     private var cut = Stamp.zero
     private var fences = VersionVector()
-    /// Replicas whose writes around the moment came in a state, mixed with later ones. The past may lack some of them.
+    /// Replicas whose writes around the target arrived in a state, mixed with later ones. The result may lack some.
     public private(set) var doubted: Set<Replica> = []
 
-    /// `replayer` owns the partitions of `range`, and has loaded a snapshot that was complete before the end.
+    /// `replayer` owns the partitions of `range`, and has loaded a snapshot completed before the target.
     public init(
         _ replayer: consuming LogReplayer<Locking>, _ partitions: PartitionArray, range: Range<Int>, end: PastEnd
     ) {
@@ -81,7 +81,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
         }
     }
 
-    /// The next entry of the log. `leftOut` gets the frames that do not belong to the past.
+    /// Replays the next entry of the log. `leftOut` receives the excluded frames.
     public mutating func replay(
         _ record: LogRecord, loggedAt unixMilliseconds: Int64, leftOut: (FrameHeader, ByteView) -> Void
     ) throws(ReplayFailure) {
@@ -101,7 +101,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
         case .event(.cuts(let cut, _, let fences)):
             self.cut = max(self.cut, cut)
             self.fences.formUnion(fences)
-            // A later cut would settle what frames of the past have yet to meet.
+            // A later cut would settle history that included frames still need to merge with.
             if !hasPassedTime { try replayer.replay(record) }
         case .event: try replayer.replay(record)
         }
@@ -130,12 +130,12 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
         }
     }
 
-    /// Whether a frame that was logged after the moment belongs before it.
+    /// Whether a frame that was logged after the target belongs before it.
     private func isLate(_ header: FrameHeader, in record: LogRecord) throws(ReplayFailure) -> Bool {
         guard courses[header.partition].phase == .after, header.stamp < courses[header.partition].end,
             header.prev == partitions[header.partition].pointee.causal.latestStamp(of: header.origin)
         else { return false }
-        // The frames of a transaction have stamps of their own, and belong to the past all or none.
+        // The frames of a transaction have different stamps, but are included all or none.
         var group = LoggedFrames(record)
         while let other = try group.next()?.header {
             if other.stamp >= courses[other.partition].end { return false }
@@ -145,13 +145,13 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
 
     // MARK: states
 
-    /// A repair after the moment: it may bring earlier writes, later ones, or both.
+    /// Handles a state logged after the target, which may contain earlier writes, later ones, or both.
     private mutating func replayLate(_ state: ByteView, of partition: Int, _ record: LogRecord) throws(ReplayFailure) {
         let course = courses[partition]
         let lastFrame = end.frames.values.max()
-        // All that the node's own write has removed stands before it in the log.
+        // Everything that a local write removed precedes it in the log.
         if lastFrame?.replica.node == replayer.replica.node { return }
-        // Part of a peer's flush may have come as a state, and the log does not say what it has removed.
+        // Part of a peer's flush may have arrived as a state, and the log does not say what it removed.
         let unseenFlush = end.frames[partition] == nil ? lastFrame : nil
         guard cut < course.end || unseenFlush != nil else { return }
         let past = partitions[partition].pointee.versions
@@ -172,7 +172,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
             return try replayer.replay(record)
         }
         courses[partition].hasDoubt = true
-        // The past of a node that had no peers is its own.
+        // A node that had no peers at the target had only its own writes.
         if course.wasAlone { return }
         doubted.formUnion(late.map(\.replica))
         try sifted.keyStates.withView { (states) throws(ReplayFailure) in
@@ -181,9 +181,9 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     }
 }
 
-/// A state, of which only some cells are wanted.
+/// A state filtered to the wanted cells.
 private struct SiftedState {
-    /// The versions that a join reaches, and the later ones that the cells may show.
+    /// The version vector that a join reaches, and the later one that the cells may include.
     let covered: VersionVector
     private(set) var shown: VersionVector
     /// The wanted cells, as `Partition.adopt(keyStates:)` takes them.

@@ -1,34 +1,33 @@
-/// What a node's disk remembers of its replication, for a start that goes on from there. How it is written there stands in
-/// `KeptReplication`.
+/// The replication state recovered from disk at startup. `KeptReplication` has its encoding.
 import Base
 import Replication
 
 public struct RecoveredState: Sendable {
-    /// The member table as it stood; empty for a node that is new.
+    /// The persisted member table; empty for a new node.
     public var members: [MemberEntry]
     public var cut: Stamp
     public var settleCut: Stamp
-    /// Nothing that was ever told to a peer can be missing: the node knew its own past, and then stopped in order, or
-    /// told peers nothing that was not on its disk.
+    /// Nothing ever sent to a peer can be missing: the node had all its own writes, and then either stopped cleanly or
+    /// sent peers only durable data.
     public var isWhole: Bool
-    /// How far of each peer's backlog everything is on this disk.
+    /// How far each peer's backlog is durable here.
     public var resumePoints: [HandshakeFacts.ResumePoint]
-    /// It took writes before all peers had said whether its name had been used before, and has not heard since.
+    /// It accepted writes before all peers had confirmed that its replica id was unused, and some still have not.
     public var isUnsure: Bool
     public var cluster: KeptCluster
-    /// As what the node is known where that is not what it began as.
+    /// The incarnation by which peers know the node, if that is not its original one.
     public var incarnation: UInt128?
-    /// Its directory was copied from one that may have been written to since, under names of which it knows nothing.
+    /// The directory is a copy. The original may have been written since, under generations unknown to it.
     public var isCopy: Bool
     public var meters: Meters
 
-    /// What is left of the tokens that the process before has spent.
+    /// What is known of the tokens that the previous process spent.
     public enum Meters: Sendable {
-        /// It booked them all, or there was none before.
+        /// It booked them all, or there was no previous process.
         case known
-        /// The bookings and sales are there.
+        /// The meters are lost, but the bookings and the budgets' spending are intact.
         case lost
-        /// The log lacks what had been durable.
+        /// The log has also lost entries that were durable.
         case lostWithLog
     }
 

@@ -1,17 +1,17 @@
-/// Writing a partition out for a snapshot while commands go on, in slices short enough for them to come in between.
+/// Writes a partition to a snapshot in slices, while commands keep running in between.
 import Base
 import Commands
 import Engine
 import NodeState
 import Replication
 
-/// What a snapshot says of the node besides its keys: how what is in it is to be taken up again.
+/// The node metadata in a snapshot, which determines how its contents are loaded.
 public struct SnapshotOrigin: Equatable, Sendable {
-    /// The replica that the node wrote as when the walk began.
+    /// The node's replica when the snapshot began.
     public var replica: Replica
-    /// It had met others then: what only it had was not stable.
+    /// The node was not standalone then, so its own writes were not stable at once.
     public var countsOthers: Bool
-    /// Nil for an import and for new writes: the node that serves them founds a cluster.
+    /// Nil for an import or a restore as new writes: the node that serves it founds a cluster.
     public var clusterID: ClusterID?
 
     private static let version: UInt8 = 2
@@ -30,7 +30,7 @@ public struct SnapshotOrigin: Equatable, Sendable {
         return bytes.array
     }
 
-    /// Nil where the bytes are none.
+    /// Nil for malformed input.
     public init?(_ bytes: ByteView) {
         guard bytes.count == 20, bytes[0] == Self.version, bytes[1] < 2 else { return nil }
         var reader = ByteReader(bytes.dropFirst(2))
@@ -55,7 +55,7 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
         self.bucketsMax = bucketsMax
     }
 
-    /// As the node is before the first partition is written. Partitions begin to count others in their order.
+    /// Read before the first partition is written. Partitions leave standalone mode in index order.
     public var origin: SnapshotOrigin {
         let last = Slots.partitionCount - 1
         locking.acquire(last)
@@ -65,16 +65,15 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
             clusterID: clusterID)
     }
 
-    /// Whether the node has met its first peer since: then some partitions were written as they are on a node that is
-    /// alone, and some were not, and a reader could not tell which.
+    /// Whether the node has since met its first peer. Some partitions were then written in standalone mode and some
+    /// not, and a reader could not tell which.
     public func isOutdated(_ origin: SnapshotOrigin) -> Bool {
         locking.acquire(0)
         defer { locking.release(0) }
         return !origin.countsOthers && !partitions[0].pointee.isStandalone
     }
 
-    /// The whole of a partition as it would be exported to a peer that has nothing. `write` gets it piece by piece:
-    /// first the head, then slices.
+    /// Exports a whole partition, as for an empty peer. `write` receives the head first, then the slices.
     public func write<Failure: Error>(
         _ partition: Int, _ write: (_ bytes: ByteView, _ isSlice: Bool) throws(Failure) -> Void
     ) throws(Failure) {

@@ -1,8 +1,8 @@
-/// What of this node's knowledge would survive a crash.
+/// Tracks which part of this node's progress would survive a crash.
 ///
-/// A node with a log announces to its peers only what is on its disk: a peer that hears that a member has applied
-/// something forgets what would be needed to tell it again. Readings of what has been applied are kept with the
-/// position where the log buffer ended then, and count once the log is durable up to there.
+/// A node with a log announces only durable progress, because a peer that learns that a member has applied something
+/// drops the history needed to send it again. Each reading is stored with the log buffer's end position at that time,
+/// and takes effect once the log is durable up to there.
 import Base
 
 struct DurableProgress<Reading> {
@@ -23,7 +23,7 @@ struct DurableProgress<Reading> {
         waiting.append((position: position, reading: reading))
     }
 
-    /// Every second one goes: the later of two says what both say, somewhat later.
+    /// Drops every second reading. The later one of each pair subsumes the earlier, with some delay.
     private mutating func thin() {
         for index in 0..<waiting.count / 2 { waiting[index] = waiting[2 * index + 1] }
         waiting.removeLast(waiting.count / 2)

@@ -1,8 +1,8 @@
-/// A large frame travels in several messages of frames, so that heartbeats and repair pass between them and no message is large.
+/// A large frame is split over several `frames` messages, so that heartbeats and state transfer can be interleaved.
 import Base
 import Replication
 
-/// A large frame whose header has been sent. The link keeps its records alive, whatever becomes of the backlog meanwhile.
+/// A large frame whose header has been sent. The link retains its records even if the backlog drops them.
 struct OutgoingFrame {
     private let records: LargeBody
     private var sentBytes = 0
@@ -20,11 +20,11 @@ struct OutgoingFrame {
     }
 }
 
-/// The beginning of a frame whose end has not arrived.
+/// Reassembles a frame that has only partly arrived.
 final class IncomingFrame {
     private var pending = ByteBuffer(capacity: 16)
 
-    /// Passes the bytes of a message, after any that are pending, to `take`, which returns how many of them were whole frames.
+    /// Passes any pending bytes plus these to `take`, which returns how many of them formed complete frames.
     func receive(_ bytes: ByteView, _ take: (ByteView) -> Int?) -> Bool {
         if pending.isEmpty {
             guard let taken = take(bytes) else { return false }

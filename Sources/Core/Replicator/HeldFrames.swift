@@ -1,11 +1,13 @@
-/// Frames that came before what they build on: an earlier frame of their origin is missing, or something their
-/// cut promises. They wait here, each origin's in order of stamp, until it has arrived or been repaired: while the first
-/// of an origin cannot be applied, none behind it can, so only that one is looked at.
+/// The causal delivery buffer: frames that arrived before an earlier frame of their origin, or before something that
+/// their cut declares stable. They wait here, per origin in stamp order, until that arrives by frame or state transfer.
+/// If an origin's first frame cannot be applied no later one can, so only the first is retried.
 ///
-/// The frames of a transaction that spans partitions are ordered too. One that removes something waits for the held frames
-/// of earlier transactions and of its own, so a RENAME keeps its source while its destination's partition is being repaired.
+/// The frames of a transaction that spans partitions are also ordered. One that removes something waits for the held
+/// frames of its own and earlier transactions, so a RENAME keeps its source while its destination's partition catches
+/// up.
 ///
-/// Bounded: what does not fit is let go, and its partition is repaired from its origin's state instead.
+/// The buffer is bounded. A frame that does not fit is dropped, and its partition is fetched from its origin as a
+/// state.
 import Base
 import CRDT
 import Replication
@@ -18,11 +20,11 @@ struct HeldFrames {
 
     private struct Queue {
         let origin: Replica
-        /// Those before `first` are done with.
+        /// Frames before `first` have been consumed.
         var frames: [Frame] = []
         var first = 0
 
-        /// Where a frame belongs; nil where it is held already.
+        /// The index at which to insert a frame; nil if it is already held.
         func place(of stamp: Stamp) -> Int? {
             guard let last = frames.last, stamp <= last.stamp else { return frames.count }
             let index = frames[first...].firstIndex { $0.stamp >= stamp } ?? frames.count
@@ -41,7 +43,7 @@ struct HeldFrames {
     }
 
     private var partitions: [[Queue]] = Array(repeating: [], count: Slots.partitionCount)
-    /// Frames held of each origin; few origins, so a list.
+    /// The number of held frames per origin. There are few origins, so a list suffices.
     private var counts: [(replica: Replica, count: Int)] = []
     /// The held frames of transactions, by origin and in the order of arrival. The first of each is still held.
     private var grouped: [(origin: Replica, frames: ArraySlice<(partition: Int, stamp: Stamp)>)] = []
@@ -59,12 +61,12 @@ struct HeldFrames {
 
     func count(origin: Replica) -> Int { counts.first { $0.replica == origin }?.count ?? 0 }
 
-    /// False where there is no room.
+    /// Returns false if there is no room.
     mutating func insert(_ bytes: ByteView, _ header: FrameHeader) -> Bool {
         let (stamp, origin, partition) = (header.stamp, header.origin, header.partition)
         let known = partitions[partition].firstIndex { $0.origin == origin }
         let place = known.map { partitions[partition][$0].place(of: stamp) } ?? 0
-        // A link that broke sends again what has been held since.
+        // After a reconnect the peer resends frames that are already held.
         guard let place else { return true }
         guard byteCount + bytes.count <= bytesMax else { return false }
         if known == nil { partitions[partition].append(Queue(origin: origin)) }
@@ -99,8 +101,8 @@ struct HeldFrames {
 
     var barriers: Barriers { Barriers(firsts: grouped.compactMap(\.frames.first)) }
 
-    /// Whether an origin's first frame in a partition waits behind a barrier. Nothing is missing there then, and the partition's
-    /// state must not be fetched: it would contain the removal.
+    /// Whether an origin's first frame in a partition waits for a barrier. Nothing is missing there then, and the
+    /// partition's state must not be fetched, because it would contain the removal.
     func isBehindBarrier(partition: Int, origin: Replica) -> Bool {
         guard hasGrouped(origin: origin), let queue = partitions[partition].first(where: { $0.origin == origin }) else {
             return false
@@ -110,8 +112,8 @@ struct HeldFrames {
         }
     }
 
-    /// Moves a barrier past the frames that are no longer held. Returns the partition where it is then, whose frames are
-    /// to be offered; nil if none has moved.
+    /// Moves a barrier past the frames that are no longer held. Returns its new partition, whose frames should be
+    /// retried; nil if no barrier moved.
     mutating func advanceBarrier() -> Int? {
         for index in grouped.indices.reversed() {
             let countBefore = grouped[index].frames.count
@@ -133,8 +135,8 @@ struct HeldFrames {
 
     // MARK: applying
 
-    /// Offers the first frame of each origin in a partition; those that `isDone` settles go and make room for the next
-    /// one, until nothing moves any more.
+    /// Offers the first frame of each origin in a partition, and removes those for which `isDone` returns true, until
+    /// no more progress is made.
     mutating func offer(partition: Int, _ isDone: (_ bytes: [UInt8]) -> Bool) {
         var moves = true
         while moves {
@@ -154,13 +156,13 @@ struct HeldFrames {
         }
     }
 
-    /// The first frame of each origin that a partition waits with.
+    /// The first held frame of each origin in a partition.
     func heads(partition: Int) -> [(origin: Replica, bytes: [UInt8])] {
         partitions[partition].map { ($0.origin, $0.frames[$0.first].bytes) }
     }
 
-    /// Lets go whatever is held of an origin that will not fill its holes any more: what other peers have applied of it
-    /// comes as state.
+    /// Drops the held frames of an origin that will no longer fill its gaps. Its writes that other peers have applied
+    /// arrive by state transfer.
     mutating func removeAll(origin: Replica) {
         guard count(origin: origin) > 0 else { return }
         for partition in partitions.indices {

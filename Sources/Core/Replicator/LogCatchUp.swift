@@ -1,21 +1,21 @@
-/// Peers that are behind the backlog: what they lack is read from the log by the shell, piece by piece, and sent as the
-/// backlog would have been; where the backlog begins they are handed over to it.
+/// Catch-up from the log, for peers that have fallen out of the backlog. The host reads the missing frames in chunks,
+/// and they are sent as the backlog would have sent them, until the peer reaches the backlog again.
 ///
-/// To the peer it is one stream. Nothing is read ahead of what the link takes: one piece of a link is under way or
-/// waits for room in its output. Its heartbeats wait at their place in the stream, as behind frames of the backlog; so
-/// that the peer sees that this node lives and counts it, others go out meanwhile which prove nothing.
+/// The peer sees a single stream. There is no read-ahead: each link has one chunk being read or waiting for room in its
+/// output. Heartbeats keep their position in the stream, so liveness-only ones are sent meanwhile, to show the peer
+/// that this node is alive and counts it.
 import Base
 import NodeState
 import Replication
 
 final class LogCatchUp {
-    /// So much is read at a time, and put into one message.
+    /// The size of one read, and of one message.
     static let chunkBytes = 1024 * 1024
     private static let messageBytesMax = 64 * 1024
 
     private unowned let network: PeerNetwork
     private let startedMilliseconds: Int64
-    /// Of the log: the next read begins here.
+    /// The log position of the next read.
     private var next: UInt64
     /// Frames that have been read and are not in the output yet, from `sentBytes` on.
     private var chunk: LogChunk?
@@ -29,7 +29,7 @@ final class LogCatchUp {
 
     private var backlog: Backlog { network.node.backlog }
 
-    /// One message of what has been read, or the next read. Returns whether there was anything to send.
+    /// Sends one message from the current chunk, or starts the next read. Returns whether there was anything to send.
     func send(on link: PeerLink, _ now: Moment) -> Bool {
         guard let chunk else { return readOn(link, now) }
         chunk.frames.withView { frames in
@@ -49,16 +49,16 @@ final class LogCatchUp {
         return true
     }
 
-    /// All of it is on its way: so the stream has come to where the log was read up to.
+    /// The whole chunk has been sent, so the cursor advances to the chunk's end.
     private func finishChunk(_ link: PeerLink) {
         (chunk, sentBytes) = (nil, 0)
         if let place = backlog.log?.place(atLog: next) { link.sending.cursor = max(link.sending.cursor, place.backlog) }
     }
 
-    /// Asks for the next piece, or hands over to the backlog. Returns whether the backlog has it now.
+    /// Requests the next chunk, or switches to the backlog. Returns whether it switched.
     private func readOn(_ link: PeerLink, _ now: Moment) -> Bool {
         guard !isReading, let log = backlog.log else { return false }
-        // Not at its very edge, where the next writes would push the peer out again.
+        // Do not switch at the backlog's very edge, where the next writes would overrun the peer again.
         let lead = backlog.end - link.sending.cursor
         let end = log.servedEnd
         let isAtEnd = end.map { $0.log <= next } ?? true
@@ -66,7 +66,7 @@ final class LogCatchUp {
             returnToBacklog(link, now)
             return true
         }
-        // What is in neither is about to be written.
+        // Entries that are in neither are about to be written to the log.
         guard !isAtEnd, let end else { return false }
         isReading = true
         let read = LogRead(

@@ -1,7 +1,7 @@
-/// What this node lacks, by partition, and which peer has it: the order of state requests.
+/// Schedules state transfer requests: which partitions this node lacks writes in, and which peers have them.
 ///
-/// One request per partition is under way at a time, a few per link. A need is asked about again until what is
-/// here covers what its holder had; a frame that was let go meanwhile starts it over.
+/// At most one request per partition is outstanding, and a few per link. A need is requested again until the local
+/// version vector covers the holder's; a frame dropped meanwhile renews it.
 import Base
 
 struct RepairPlan {
@@ -9,15 +9,14 @@ struct RepairPlan {
         let partition: Int
         /// The link whose peer has it.
         let link: Int
-        /// What the peer had, as far as it is known; empty: something is missing in its stream, and only its state
-        /// shows what.
+        /// The peer's version vector, if known. Empty if its stream has a gap whose extent only its state can show.
         var wanted: VersionVector
-        /// Writes of the peer's own are missing: until they are here its heartbeats prove nothing.
+        /// The peer's own writes are missing, so its heartbeats cannot be accepted yet.
         var isOfOrigin: Bool
-        /// Not to be asked for before this: it may come by itself.
+        /// Do not request before this time: the writes may still arrive as frames.
         var dueMilliseconds: Int64
         var request: UInt64?
-        /// More went missing while the request was under way.
+        /// More writes went missing while the request was outstanding.
         var isRenewed = false
     }
 
@@ -26,17 +25,17 @@ struct RepairPlan {
     private var nextRequest: UInt64 = 1
 
     static let requestsPerLinkMax = 4
-    /// What is wanted has stamps beyond our clock, or comes by itself: looked at again after this long.
+    /// The retry delay for a need whose stamps are ahead of the local clock, or whose frames are in flight.
     static let aheadMilliseconds: Int64 = 1000
 
     var isEmpty: Bool { needs.isEmpty }
 
-    /// `renews`: what is under way may have been on its way before this went missing, so it is asked for again.
+    /// `renews`: an outstanding request may predate this gap, so request again.
     mutating func insert(_ need: Need, renews: Bool = true) {
         let position = place(of: need)
         guard position < needs.count, needs[position].partition == need.partition, needs[position].link == need.link
         else { return needs.insert(need, at: position) }
-        // What is not known to suffice for one of them suffices for neither.
+        // If the extent of either need is unknown, so is that of their union.
         if need.wanted.stamps.isEmpty { needs[position].wanted = VersionVector() }
         if !needs[position].wanted.stamps.isEmpty { needs[position].wanted.formUnion(need.wanted) }
         needs[position].isOfOrigin = needs[position].isOfOrigin || need.isOfOrigin
@@ -44,7 +43,7 @@ struct RepairPlan {
         if needs[position].request != nil, renews { needs[position].isRenewed = true }
     }
 
-    /// Where it stands, or would.
+    /// The need's index, or its insertion point.
     private func place(of need: Need) -> Int {
         var low = 0
         var high = needs.count
@@ -65,7 +64,7 @@ struct RepairPlan {
 
     func count(link: Int) -> Int { needs.count { $0.link == link } }
 
-    /// The needs that may be asked for now; they are then under way. One pass: there may be hundreds.
+    /// The needs that may be requested now, which are marked as outstanding. One pass, because there may be hundreds.
     mutating func takeDue(
         nowMilliseconds: Int64, isOpen: (Int) -> Bool, isCovered: (Need) -> Bool, isAhead: (Need) -> Bool,
         isComing: (Need) -> Bool
@@ -99,14 +98,14 @@ struct RepairPlan {
         return taken
     }
 
-    /// At the first need of a partition: whether one of its needs is under way.
+    /// For a partition's first need: whether any of its needs is outstanding.
     private func isAskedFrom(_ index: Int) -> Bool {
         let partition = needs[index].partition
         guard index == 0 || needs[index - 1].partition != partition else { return false }
         return needs[index...].prefix { $0.partition == partition }.contains { $0.request != nil }
     }
 
-    /// How many more requests each open link takes.
+    /// How many more requests each open link may have.
     private func freeRequests(_ isOpen: (Int) -> Bool) -> [(link: Int, count: Int)] {
         var free: [(link: Int, count: Int)] = []
         for need in needs {
@@ -120,12 +119,12 @@ struct RepairPlan {
         return free
     }
 
-    /// When the next need falls due. Those that are due wait for what is under way.
+    /// When the next need becomes due. Needs already due are waiting for outstanding requests.
     func nextDueMilliseconds(after nowMilliseconds: Int64) -> Int64? {
         needs.lazy.filter { $0.request == nil && $0.dueMilliseconds > nowMilliseconds }.map(\.dueMilliseconds).min()
     }
 
-    /// The state asked for has been joined. Returns the partition.
+    /// Call after joining the requested state. Returns the partition.
     mutating func finish(request: UInt64, link: Int) -> Int? {
         guard let index = needs.firstIndex(where: { $0.request == request && $0.link == link }) else { return nil }
         let partition = needs[index].partition
@@ -138,7 +137,7 @@ struct RepairPlan {
         return partition
     }
 
-    /// What came could not be joined yet.
+    /// Call if the received state could not be joined yet.
     mutating func postpone(request: UInt64, link: Int, until milliseconds: Int64) {
         guard let index = needs.firstIndex(where: { $0.request == request && $0.link == link }) else { return }
         needs[index].request = nil

@@ -15,11 +15,11 @@ extension Replicator {
                 + "it is correct, see Clocks in a2-replication(7)")
     }
 
-    /// Shuts the gate while our clock leads those of the peers, and opens it when it does not any more.
+    /// Closes the write gate while the local clock is too far ahead of the peers', and reopens it afterwards.
     func checkClock(_ now: Moment) {
         guard isCounting, !recovery.isAsking, network.membership.isStaying else { return }
-        // What was written before the leap was seen has driven partitions ahead: their stamps would be held. By following
-        // a peer, whose clock leads ours as ours leads the others', they get no further than twice the limit.
+        // Writes made before the jump was detected have advanced partition clocks, and peers would hold their stamps.
+        // Observing a peer that leads this node, as it leads the others, adds at most twice the limit.
         let followedMax = now.unixMilliseconds + 2 * settings.timing.clockLeadMilliseconds
         if clock.isRefused { clock.latestMomentMilliseconds = executor.latestMomentMilliseconds() }
         let lease =
@@ -47,7 +47,7 @@ extension Replicator {
     }
 
     private func complainAboutClock(_ text: String) {
-        // The seconds in the text change: the first complaint is enough.
+        // Log only the first time, because the seconds in the text keep changing.
         if clock.suspect() { log(.error, text) }
     }
 }
@@ -56,7 +56,7 @@ extension Replicator {
 struct ClockWatch {
     private enum Trust {
         case trusted
-        /// The log has a complaint, and the clock has not shut the gate.
+        /// A problem has been logged, but the clock has not closed the write gate.
         case suspected
         case refused
     }
@@ -76,7 +76,7 @@ struct ClockWatch {
 
     mutating func refuse() { trust = .refused }
 
-    /// Returns whether the clock had shut the gate.
+    /// Returns whether the clock had closed the write gate.
     mutating func trustAgain() -> Bool {
         defer { trust = .trusted }
         return isRefused

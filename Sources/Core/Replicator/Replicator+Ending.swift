@@ -1,21 +1,21 @@
-/// The orderly end of a process: the node hands its writes over to the linked peers, and then closes its links.
+/// Graceful shutdown: the node hands its writes over to the connected peers, and then closes its links.
 ///
-/// A link takes only a part of the backlog at a time, and a peer fetches large values by asking. So the links keep
-/// working until each peer has acknowledged. A node without a disk would lose whatever it had not sent.
+/// A link carries only part of the backlog at a time, and a peer requests large values itself, so the links keep
+/// working until each peer has acknowledged. A diskless node would lose whatever it had not sent.
 import Base
 import NodeState
 import Replication
 
 struct HandOver {
-    /// Where the backlog ended behind the last write of a client.
+    /// The end of the backlog after the last client write.
     let position: UInt64
     let deadlineMilliseconds: Int64
 }
 
 extension Replicator {
-    /// No client writes any more.
+    /// Call once clients can no longer write.
     func startHandOver(_ now: Moment) {
-        // A node that still asks for its past has taken no write in this run.
+        // A node that is still recovering its own writes has accepted none in this run.
         handOver = HandOver(
             position: recovery.isAsking ? 0 : node.backlog.end,
             deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.handOverMilliseconds)
@@ -23,7 +23,7 @@ extension Replicator {
         beat(now)
     }
 
-    /// Whether `goodbye` may follow: every linked peer has applied this node's writes, or the time for that is over.
+    /// Whether `goodbye` may follow: every connected peer has applied this node's writes, or the timeout has passed.
     func hasHandedOver(_ now: Moment) -> Bool {
         guard let handOver else { return true }
         return now.monotonicMilliseconds >= handOver.deadlineMilliseconds

@@ -1,7 +1,7 @@
-/// A node on its way into a cluster: this file carries out the steps that `ClusterFormation` decides.
+/// Joining a cluster: carries out the steps that `ClusterFormation` decides.
 ///
-/// Until the node has a member's data it answers LOADING, as Redis does while it reads its own. "There is no such key"
-/// would be false, and one PFADD would replace a value that the node has not seen.
+/// Until the node has a member's data it replies LOADING, as Redis does while it loads. Reporting a key as missing
+/// would be wrong, and one PFADD would replace a value that the node has not seen.
 import Base
 import Engine
 import NodeState
@@ -9,16 +9,16 @@ import Replication
 
 struct Loading {
     enum Phase: Equatable {
-        /// No member has told all it has.
+        /// This node has not caught up with any member.
         case untold
-        /// One member has. Until the deadline the node also waits for the others that it can reach.
+        /// It has caught up with one member. Until the deadline it also waits for the other reachable ones.
         case told(deadlineMilliseconds: Int64)
         /// The node is a member once the log is durable up to here.
         case syncing(endPosition: UInt64)
     }
 
     var phase = Phase.untold
-    /// The disk may still have data of a cluster that the node gave up.
+    /// The disk may still have data of a cluster that the node abandoned.
     var hasStaleData = false
     /// The node takes no new cluster id before the log is durable up to here.
     var discardedPosition: UInt64 = 0
@@ -28,7 +28,7 @@ struct Loading {
 }
 
 extension Replicator {
-    /// The disk has no cluster id.
+    /// Called if the disk has no cluster id.
     func startWaiting(_ now: Moment) {
         if loading.hasStaleData {
             return giveUpCluster(because: "it stopped while it was discarding the data of a former cluster", now)
@@ -49,7 +49,7 @@ extension Replicator {
         if network.formation.isWaiting, isDurable(loading.discardedPosition) {
             switch network.formation.decide() {
             case .found(let id): found(as: Replica(node: id, generation: 0), now)
-            // A client's write has overtaken the gate of an unused cluster that gave way.
+            // A client wrote to an unused cluster just before it yielded and closed the write gate.
             case .join where !executor.isUnused && !faults.contains(.keepsPartialData): found(as: replica, now)
             case .join(let cluster, let id, let promises): join(cluster, as: id, promises, now)
             case nil: break
@@ -62,7 +62,7 @@ extension Replicator {
         log(isFirst ? .notice : .warning, "this node answers LOADING: \(obstacle)")
     }
 
-    /// Why the node is no member yet; empty for a member.
+    /// Why the node is not a member yet; empty for a member.
     var obstacle: String {
         if network.formation.isMember { return "" }
         if network.formation.isWaiting { return network.formation.obstacle }
@@ -104,7 +104,7 @@ extension Replicator {
     private func join(_ cluster: ClusterID, as id: UInt8, _ promises: [NodeIDHolder], _ now: Moment) {
         network.formation.join(cluster)
         network.nodeIDs = NodeIDAssignment(promises: promises)
-        // An orderly stop while it waited says nothing of what a former directory wrote.
+        // A clean stop while waiting says nothing about the writes of an earlier directory with this id.
         recovery.doubtDisk()
         takeName(Replica(node: id, generation: 0))
         network.enterCluster(now)
@@ -144,7 +144,7 @@ extension Replicator {
 
     var hasCompletePeer: Bool { network.links.contains { $0.isEstablished && $0.receiving.isComplete == true } }
 
-    /// A silent peer may have the data, unless another cluster has been founded meanwhile.
+    /// Whether no peer can supply the data. A silent peer still might, unless another cluster was founded meanwhile.
     private var isStranded: Bool {
         guard loading.phase == .untold, !hasCompletePeer else { return false }
         let others = network.targets.filter { !$0.isSelf && !network.isDeserted($0) }

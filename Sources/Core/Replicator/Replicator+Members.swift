@@ -4,7 +4,7 @@ import NodeState
 import Replication
 
 extension Replicator {
-    /// What the others have announced that they count.
+    /// The replicas that each peer has announced as counted.
     var announcements: [CountAnnouncement] {
         network.links.compactMap { link in
             guard link.isEstablished, !link.isUpstream, let peer = link.peer else { return nil }
@@ -28,8 +28,8 @@ extension Replicator {
         }
     }
 
-    /// Asks all members what they have of replicas that are gone. From here on what these wrote comes as state alone: a
-    /// frame that is held for want of another might be applied here after the others have been told that it is not.
+    /// Asks all members for the writes that they have of departed replicas. From now on those arrive only by state
+    /// transfer: a held frame might otherwise be applied here after the others were told that this node lacks it.
     func startDepartures(_ gone: [Replica]) {
         if gone.isEmpty { return }
         for replica in gone {
@@ -38,7 +38,7 @@ extension Replicator {
             finishDepartures(with: replica)
         }
         for link in network.downstreams {
-            // The peer answers once it knows what we do, and applies no frame of the replicas any more either.
+            // Send the table first, so that the peer answers only after it too stops applying those replicas' frames.
             link.tell(network.members)
             link.send(.versionsRequest)
         }
@@ -46,7 +46,7 @@ extension Replicator {
         departures.start(gone, awaiting: network.members.present.map(\.replica).filter { $0 != replica })
     }
 
-    /// What was not compared before the process ended is to be compared now.
+    /// Restarts the comparisons that the previous process may not have finished.
     func resumeDepartures() {
         startDepartures(
             network.members.currents.filter { $0.status.isGone }.map(\.replica).filter {
@@ -54,12 +54,12 @@ extension Replicator {
             })
     }
 
-    /// A member has told all it has, or is gone itself: what it had of departed replicas is here, or comes from others.
+    /// Call when a member has sent all it has, or departed: its data of departed replicas is here or comes from others.
     func finishDepartures(with member: Replica) {
         if departures.noteCompared(with: member) { recount() }
     }
 
-    /// Joiners whom every member counts are members themselves.
+    /// Promotes the joiners that every member counts.
     func promoteJoiners() {
         var isChanged = false
         for entry in network.members.present where entry.status == .joining {
@@ -72,11 +72,11 @@ extension Replicator {
 
     // MARK: leaving
 
-    /// Leaves once the members in reach have all that this node wrote. The others get it from them.
+    /// Leaves once the reachable members have all of this node's writes. The others get them from those.
     func leaveWhenAcknowledged() {
         guard network.membership.isLeaving else { return }
         let end = node.backlog.end
-        // A member that is out of reach for a moment is waited for: those in reach may be about to leave as well.
+        // Wait for a briefly unreachable member, because the reachable ones may be about to leave too.
         let others = network.members.present.filter {
             $0.replica != replica && network.detector.condition(of: $0.replica) != .dead
         }
@@ -97,7 +97,7 @@ extension Replicator {
         recount()
     }
 
-    /// Whether a member has announced that it has everything of ours: also what went out as state, not as frames.
+    /// Whether a member has announced that it has all of this node's writes, including those sent as state.
     private func hasAll(_ other: Replica) -> Bool {
         guard let leavingFence = network.membership.leavingFence else { return false }
         return stability.applied(by: other)[replica] >= leavingFence

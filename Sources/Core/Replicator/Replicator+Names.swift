@@ -1,12 +1,11 @@
-/// The four names a node has: which it takes when it cannot be sure of its past, and when one that was given up is free
-/// again.
+/// A node's four generations (replica ids): which one it takes if it may have lost writes, and when an old one can be
+/// reused.
 import Base
 import NodeState
 import Replication
 
 extension Replicator {
-    /// A name that was never used, or else one that is free again: that only where a peer has told us all that was
-    /// written under it.
+    /// An unused generation, or else a freed one. A freed one needs a peer to have supplied all writes made under it.
     var nextName: Replica? {
         let names = (0..<4).map { Replica(node: replica.node, generation: UInt8($0)) }
         let unused = names.first { name in
@@ -19,7 +18,7 @@ extension Replicator {
         return faults.contains(.prefersFreedNames) ? freed ?? unused : unused ?? freed
     }
 
-    /// The node writes under this name from now on.
+    /// Switches to this replica id for all later writes.
     func takeName(_ name: Replica) {
         keepName(name)
         if name == replica { return }
@@ -30,14 +29,14 @@ extension Replicator {
             own: name, timing: settings.timing.detector, random: SeededRandom(seed: network.random.next()))
     }
 
-    /// The disk is to know it before anything is written.
+    /// Persists the replica id before anything is written under it.
     func keepName(_ name: Replica) {
         network.actions.append(.keepReplica(name, incarnation: network.incarnation, isUnsure: recovery.isUnsure))
     }
 
-    /// Once no member counts a departed replica, every member has all its writes. When the settle cut has passed that
-    /// moment, they are settled on every disk, and this node closes the name. When the settle cut has passed the
-    /// closing too, every member has the table that says so, because a table goes before any fence. Then the name is
+    /// Once no member counts a departed replica, every member has all its writes. When the settle cut passes that
+    /// moment, they are settled on every disk, and this node closes the replica id. When the settle cut passes the
+    /// closing too, every member has the table that records it, because a table precedes any fence. The id is then
     /// free.
     func closeDepartures() {
         for entry in network.members.currents where entry.status > .replaced && !entry.isFree {

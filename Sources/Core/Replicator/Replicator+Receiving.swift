@@ -1,13 +1,13 @@
-/// The downstream's side: a peer's frames and heartbeats in.
+/// The downstream side of a link: receives a peer's frames and heartbeats.
 import Base
 import Engine
 import NodeState
 import Replication
 
 extension Replicator {
-    /// The handshake is over: what comes next is the peer's stream.
+    /// Call after the handshake. The peer's stream follows.
     func startReceiving(_ link: PeerLink, resume: UInt64?) {
-        // The new stream repeats them, and only then is their order complete: some may have been dropped for lack of room.
+        // The new stream resends them in complete order; some may have been dropped here for lack of room.
         if let origin = link.peer?.replica, held.hasGrouped(origin: origin) { held.removeAll(origin: origin) }
         link.receiving.isResumed = resume != nil
         link.receiving.receivedPosition = resume ?? 0
@@ -20,11 +20,11 @@ extension Replicator {
         link.receiving.isResumed = false
         link.receiving.awaitsVersions = true
         link.receiving.incomingFrame = IncomingFrame()
-        // Of a life that a crash has ended, perhaps, and lost with it; the versions that follow say what there is.
+        // The held frames may be from a run that crashed and lost them. The next version report says what exists.
         held.removeAll(origin: peer.replica)
         link.receiving.receivedPosition = position
         guard position < link.receiving.appliedPosition else { return }
-        // The peer's directory was set back, and its backlog with it: former positions would acknowledge new writes.
+        // The peer's directory was rolled back, and its backlog with it. Old positions would acknowledge new writes.
         link.receiving.appliedPosition = 0
         link.receiving.durable = DurableProgress(0)
         network.forgetResumePoint(of: peer.replica)
@@ -41,7 +41,7 @@ extension Replicator {
         noteProgress(link, now)
     }
 
-    /// Returns how many bytes they were; nil if the link cannot go on.
+    /// Returns the number of bytes consumed; nil if the link must close.
     private func acceptWholeFrames(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
         var rest = bytes
         while !rest.isEmpty {
@@ -62,7 +62,7 @@ extension Replicator {
         return bytes.count - rest.count
     }
 
-    /// Applies a frame, or holds it. False where the link cannot go on.
+    /// Applies a frame, or holds it. Returns false if the link must close.
     private func accept(
         _ header: FrameHeader, _ records: ByteView, _ bytes: ByteView, _ link: PeerLink, _ now: Moment
     ) -> Bool {
@@ -134,12 +134,12 @@ extension Replicator {
 
     private func hold(_ header: FrameHeader, _ bytes: ByteView, _ link: PeerLink, _ now: Moment) {
         if !held.insert(bytes, header) {
-            // Let go: the state asked for from here on includes it.
+            // The frame is dropped; any state requested from now on includes it.
             need(header.partition, link, renews: true, now)
         }
     }
 
-    /// Offers a partition's held frames again: something they wait for may have come.
+    /// Retries a partition's held frames, since a dependency may have arrived.
     func retry(_ partition: Int, _ now: Moment) {
         guard !held.isEmpty(partition: partition) else { return }
         offerHeldFrames(partition, now)
@@ -163,7 +163,7 @@ extension Replicator {
                     network.counters.framesApplied &+= 1
                     return true
                 case .duplicate: return true
-                // Its origin's state says what comes of it.
+                // Drop it and fetch its origin's state instead.
                 case .fork, .malformed:
                     dropped.append(frame.header.origin)
                     return true
@@ -176,14 +176,14 @@ extension Replicator {
         }
     }
 
-    /// Whether something of the peer's own is missing: until it has come, its heartbeats prove nothing.
+    /// Whether any of the peer's own writes is missing. Until they arrive, its heartbeats cannot be accepted.
     func hasHoles(_ link: PeerLink) -> Bool {
         guard let peer = link.peer else { return true }
         return link.receiving.awaitsVersions || held.count(origin: peer.replica) > 0
             || repair.isNeeded(link: link.number, ofOrigin: true)
     }
 
-    /// After anything that may have closed the last hole of a link.
+    /// Call after anything that may have filled a link's last gap.
     func noteProgress(_ link: PeerLink, _ now: Moment) {
         guard !hasHoles(link) else { return }
         network.notify(.streamApplied(link))
@@ -203,7 +203,7 @@ extension Replicator {
         keepFormerPromise(heartbeat)
         network.observe(heartbeat, link, now)
         network.notify(.heartbeatReceived(heartbeat, link))
-        // The latest says all that the one before it did, unless it promises nothing.
+        // A later heartbeat subsumes an earlier one, unless it has no fence.
         if hasHoles(link), !faults.contains(.heartbeatInSpiteOfHoles) {
             if heartbeat.fenceTick > 0 || link.receiving.heartbeat == nil { link.receiving.heartbeat = heartbeat }
         } else {
@@ -226,7 +226,7 @@ extension Replicator {
         link.receiving.echoUnixMilliseconds = 0
     }
 
-    /// How far of what has been applied of the peer's backlog is on the disk here.
+    /// The position up to which the peer's backlog is both applied and durable here.
     private func durablePosition(_ link: PeerLink, _ applied: UInt64) -> UInt64 {
         guard let log = node.backlog.log else { return applied }
         link.receiving.durable.note(applied, at: node.backlog.end)
@@ -240,7 +240,7 @@ extension Replicator {
         if latest > 0, let peer = link.peer { network.change(peer.replica) { $0.resumeOnDisk = latest } }
     }
 
-    /// The disk has caught up with what a peer's backlog brought: it is told, because a client of it may wait.
+    /// Acknowledges a peer's frames once they are durable, because one of its clients may be waiting for that.
     func acknowledgeDurable() {
         guard let log = node.backlog.log else { return }
         let durable = log.durablePosition

@@ -1,24 +1,24 @@
-/// A node that starts with peers has to be sure of its own past before it writes: it may have lost what it wrote
-/// under the same name, and a stamp must never be used twice.
+/// Recovery of a node's own writes. A node that starts with peers may have lost writes that it made under the same
+/// replica id, and a stamp must never be used twice.
 ///
-/// Until every peer it knows of has told its versions, and whatever they led in has been joined, clients may only
-/// read. After five seconds without some of them it goes on as its next generation, if it had a past at all. A node whose
-/// disk has all that it ever told its peers keeps its name, and waits for no peer that cannot be reached. A copy of a
-/// directory waits for all: it cannot tell which generations there have been since it was made.
+/// Clients may only read until every known peer has reported its version vectors and this node has caught up with them.
+/// If some have not answered after five seconds, a node that may have written before continues as its next generation.
+/// A node whose disk has everything that it ever sent keeps its id and does not wait for unreachable peers. A copied
+/// directory waits for all peers, because it cannot know which generations were used since the copy was made.
 import Base
 import Engine
 import NodeState
 import Replication
 
 extension WriteGate {
-    /// Closed before the first client can be served, where there are peers to ask.
+    /// Closed before the first client is served, if there are peers to ask.
     public static let recovering = WriteGate(
         "LOADING a2 is recovering this node's earlier writes from its peers; retry in a few seconds")
 }
 
 extension Replicator {
-    /// Whether all that was ever written under this name is here. The disk of a node that stops before that must not
-    /// say that it has everything, however orderly the stop.
+    /// Whether every write ever made under this replica id is here. Until then, even a clean stop must not mark the
+    /// disk as complete.
     var hasAllOwnWrites: Bool { network.formation.isMember && (!recovery.isAsking || recovery.isWhole) }
 
     /// Closed while the node has no cluster, and until it is sure of its own earlier writes.
@@ -32,13 +32,13 @@ extension Replicator {
         recoveryGate = .recovering
     }
 
-    /// Another process runs under our name, perhaps on the original of our data directory: what it has written since is
-    /// not on our disk, whatever that says.
+    /// Another process runs under this replica id, perhaps on the original of this data directory. Its writes are not
+    /// on this disk, even if the disk is marked as complete.
     func noteDuplicate() {
         if recovery.isAsking { recovery.doubtDisk() }
     }
 
-    /// The other process of this name is gone, and the peer that knew it is about to tell what it wrote.
+    /// The other process with this id is gone, and the peer that knew it is about to report its writes.
     func askAgain(_ now: Moment) {
         recovery.wait(until: now.monotonicMilliseconds + settings.timing.recoveryMilliseconds)
     }
@@ -47,18 +47,18 @@ extension Replicator {
         if recovery.open() { recoveryGate = nil }
         guard recovery.isAsking, !network.isDoubted, network.formation.isMember else { return }
         if faults.contains(.noGate) { return openGate(isSure: true, now) }
-        // Peers may have got writes of a departed replica since they answered: this node asks them once more.
+        // Peers may have received writes of a departed replica since they answered, so they are asked once more.
         let isSure =
             departures.isEmpty && network.targets.allSatisfy { $0.isSelf || network.isDeserted($0) || hasTold($0) }
-        // The process that holds this node's id may be its own former run, which the peers will miss soon. If not, it
-        // must not write under that name.
+        // The process that holds this node's id may be its own previous run, which the peers will time out soon. If
+        // not, this node must not write under that id.
         let taken = network.targets.first(where: \.refusesAsDuplicate)
         let isLate = hasWaitedEnough(now)
         let awaited = recovery.isCopy ? membersWhoHaveNotTold : []
         if isSure, recovery.phase == .asking {
             confirmRecovery()
         } else if isSure || taken == nil && isLate && awaited.isEmpty {
-            // Where all who knew its past are gone, a copy may have been written on under its name.
+            // If all peers that knew its history are gone, the original of a copy may have written more under this id.
             let hasHeard = !recovery.isCopy || network.targets.contains { hasTold($0) }
             openGate(isSure: isSure && hasHeard, now)
         } else if let taken, isLate, recoveryGate == .recovering || !recovery.awaited.isEmpty {
@@ -69,7 +69,7 @@ extension Replicator {
         }
     }
 
-    /// A node that has everything only has to hear whether its place has been taken, or it was expelled, meanwhile.
+    /// A node with a complete disk only needs to learn whether it was replaced or expelled meanwhile.
     private func hasWaitedEnough(_ now: Moment) -> Bool {
         let left = recovery.deadlineMilliseconds - now.monotonicMilliseconds
         if left <= 0 || !recovery.isWhole { return left <= 0 }
@@ -81,13 +81,12 @@ extension Replicator {
         network.members.present.filter { $0.replica.node != replica.node && !hasTold($0.replica) }
     }
 
-    /// A next generation may have been written under already, and the members that know may be the very ones that are
-    /// away.
+    /// A later generation may already have been used, and the members that know may be exactly the unreachable ones.
     private func reportAwaitedMembers(_ awaited: [MemberEntry]) {
         let names = awaited.filter { network.peer($0.replica)?.downstream == nil }.map(\.label).joined(separator: ", ")
         guard names != recovery.awaited else { return }
         recovery.awaited = names
-        // The linked members are about to tell.
+        // The connected members are about to answer.
         if names.isEmpty { return recoveryGate = .recovering }
         let text =
             "the data directory of this node is a copy or was restored, and may lack later writes. Writes are "
@@ -96,13 +95,13 @@ extension Replicator {
         log(.warning, text)
     }
 
-    /// No peer knows more of this node's past than its directory does: that is no copy any more.
+    /// No peer has more of this node's writes than its directory does, so that no longer counts as a copy.
     func settleHome() {
         if recovery.adoptDirectory() { network.actions.append(.keepHome) }
     }
 
-    /// A peer that had lost its own data may have got writes of this node since it answered, from a process that has ended
-    /// meanwhile. Now that all are back, what they do not know is not to be had.
+    /// Asks all peers again. One that had lost its own data may have received this node's writes since it answered,
+    /// from a process that has stopped meanwhile. Now that all are back, whatever they lack is lost.
     private func confirmRecovery() {
         recovery.confirm()
         for link in network.downstreams {
@@ -111,7 +110,7 @@ extension Replicator {
         }
     }
 
-    /// Whether the peer behind a target has told us all it has, and counts us.
+    /// Whether this node has caught up with the target's peer, and that peer counts it.
     func hasTold(_ target: DialTarget) -> Bool { target.replica.map { hasTold($0) } ?? false }
 
     private func hasTold(_ replica: Replica) -> Bool {
@@ -129,7 +128,7 @@ extension Replicator {
         settleHome()
         let former = replica
         let hasWritten = (0..<Slots.partitionCount).contains { !executor.versions($0)[replica].isZero }
-        // A former run may have sent writes to a peer, and lost them with the log's tail.
+        // An earlier run may have sent writes to a peer, and lost them with the log's tail.
         let mayHaveWritten = hasWritten || recovery.hadPeers
         let wasUnsure = recovery.isUnsure
         recovery.noteAnswers(areComplete: isSure)
@@ -139,7 +138,7 @@ extension Replicator {
                 "not all peers have answered, but the disk has all of this node's writes: this node accepts writes")
         } else if !isSure, mayHaveWritten || isKnownUnderAnotherIncarnation {
             guard goOnAsNextGeneration(now) else {
-                // Once all who know its past have come back it needs no new name.
+                // Once all peers that know its writes are back, it needs no new generation.
                 return recovery.wait(until: .max)
             }
         } else if !isSure {
@@ -154,12 +153,12 @@ extension Replicator {
                     + "writes\(hasWritten ? " and has all its earlier ones" : "")")
         }
         if replica == former, recovery.isUnsure != wasUnsure { keepName(replica) }
-        // A new name is on the disk by the next turn, and nothing is written under it before.
+        // A new replica id is durable by the next turn, and nothing is written under it before that.
         recoveryGate = .recovering
         recovery.prepareOpening()
         checkClock(now)
         if replica == former || node.backlog.log == nil, recovery.open() { recoveryGate = nil }
-        // Where the disk had all of it, so has the stream.
+        // If the disk had all local writes, so does the stream.
         if recovery.isWhole { return }
         recovery.resumableFrom = node.backlog.end + (recovery.disk == .lacking ? 1 : 0)
         if faults.contains(.resumesPastRecoveredWrites) { recovery.resumableFrom = node.backlog.end }
@@ -198,9 +197,9 @@ extension Replicator {
         recovery.doubtDisk()
         network.members.leave(former)
         network.members.admit(network.identity)
-        // Every peer has to learn the new name.
+        // Every peer must learn the new replica id.
         for link in network.links where !link.isClosing { network.close(link) }
-        // What others have of the former is what this one is missing.
+        // Fetch whatever writes of the previous generation the other members have.
         startDepartures([former])
         recount()
     }

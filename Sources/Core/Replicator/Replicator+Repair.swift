@@ -1,15 +1,15 @@
-/// Mending what is missing: comparing versions, asking for states, joining them.
+/// Catch-up by state transfer: compares version vectors, requests states, and joins them.
 ///
-/// A peer tells the versions of all its partitions when a link begins, when we have fallen out of its backlog, and
-/// when we ask. Where they lead ours we ask for the partition's state, naming our own versions; of what may still
-/// come by itself we ask only after a while.
+/// A peer reports the version vectors of all its partitions when a link starts, when this node has fallen out of its
+/// backlog, and on request. If one is ahead, this node requests the partition's state and sends its own vector. Writes
+/// that may still arrive as frames are requested only after a delay.
 import Base
 import Engine
 import NodeState
 import Replication
 
 extension Replicator {
-    /// A peer's versions have come.
+    /// Handles a peer's version report.
     func receive(_ report: VersionsReport, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         link.receiving.awaitsVersions = false
@@ -24,7 +24,7 @@ extension Replicator {
             for stamp in entry.versions.stamps where stamp > here[stamp.replica] {
                 if stamp <= fences[stamp.replica] { complainOfFence(stamp, here, entry.partition) }
                 if stamp.replica == peer.replica {
-                    // What is missing of its own comes with its stream, unless that began anew after it.
+                    // The peer's own missing writes arrive in its stream, unless the stream restarted after them.
                     if link.receiving.isResumed { continue }
                     isOfOrigin = true
                     mayCome = false
@@ -40,13 +40,13 @@ extension Replicator {
                     partition: entry.partition, link: link.number, wanted: entry.versions, isOfOrigin: isOfOrigin,
                     dueMilliseconds: due))
         }
-        // From here on whatever it writes comes with its stream.
+        // From now on all its writes arrive in its stream.
         link.receiving.isResumed = true
         finishComparison(link, now)
         noteProgress(link, now)
     }
 
-    /// A peer has a write that this node takes for applied: no repair would bring it, and no digest show it.
+    /// A peer has a write that this node considers applied. Catch-up would not fetch it, and no digest would reveal it.
     private func complainOfFence(_ stamp: Stamp, _ here: VersionVector, _ partition: Int) {
         guard stamp.replica != replica, brokenFences.insert(stamp.replica).inserted else { return }
         log(
@@ -56,7 +56,7 @@ extension Replicator {
                 + "with an empty data directory, and please report this bug")
     }
 
-    /// Whether a replica's own stream is far behind, and coming: what another peer leads in of it need not be fetched.
+    /// Whether a replica's own stream is far behind but progressing, so that its writes need not be fetched elsewhere.
     func isCatchingUp(_ replica: Replica, _ now: Moment) -> Bool {
         let gap = settings.timing.gapMilliseconds
         guard let link = network.downstream(from: replica), !hasHoles(link) else { return false }
@@ -64,15 +64,15 @@ extension Replicator {
             && fences[replica].unixMilliseconds < now.unixMilliseconds - gap
     }
 
-    /// Whether all that a need is about is on its way by itself. A node that asks for its own past does not wait for
-    /// it.
+    /// Whether all of a need's writes are arriving as frames. A node that is recovering its own writes does not wait
+    /// for them.
     private func isComing(_ need: RepairPlan.Need, from catchingUp: [Replica]) -> Bool {
         guard !catchingUp.isEmpty, !need.isOfOrigin, !need.wanted.stamps.isEmpty else { return false }
         let here = executor.versions(need.partition)
         return need.wanted.stamps.allSatisfy { $0 <= here[$0.replica] || catchingUp.contains($0.replica) }
     }
 
-    /// Something of a partition is missing in a link's stream.
+    /// Records a gap for a partition in a link's stream.
     func need(
         _ partition: Int, _ link: PeerLink, renews: Bool, _ now: Moment, inMilliseconds delay: Int64 = 0
     ) {
@@ -109,7 +109,7 @@ extension Replicator {
         guard repair.partition(request: request, link: link.number) == partition else {
             return network.fail(link, "a state that was not requested")
         }
-        // The answers of a link come one behind the other, each whole.
+        // A link's states arrive one after another, never interleaved.
         if link.receiving.stateRequest != request {
             link.receiving.stateRequest = request
             link.state.pointee.removeAll()
@@ -122,7 +122,7 @@ extension Replicator {
             adoptsOwnPast: recovery.isAsking)
         switch outcome {
         case .ahead:
-            // It is as good as a frame that is held: asked for again until its time has come.
+            // Treat it like a held frame: request it again until its time has come.
             network.counters.framesAhead &+= 1
             repair.postpone(
                 request: request, link: link.number, until: now.monotonicMilliseconds + settings.timing.gapMilliseconds)
@@ -152,7 +152,7 @@ extension Replicator {
         for other in network.downstreams { noteProgress(other, now) }
     }
 
-    /// What is still held after a state has been joined: where the frame before it is missing, its origin has that.
+    /// For frames still held after a state join: if the preceding frame is missing, requests the origin's state.
     func requestGaps(_ partition: Int, answeredBy link: PeerLink?, _ now: Moment) {
         for head in held.heads(partition: partition)
         where !held.isBehindBarrier(partition: partition, origin: head.origin) {
@@ -161,13 +161,13 @@ extension Replicator {
                 return executor.versions(partition)[header.origin] < header.prev
             }
             guard isGap, let source = network.downstream(from: head.origin) else { continue }
-            // Where its own state did not help, what it lacks is on its way.
+            // If the origin's own state did not fill the gap, the missing frames are in flight.
             let delay = source === link ? settings.timing.gapMilliseconds : 0
             need(partition, source, renews: true, now, inMilliseconds: delay)
         }
     }
 
-    /// All that a peer led in when it told its versions is here: its fences of then hold here now.
+    /// Once this node has caught up with a peer's version report, the fences in that report hold here too.
     private func finishComparison(_ link: PeerLink, _ now: Moment) {
         guard let known = link.receiving.comparison, !repair.isNeeded(link: link.number, ofOrigin: false) else {
             return
@@ -175,14 +175,14 @@ extension Replicator {
         link.receiving.comparison = nil
         if let peer = link.peer { finishDepartures(with: peer.replica) }
         for stamp in known.stamps where stamp.replica != replica {
-            // Of its own it may be ahead of what it has sent so far; its heartbeats come behind that.
+            // The peer's own fence may be ahead of the frames it has sent; its heartbeats arrive in order with them.
             if link.receiving.isResumed, stamp.replica == link.peer?.replica { continue }
             fences.advance(to: stamp)
         }
         adoptsCuts = true
     }
 
-    /// A peer has had everything of a replica up to a fence for a while, and we have not: ask what it has.
+    /// Requests a peer's version report if its fence for some replica has been ahead of the local one for a while.
     func askAboutLeads(_ applied: VersionVector, _ link: PeerLink, _ now: Moment) {
         guard now.monotonicMilliseconds >= link.receiving.nextLeadMilliseconds else { return }
         let late = UInt64(settings.timing.gapMilliseconds) << Stamp.counterBits

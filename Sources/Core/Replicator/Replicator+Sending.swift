@@ -1,4 +1,4 @@
-/// The upstream's side: our backlog's frames and heartbeats out to a peer, and the states it asks for.
+/// The upstream side of a link: sends backlog frames and heartbeats to a peer, and the states that it requests.
 import Base
 import Engine
 import NodeState
@@ -8,7 +8,7 @@ import Synchronization
 private let framesMessageBytesMax = 64 * 1024
 
 extension Replicator {
-    /// The handshake is over: the stream begins where the peer's knowledge of our backlog ends, or now.
+    /// Call after the handshake. The stream starts at the peer's resume position, or else at the backlog's end.
     func startSending(_ link: PeerLink, resume: UInt64?, _ now: Moment) {
         // Another run on the same copy may have used the same positions for other entries.
         let isCopy = recovery.isCopy && !faults.contains(.resumesFromCopy)
@@ -22,8 +22,8 @@ extension Replicator {
         sendVersions(link)
     }
 
-    /// Lets the stream go on from a position of our backlog, also where that is only in the log. False where neither has
-    /// it, or the state of what has changed is cheaper.
+    /// Resumes the stream at a backlog position, from the log if necessary. Returns false if neither has it, or state
+    /// transfer is cheaper.
     private func goOn(_ link: PeerLink, from position: UInt64, _ now: Moment) -> Bool {
         let choice = CatchUp.choose(
             position: position, windowRange: node.backlog.readableRange, places: node.backlog.log?.placesNow,
@@ -81,21 +81,20 @@ extension Replicator {
             isPeerAway: network.members.present.count { $0.replica.node != replica.node } > linked.count)
     }
 
-    /// The heartbeat that waits goes out behind all that was written before it, and behind the states that were.
+    /// Sends the pending heartbeat once all earlier frames and states have been sent.
     private func sendHeartbeat(_ link: PeerLink, _ now: Moment) {
         guard isHeartbeatNext(link) || faults.contains(.fenceBeforeFrames), var heartbeat = link.sending.heartbeat
         else { return }
         link.sending.heartbeat = nil
-        // A large value may have held it up for minutes: the peer reads our clock by it.
+        // A large value may have delayed it for minutes, and the peer compares clocks by this field.
         heartbeat.unixMilliseconds = now.unixMilliseconds
         heartbeat.counted = ownCounted
         link.send(.heartbeat(heartbeat))
         link.sending.unechoed = link.sending.unechoed.suffix(63) + [now]
     }
 
-    /// For a peer whose heartbeats wait behind what is read, or behind a large value: the members' health, and the
-    /// replicas that this node counts. No fence, and nothing of what has been applied here: that is told behind
-    /// everything that was written before.
+    /// Sends a liveness-only heartbeat to a peer whose real ones are queued after log chunks or a large value. It has
+    /// the members' health and the counted replicas, but no fence or progress, which must follow all earlier writes.
     func sendSign(of heartbeat: Heartbeat, _ link: PeerLink) {
         guard link.sending.fromLog != nil || link.sending.heartbeat != nil,
             link.unsentByteCount < LogCatchUp.chunkBytes
@@ -111,7 +110,7 @@ extension Replicator {
             && link.bulk.sentEnd >= link.sending.heartbeatBulkEnd
     }
 
-    /// One message of frames, none from behind a heartbeat that waits for frames. Returns whether there was anything.
+    /// Sends one message of frames, stopping at a pending heartbeat's position. Returns whether anything was sent.
     private func sendFrames(_ link: PeerLink, _ now: Moment) -> Bool {
         let heartbeatPosition = link.sending.heartbeat?.position ?? .max
         let limit = min(heartbeatPosition > link.sending.cursor ? heartbeatPosition : .max, network.tellableEnd)
@@ -153,10 +152,10 @@ extension Replicator {
         return hasMessage
     }
 
-    /// Where nothing in the backlog was for the peer, it still has to hear how far it has come, for clients that wait
-    /// for its acknowledgement: once a millisecond, or ahead of a heartbeat.
+    /// Even if the backlog had nothing for the peer, it must learn the new position, for clients that wait for its
+    /// acknowledgement. That is sent once a millisecond, or before a heartbeat.
     private func maySayPosition(_ link: PeerLink) -> Bool {
-        // What comes back of our past is none of the stream: no peer is to go on from behind it unless told of it.
+        // Recovered own writes are not in the stream, so no peer may resume after them without a version report.
         if recovery.isAsking, !recovery.isWhole {
             link.sending.owesPosition = false
             return false
@@ -169,7 +168,7 @@ extension Replicator {
         return true
     }
 
-    /// The peer is too slow for the backlog: it goes on from the backlog's end and repairs what lies between.
+    /// The backlog has overrun the peer. It continues from the backlog's end and catches up by state transfer.
     func jump(_ link: PeerLink) {
         link.sending.fromLog?.end(link)
         link.sending.largeFrame = nil
@@ -185,7 +184,7 @@ extension Replicator {
         }
     }
 
-    /// Tells the peer all versions before the next fence, because the stream does not carry everything that is here.
+    /// Sends the peer a version report before the next fence, because the stream does not carry all local writes.
     func tellAll(_ link: PeerLink) {
         link.sending.heartbeat = nil
         if link.sending.fromLog != nil { return jump(link) }
@@ -193,7 +192,7 @@ extension Replicator {
         sendVersions(link)
     }
 
-    /// All partitions' versions, and the fences behind which they stand, taken first.
+    /// Sends all partitions' version vectors, and the fences, which are captured first.
     func sendVersions(_ link: PeerLink) {
         let applied = fences.stamps.map { AppliedFence($0.replica, tick: $0.tick) }
         var partitions: [PartitionVersions] = []
@@ -224,7 +223,7 @@ extension Replicator {
             PeerLink.Export(request: request, partition: partition, export: StateExport(wanted)))
     }
 
-    /// One message of the state asked for first. Returns whether there was anything.
+    /// Sends one message of the oldest requested state. Returns whether there was one.
     private func serveState(_ link: PeerLink) -> Bool {
         guard !link.sending.exports.isEmpty else { return false }
         let output = link.bulk.waiting

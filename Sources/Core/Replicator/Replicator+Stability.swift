@@ -1,19 +1,19 @@
-/// Fences, heartbeats and the cuts that follow from them.
+/// Causal stability: fences, heartbeats, and the cuts derived from them.
 import Base
 import Engine
 import NodeState
 import Replication
 
 extension Replicator {
-    /// From the first peer on, what only this node has is not stable.
+    /// Leaves standalone mode at the first peer: writes that only this node has are no longer stable.
     func startCountingPartitions() {
         guard !isCounting else { return }
         isCounting = true
         for partition in 0..<Slots.partitionCount { executor.startCounting(partition) }
     }
 
-    /// Promises to write nothing more up to now, in any partition, and tells every peer, behind everything that
-    /// was written before.
+    /// Raises this node's fence to the current time in all partitions, and queues it for every peer after all earlier
+    /// writes.
     func beat(_ now: Moment) {
         pace.beat(position: node.backlog.end, framesApplied: network.counters.framesApplied, settings, now)
         network.notify(.heartbeatDue)
@@ -23,12 +23,12 @@ extension Replicator {
         raiseFencesOfGone()
         enterFences()
         pace.skip(to: node.backlog.end)
-        // Whatever was written up to the fence stands before this position.
+        // All writes up to the fence are before this position.
         let position = node.backlog.end
         recount()
         onDisk.fences.note(fences, at: position)
         onDisk.cut.note(stability.cut, at: position)
-        // Members that a former run met are in the table and counted: nothing is stable without them.
+        // Members that an earlier run met are in the table and counted, so nothing is stable without them.
         guard network.hasEverMet || network.formation.hasFounded else { return }
         let announced = announcedFences
         stability.note(applied: announced, cut: announcedCut, by: replica)
@@ -48,31 +48,31 @@ extension Replicator {
         #endif
         for link in network.upstreams {
             sendSign(of: heartbeat, link)
-            // One that still waits is nearer to being sent than this one.
+            // Keep a pending heartbeat, because it will be sent sooner than this one.
             guard link.sending.heartbeat == nil else { continue }
             link.sending.heartbeat = heartbeat
             link.sending.heartbeatBulkEnd = link.bulk.end
         }
     }
 
-    /// What we tell others that we have applied: what would still be here after a crash.
+    /// The fences announced as applied: only those that would survive a crash.
     private var announcedFences: VersionVector {
         guard let log = node.backlog.log, !faults.contains(.announcesUnsynced) else { return fences }
         onDisk.fences.advance(to: log.durablePosition)
         return onDisk.fences.latest
     }
 
-    /// The cut by which others may settle: they take it that we had nothing of theirs left to hear up to there, also when we
-    /// come back from a crash.
+    /// The cut announced to peers. They settle on the assumption that this node has everything up to it, even after a
+    /// crash.
     private var announcedCut: Stamp {
         guard let log = node.backlog.log, !faults.contains(.announcesUnsynced) else { return stability.cut }
         onDisk.cut.advance(to: log.durablePosition)
         return onDisk.cut.latest
     }
 
-    /// A node that does not know its own past cannot promise that nothing of it is still to come: no fence then, 0.
+    /// A node still recovering its own writes cannot promise that none is outstanding, so it sends no fence (0).
     private func raiseFences(_ now: Moment) {
-        // A fence drives the clocks of all partitions to it: not to a time that our own clock is wrong about.
+        // A fence advances the clocks of all partitions, so it must not come from an untrusted wall clock.
         if recovery.isAsking || clock.isRefused { return }
         let sinceEpoch = UInt64(max(now.unixMilliseconds - Stamp.epochMilliseconds, 0))
         let tick = max(min(sinceEpoch << Stamp.counterBits, reservedTick), fences[replica].tick)
@@ -81,11 +81,11 @@ extension Replicator {
         network.membership.noteFence(fences[replica])
     }
 
-    /// A departed replica that no member counts sends nothing more, so its fence follows the lowest fence of those counted.
-    /// A node that takes up its name again writes above every cut.
+    /// A departed replica that no member counts sends nothing more, so its fence follows the lowest fence of those
+    /// counted. A node that reuses its replica id writes above every cut.
     private func raiseFencesOfGone() {
         let counted = stability.counted
-        // Alone we have compared with no peer.
+        // A node that counts only itself has compared with no peer.
         guard counted.contains(where: { $0 != replica }) else { return }
         guard let lowest = counted.map({ fences[$0].tick }).min(), lowest > 0,
             !faults.contains(.leavesFencesOfGone)
@@ -96,26 +96,25 @@ extension Replicator {
         }
     }
 
-    /// A life after a crash begins where the stamps end that this one has reserved: what is promised beyond, it would
-    /// not keep.
+    /// The end of the clock lease. After a crash, stamps resume from there, so a fence beyond it could be violated.
     private var reservedTick: UInt64 {
         guard let lease = node.backlog.log?.leaseMilliseconds, lease != .max else { return .max }
         return UInt64(max(lease - Stamp.epochMilliseconds, 0)) << Stamp.counterBits
     }
 
-    /// A fence that a former life of this replica gave holds for this one too, whatever its clock says now. And a cut
-    /// beyond our own fence is of before its sender counted us: it has gone by all the sender's fences and no later one,
-    /// and what we write is to be later than that, too.
+    /// A fence from an earlier run of this replica still binds this one, whatever its clock says now. A cut beyond this
+    /// node's fence predates its sender counting this node; it is bounded by the sender's fence, and local writes must
+    /// be later than that too.
     func keepFormerPromise(_ heartbeat: Heartbeat) {
         keepFormerPromise(in: heartbeat.applied)
         guard heartbeat.cut.tick > max(fences[replica].tick, recovery.promisedTick) else { return }
         writeLater(than: max(heartbeat.cut.tick, heartbeat.fenceTick))
     }
 
-    /// What a peer has applied of ours, on its disk or not; under whatever name, because we may go on under one that has
-    /// been used before.
+    /// Honours the fences of this node that a peer has applied, durably or not. All generations count, because this
+    /// node may reuse an earlier one.
     func keepFormerPromise(in applied: [AppliedFence]) {
-        // Members that do not count a joiner yet may settle up to any fence of the peer that has let it in.
+        // Members that do not count a joiner yet may settle up to any fence of the peer that admitted it.
         let isNew = recovery.isAsking && (network.formation.isJoining || !recovery.hadPeers)
         let former = applied.filter { isNew || $0.replica.node == replica.node }.map(\.tick).max() ?? 0
         if former > max(fences[replica].tick, recovery.promisedTick) { writeLater(than: former) }
@@ -127,7 +126,7 @@ extension Replicator {
         for partition in 0..<Slots.partitionCount { executor.raiseFence(partition, tick: tick) }
     }
 
-    /// A heartbeat whose sender has nothing missing here.
+    /// Accepts a heartbeat, once none of its sender's writes is missing here.
     func take(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         if heartbeat.fenceTick > 0 { fences.advance(to: Stamp(tick: heartbeat.fenceTick, replica: peer.replica)) }
@@ -138,7 +137,7 @@ extension Replicator {
         stability.note(applied: applied, cut: heartbeat.cut, by: peer.replica)
         if heartbeat.fenceTick > 0 { stability.confirm(applied: applied, by: peer.replica) }
         adoptsCuts = true
-        // Without a fence it says nothing of how far its stream has come, and one that has waited is older than its time.
+        // Prefer the fence: a heartbeat's own time ignores the stream's progress and any time spent queued.
         let behind = fences[peer.replica]
         let lag = max(
             now.unixMilliseconds - (behind.isZero ? heartbeat.unixMilliseconds : behind.unixMilliseconds), 0)
@@ -147,8 +146,8 @@ extension Replicator {
         network.notify(.heartbeatApplied(heartbeat, link))
     }
 
-    /// What is announced is on the disk, and so are the fences themselves: others settle by them, and after a crash this
-    /// node has to see that it has whatever they have settled.
+    /// Logs the fences too, not only the data that they cover. Peers settle by them, and after a crash this node must
+    /// be able to see that it has everything that they settled.
     private func enterFences() {
         guard node.backlog.log != nil else { return }
         noteNews()
@@ -157,8 +156,8 @@ extension Replicator {
         }
     }
 
-    /// Now and then, so that a log that is replayed need not keep the history of all it holds; not where nothing has
-    /// been entered that they have not passed yet.
+    /// Logs the settle cut periodically, so that replay need not keep all history. Skipped if the logged cut has
+    /// already passed every entry.
     private func enterSettleCut() {
         guard node.backlog.log != nil else { return }
         noteNews()
@@ -179,7 +178,7 @@ extension Replicator {
             nowMilliseconds: executor.context.pointee.nowMilliseconds)
     }
 
-    /// Hands the cuts down to the partitions, and lets them forget what they allow.
+    /// Passes the cuts to the partitions, which compact the history that has become stable.
     func settle() {
         guard adoptsCuts else { return }
         adoptsCuts = false

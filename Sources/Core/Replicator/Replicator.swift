@@ -17,13 +17,13 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var executor: Executor<Locking>
 
     var stability = Stability()
-    /// For each replica the fence behind which everything of it has been applied here, in all partitions.
+    /// Per replica, the fence up to which all its frames have been applied here, in all partitions.
     var fences = VersionVector()
-    /// There are peers, or there will be: the partitions' cuts come from here.
+    /// The node has or will have peers, so the partitions' cuts come from here.
     var isCounting = false
-    /// Cuts or fences have moved, and the partitions have not heard of it.
+    /// Cuts or fences have advanced and have not been passed to the partitions yet.
     var adoptsCuts = false
-    /// Replicas whose fences the log has called wrong.
+    /// Replicas whose fences have been logged as violated.
     var brokenFences: Set<Replica> = []
 
     var departures = Departures()
@@ -55,7 +55,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         guard let id = recovered.cluster.id else { return loading.hasStaleData = recovered.cluster.isLoading }
         let hasLostData = recovered.meters == .lostWithLog && !recovered.isCopy && executor.isUnused
         network.resume(recovered, in: id, hasLostData: hasLostData)
-        // A crash during the first repair leaves partitions that have heard nothing beside those with a peer's cut.
+        // A crash during the first catch-up can leave some partitions empty and others with a peer's cut.
         let reached = executor.lowestCut()
         stability.resume(cut: min(recovered.cut, reached), settleCut: min(recovered.settleCut, reached))
         recovery.hadPeers = network.hasEverMet
@@ -68,13 +68,13 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         pace.start(now)
     }
 
-    /// The disk has a cluster.
+    /// Called if the disk has a cluster id.
     private func resumeMembership(_ now: Moment) {
         // A restored directory has no member table.
         let wasStandalone =
             !network.members.replicas.isEmpty && !recovery.isCopy && !recovery.isUnsure && executor.isStandalone
         network.members.admit(network.identity)
-        // The process may have ended between taking a name and giving up the one before.
+        // The process may have stopped between taking a new generation and leaving the previous one.
         for former in network.members.present where network.isOurs(former) && former.replica != replica {
             network.members.leave(former.replica)
         }
@@ -98,7 +98,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func tick(_ now: Moment) {
-        // Before any fence: what a wrong clock has promised cannot be taken back.
+        // Check before raising any fence: a fence from a wrong clock cannot be withdrawn.
         checkClock(now)
         if now.monotonicMilliseconds >= pace.nextMilliseconds { beat(now) }
         settle()
@@ -146,8 +146,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
             executor.context.pointee.access.seconds = UInt32(truncatingIfNeeded: now.unixMilliseconds / 1000)
         case .peerMet: startCountingPartitions()
         case .peerReplaced(let peer):
-            // What the former lost will not come, and what is held behind it must not be applied by chance: the new one
-            // is asked what it knows of its past.
+            // The previous incarnation's lost frames will never arrive, and the frames held after them must not be
+            // applied by accident. The new one is asked for its version vectors instead.
             held.removeAll(origin: peer)
             node.cluster.acknowledgements.forget(node: peer.node)
         case .peerDied:
@@ -184,17 +184,17 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     private func describeData(_ state: inout HandshakeClaims) {
         state.horizon = horizon
         state.isUnsure = recovery.isUnsure
-        // A node that has left hands out its old member table, and no data.
+        // A node that has left sends its old member table but no data.
         if fences.stamps.contains(where: { $0.replica.node != replica.node }) || faults.contains(.namesUnheardMembers) {
             state.companions += network.members.present.map(\.incarnation)
         }
     }
 
-    /// No member's cut is later than this. Zero for a node that has never had a peer.
+    /// An upper bound on every member's cut. Zero for a node that has never had a peer.
     var horizon: Stamp {
         guard network.hasEverMet else { return .zero }
         let latest = fences.stamps.map(\.tick).max() ?? 0
-        // A clock that is refused has promised nothing.
+        // An untrusted clock has issued no fences.
         let trusted = clock.isRefused ? 0 : executor.context.pointee.nowMilliseconds
         let now = UInt64(max(trusted - Stamp.epochMilliseconds, 0))
         return Stamp(tick: max(latest, stability.cut.tick, now << Stamp.counterBits), replica: replica).asCut

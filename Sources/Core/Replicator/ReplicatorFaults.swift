@@ -1,4 +1,4 @@
-/// Rules of replication to leave out, so that the tests can show that each is needed. Only debug builds look at them.
+/// Fault injection for debug builds: each flag disables one replication rule, so that tests can show it is needed.
 import Base
 import Replication
 
@@ -6,16 +6,16 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    // Bits 48 and up switch off the fixes of faults that the soak has found.
+    // Bits 48 and up disable fixes for bugs that the soak test found.
     /// A waiting node founds a cluster without the answers of the nodes that it cannot reach.
     public static let foundsWithoutSilentNodes = ReplicatorFaults(rawValue: 1 << 48)
     /// A joiner takes a free node id without the promises of the members.
     public static let skipsPromises = ReplicatorFaults(rawValue: 1 << 49)
-    /// A joiner takes the data of another joiner for the cluster's.
+    /// A joiner treats another joiner's data as the cluster's.
     public static let trustsJoiner = ReplicatorFaults(rawValue: 1 << 50)
-    /// A joiner that gives up its cluster keeps the data that it has loaded.
+    /// A joiner that abandons its cluster keeps the data that it has loaded.
     public static let keepsPartialData = ReplicatorFaults(rawValue: 1 << 51)
-    /// A node names the members of a table as its companions although it has heard none of them.
+    /// A node lists the members of a table as its companions although it has heard from none of them.
     public static let namesUnheardMembers = ReplicatorFaults(rawValue: 1 << 53)
     /// The handshake of a dead process completes after its successor has joined.
     public static let acceptsLateHandshake = ReplicatorFaults(rawValue: 1 << 54)
@@ -24,40 +24,40 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     /// A peer resumes a stream at the position where its sender recovered writes that the stream lacks.
     public static let resumesPastRecoveredWrites = ReplicatorFaults(rawValue: 1 << 56)
 
-    /// A fence goes out before all that was written up to it.
+    /// A fence is sent before the frames that it covers.
     public static let fenceBeforeFrames = ReplicatorFaults(rawValue: 1)
-    /// A heartbeat counts although something of its sender is missing.
+    /// A heartbeat is accepted although some of its sender's writes are missing.
     public static let heartbeatInSpiteOfHoles = ReplicatorFaults(rawValue: 2)
-    /// Heartbeats take the other connection, on which no frames stand before them.
+    /// Heartbeats use the other connection, where they are not ordered after frames.
     public static let heartbeatOutOfBand = ReplicatorFaults(rawValue: 4)
-    /// A node that may have forgotten what it wrote writes at once.
+    /// A node that may have lost its own writes accepts new ones at once.
     public static let noGate = ReplicatorFaults(rawValue: 8)
-    /// A frame is applied whatever it follows.
+    /// A frame is applied regardless of its predecessor.
     public static let ignoresPrevious = ReplicatorFaults(rawValue: 16)
-    /// The state of one partition raises the versions of all that a peer led in.
+    /// One partition's state advances the version vectors of all partitions in which the peer was ahead.
     public static let stateCountsForAll = ReplicatorFaults(rawValue: 32)
-    /// Stability waits for those alone with whom there is a link.
+    /// Stability waits only for connected members.
     public static let countsReachableOnly = ReplicatorFaults(rawValue: 64)
-    /// What has been applied is announced before it is on the disk.
+    /// Progress is announced before it is durable.
     public static let announcesUnsynced = ReplicatorFaults(rawValue: 128)
-    /// A joiner is counted by those members alone that it has met.
+    /// A joiner is counted only by the members that it has met.
     public static let countsMetOnly = ReplicatorFaults(rawValue: 512)
-    /// What is announced to have been applied is on the disk, but not that it was announced.
+    /// The announced data is durable, but the announced fences are not logged.
     public static let forgetsFences = ReplicatorFaults(rawValue: 1024)
-    /// The fences of a departed replica stay where it left them.
+    /// The fence of a departed replica never advances.
     public static let leavesFencesOfGone = ReplicatorFaults(rawValue: 4096)
-    /// Under `fsync always` versions and states go out before the disk has what they tell of.
+    /// Under `fsync always`, version reports and states are sent before their writes are durable.
     public static let tellsUnsynced = ReplicatorFaults(rawValue: 8192)
     /// A published message does not wait for what was written before it.
     public static let messagesPassFrames = ReplicatorFaults(rawValue: 16384)
 
-    /// No rule: names that are free again are taken before those never used, so that it happens at all.
+    /// Not a fault: prefers freed replica ids to unused ones, so that tests exercise their reuse.
     public static let prefersFreedNames = ReplicatorFaults(rawValue: 2048)
 }
 
 extension Replicator {
     #if DEBUG
-        /// Takes all for applied that a link's peer led in.
+        /// Marks as applied every write in which a link's peer was ahead.
         func claimAll(_ link: PeerLink) {
             for need in repair.needs where need.link == link.number {
                 for stamp in need.wanted.stamps where stamp.replica != replica {

@@ -1,7 +1,8 @@
-/// EVAL and its kin.
+/// Runs EVAL, FCALL and their variants.
 ///
-/// A script begins with the partitions of its KEYS. Each command that it calls may name others: a free one is taken. For one that
-/// another loop holds, everything is taken back, and the script runs again with all partitions that it has asked for.
+/// A script starts with the partitions of its KEYS. Each command that it calls may need others, which are locked if
+/// they are free. If another loop holds one, the script is rolled back and rerun with all partitions that it has
+/// needed.
 import Base
 import CLua
 import Commands
@@ -11,12 +12,12 @@ import RESP
 import Synchronization
 
 extension Executor {
-    /// Outside MULTI, where EXEC does this for all its commands.
+    /// Runs a script outside MULTI. Inside one, EXEC does this for all its commands.
     mutating func runScript(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) -> Effect {
-        // Inside a script nothing is evicted: room is made before it begins.
+        // Nothing is evicted inside a script, so make room before it starts.
         if command.pointee.flags.mayWrite, node.memory.isOverLimit, node.shutGate == nil { _ = isOutOfMemory() }
         let needed = runHolding(partitions(of: command, arguments), reply, session) {
             $0.growth = DraftGrowth(requestBytes: arguments.totalBytes)
@@ -41,7 +42,7 @@ extension Executor {
         conclude(&call, failure)
     }
 
-    /// SCRIPT and FUNCTION, which compile texts and run those of libraries under the time limits of a script.
+    /// SCRIPT and FUNCTION, which compile sources and run library code under a script's time limits.
     mutating func manageScripts(_ call: inout Invocation) {
         guard let (host, lua) = openLua() else { return invoke(&call) }
         call.scriptState = .passUnretained(lua)
@@ -77,7 +78,7 @@ extension Executor {
         if longScripts == .runHere { node.scripts.long.withLock { $0 = nil } }
     }
 
-    /// A command that will run again is not counted, and the error of an interrupted one is that of the interruption.
+    /// A command that will be rerun is not counted, and an interrupted one reports the interruption as its error.
     private mutating func conclude(_ call: inout Invocation, _ failure: CommandError?) {
         switch interruption {
         case .missing, .takesLong: return
@@ -87,7 +88,7 @@ extension Executor {
         count(&call)
     }
 
-    /// Nil where the stored texts are needed, and another thread holds them.
+    /// Nil if the stored sources are needed and another thread holds their partition.
     private mutating func code(
         of script: ScriptCall, _ call: borrowing Invocation, _ lua: ScriptState
     ) throws(CommandError) -> CompiledCode? {
@@ -117,7 +118,7 @@ extension Executor {
         }
     }
 
-    /// Holds the partition of the stored texts no longer than `read` takes, so that a long script does not keep others from it.
+    /// Locks the partition of the stored sources only during `read`, so that a long script does not block it.
     private mutating func borrowStoredCode(_ read: () -> Void) -> Bool {
         let isBorrowed =
             !held.contains(StoredCode.partition) && locking.tryAcquire(StoredCode.partition)
@@ -151,7 +152,7 @@ extension Executor {
         if outcome != .replied { statistics.countFailure(call.command.pointee.index) }
         if outcome == .failed { statistics.countError(answer.dropFirst(1)) }
         call.reply.append(encoded: answer)
-        // It may have failed for want of memory.
+        // It may have run out of memory.
         if outcome == .failed { lua.libraries.unloadIfCrowded() }
     }
 
@@ -174,7 +175,7 @@ extension Executor {
         return rules
     }
 
-    /// Lends a call that can read the stored texts, whose partition the caller holds.
+    /// Calls `read` with an invocation that can read the stored sources. The caller must hold their partition.
     private func withStoredCode(_ read: (borrowing Invocation) -> Void) {
         Transaction.placeholder.forEach { command, arguments in
             read(
@@ -184,8 +185,8 @@ extension Executor {
         }
     }
 
-    /// Once a tick on one loop, so that libraries from peers and from the log show in INFO before the first FCALL. Runs no text.
-    /// Returns whether there is work for `examineLibrary`.
+    /// Called once a tick on one loop, so that libraries from peers and from the log appear in INFO before the first
+    /// FCALL. Runs no Lua code. Returns whether there is work for `examineLibrary`.
     public func lookAfterLibraries(steadyMilliseconds: Int64) -> Bool {
         if node.scripts.libraries.generation != node.scripts.generation, locking.tryAcquire(StoredCode.partition) {
             withStoredCode { $0.readLibraries() }

@@ -1,4 +1,4 @@
-/// The way back from Lua into the executor: the commands that a script calls, and whether it may go on.
+/// The callbacks from Lua into the executor: runs a script's commands, and decides whether it may continue.
 import Base
 import CLua
 import Commands
@@ -7,14 +7,14 @@ import NodeState
 import RESP
 import Synchronization
 
-/// What becomes of a script that takes long.
+/// How a long-running script is handled.
 public enum LongScriptPolicy {
-    /// A loop takes it back, and has the script thread run it.
+    /// A loop rolls it back and hands it to the script thread.
     case handOver
-    /// It runs until it ends, is killed or meets `script-time-limit`.
+    /// It runs until it ends, is killed or reaches `script-time-limit`.
     case runHere
 
-    /// Nil while a script that has run for so long may go on.
+    /// Nil while a script that has run for `ticks` may continue.
     @inline(__always)
     func interruption(afterTicks ticks: UInt64, on node: Node) -> Interruption? {
         if ticks > node.scripts.ticksMax.load(ordering: .relaxed) {
@@ -26,7 +26,7 @@ public enum LongScriptPolicy {
     }
 }
 
-/// Of the script under way.
+/// The context of the running script.
 struct ScriptCaller {
     let executor: UnsafeMutableRawPointer
     let session: UnsafeMutablePointer<Session>
@@ -39,10 +39,10 @@ struct ScriptCaller {
 final class ScriptRun: ScriptHost {
     /// Nil while no script runs.
     var caller: ScriptCaller?
-    /// What the node counts of this thread's Lua.
+    /// This thread's Lua memory, as last added to the node's total.
     var reportedBytes = 0
     private let node: Node
-    /// Of commands that a script calls.
+    /// The reply buffer for the commands that a script calls.
     private let reply = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
     private let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
     /// The compiler specializes these for the executor's type. It would not specialize the methods of a generic class.
@@ -55,7 +55,7 @@ final class ScriptRun: ScriptHost {
     private var ticksAtLoad: UInt64?
 
     private static var loadMicrosecondsMax: Int { 500_000 }
-    /// A library's text runs on every node, and must not fill their logs with one call.
+    /// A library's code runs on every node, and must not fill their logs with one call.
     private static var loggedBytesMax: Int { 4096 }
 
     @inline(__always)
@@ -103,7 +103,7 @@ final class ScriptRun: ScriptHost {
 
     @inline(__always)
     private func arguments(of call: a2_script_call) -> Arguments {
-        // The two are laid out alike: see CLua.h.
+        // The two types have the same layout; see CLua.h.
         let ranges = UnsafeRawPointer(call.arguments).assumingMemoryBound(to: ArgumentRange.self)
         return Arguments(ranges: ranges, count: call.count, buffer: call.bytes, side: call.bytes, blocks: noBlocks)
     }
@@ -116,7 +116,7 @@ final class ScriptRun: ScriptHost {
     /// The time limits of a script apply from here to `endCommand`, also to compiling and to loading libraries.
     func beginCommand(ticksAtStart: UInt64, _ policy: LongScriptPolicy) { command = (ticksAtStart, policy) }
 
-    /// Returns why the command has to be taken back, if it has to.
+    /// Returns the reason if the command must be rolled back.
     func endCommand() -> Interruption? {
         command = nil
         return interruption.take()
@@ -148,7 +148,7 @@ final class ScriptRun: ScriptHost {
 }
 
 extension Executor {
-    /// Runs one command. False where the script has to end: for want of a partition, of time or of memory.
+    /// Runs one command. Returns false if the script must stop, for lack of a partition, time or memory.
     fileprivate mutating func callFromScript(
         _ arguments: Arguments, _ caller: inout ScriptCaller, _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> Bool {

@@ -1,4 +1,4 @@
-/// What replication says of itself, a few times a second, for INFO, ROLE and A2.PEERS.
+/// Publishes the replication status a few times a second, for INFO, ROLE and A2.PEERS.
 import Base
 import NodeState
 import Replication
@@ -90,7 +90,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             status.entrance = link.entrance
             status.partitionsMissing = replicator.repair.count(link: link.number)
             status.incoming = replicator.hasHoles(link) || status.partitionsMissing > 0 ? "syncing" : "up"
-            // What was measured before says nothing of a stream that has stopped or lacks something.
+            // An earlier lag measurement is meaningless for a stream that has stopped or has a gap.
             if status.incoming == "up" { status.lagMilliseconds = link.receiving.lagMilliseconds }
             status.framesReceived &+= link.receiving.framesApplied
             status.bytesSent &+= link.bytesSent

@@ -1,22 +1,22 @@
-/// An eviction deletes a key on every node: the node with the smallest maxmemory decides what all of them keep.
+/// An eviction deletes a key on every node, so the node with the smallest maxmemory decides what all of them keep.
 ///
-/// Peers tell their limits with their heartbeats. A node that evicts keys although a peer has a larger limit says so, in
-/// its log and in INFO.
+/// Heartbeats carry each node's limit. A node that evicts although a peer has a larger limit warns in its log and in
+/// INFO.
 import Base
 import NodeState
 import Replication
 import Synchronization
 
 struct EvictionWatch {
-    /// What all loops had evicted when it was last looked at.
+    /// The total evictions of all loops at the last check.
     private var evictedKeys: UInt64 = 0
     private var latestMilliseconds: Int64?
     private var isWarning = false
 
-    /// So long after the last eviction it is still warned of.
+    /// How long the warning persists after the last eviction.
     static let warningMilliseconds: Int64 = 60_000
 
-    /// What clients and the log are to be told of this node's evictions; empty where there is nothing to tell.
+    /// The warning about this node's evictions, for clients and the log; empty if there is none.
     mutating func update(_ network: PeerNetwork, _ now: Moment) -> String {
         let evicted = network.node.statistics.counts.evictedKeys
         if evicted > evictedKeys { latestMilliseconds = now.monotonicMilliseconds }

@@ -39,7 +39,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     public var logEntriesWritten: UInt64 { replicator.executor.context.pointee.logEntriesWritten }
     public var hasAllOwnWrites: Bool { replicator.hasAllOwnWrites }
 
-    /// To be called once, before anything else.
+    /// Call once, before anything else.
     public func start(_ now: Moment) {
         network.start(now)
         replicator.start(now)
@@ -97,7 +97,7 @@ public final class PeerStack<Locking: PartitionLocking> {
 
     public func hasHandedOver(_ now: Moment) -> Bool { replicator.hasHandedOver(now) }
 
-    /// The node takes no more writes. It is gone once it has handed over all that it wrote.
+    /// Stops accepting writes. The node leaves once it has handed over all its writes.
     private func leave(_ now: Moment) {
         guard !network.membership.isOut else { return }
         let mayWrite = quotas.mayWrite(now)

@@ -1,7 +1,7 @@
-/// What the engine tells the layers above of a write, besides its record.
+/// Change notifications that the engine passes to higher layers, in addition to a write's record.
 ///
-/// Announcements collect in the execution context. The executor hands them out after the commit, while it still holds the
-/// partition, so listeners hear of two writes of a key in their order.
+/// Announcements accumulate in the execution context. The executor delivers them after the commit, while it still holds
+/// the partition lock, so listeners see the writes of a key in order.
 import Base
 import CRDT
 import Synchronization
@@ -9,14 +9,14 @@ import Synchronization
 public enum Announcement {
     /// A frame or a peer's state has written the key, or the key has expired.
     case written(database: Int, key: [UInt8])
-    /// FLUSHDB has come to a partition.
+    /// A FLUSHDB was applied to the partition.
     case flushed(partition: Int)
     /// A keyspace notification.
     case event(StaticString, KeyEvents, database: Int, key: [UInt8])
     /// PUBLISH, SPUBLISH.
     case message(channel: [UInt8], payload: [UInt8], isSharded: Bool)
 
-    /// Whether it stays true when the draft is taken back: a key that has expired meanwhile does not return.
+    /// Whether it survives a rollback of the draft: a key that has expired meanwhile stays expired.
     public var outlastsUndo: Bool {
         switch self {
         case .written: true
@@ -26,7 +26,7 @@ public enum Announcement {
     }
 }
 
-/// Listeners to all keys of a node. Any thread changes it; writers read it with their partition held.
+/// Node-wide listener settings. Any thread may change them; writers read them under their partition lock.
 public final class Audience: Sendable {
     private let eventBits = Atomic<UInt16>(0)
     /// A client tracks with BCAST.
@@ -42,7 +42,7 @@ public final class Audience: Sendable {
 }
 
 extension Partition {
-    /// All that a write pays on a node without listeners.
+    /// The only cost to a write on a node without listeners.
     @inline(__always)
     mutating func isListenedTo(_ database: Int, _ context: inout ExecutionContext) -> Bool {
         !watches.isEmpty || collectsWrites(database, &context)
@@ -54,12 +54,12 @@ extension Partition {
             || context.audience.hearsAllWrites.load(ordering: .relaxed)
     }
 
-    /// Shows the keys of the collections that the frame under way has changed so far.
+    /// Visits the keys of the collections that the current frame has changed so far.
     public mutating func forEachChangedCollection(_ body: (_ database: Int, _ key: ByteView) -> Void) {
         for collection in collections.touched { body(collection.pointee.database, collection.pointee.owner.key) }
     }
 
-    /// Readers have seen the key, or these fields of it, for the last time. WATCH finds that out by itself.
+    /// Announces that the key, or some of its fields, has expired. WATCH detects expiry separately.
     mutating func announceExpiry(
         _ database: Int, _ key: ByteView, ofFields: Bool = false, _ context: inout ExecutionContext
     ) {
@@ -70,7 +70,7 @@ extension Partition {
         context.notify(ofFields ? .hash : .expired, ofFields ? "hexpired" : "expired", database, key)
     }
 
-    /// After a collection's table was replaced. The sweep empties one that has expired, or that another type hides.
+    /// Call after replacing a collection's table. The sweep also empties expired ones and those another type hides.
     mutating func announceClear(of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext) {
         let hadExpired =
             collection.pointee.writes == .none
@@ -80,21 +80,21 @@ extension Partition {
         announce(collection.pointee.database, collection.pointee.owner.key, removing: removed, &context)
     }
 
-    /// `removing`: the write only took from the key's value of this type.
+    /// `removing` is set if the write only removed from the key's value of that type.
     @inline(never)
     mutating func announce(
         _ database: Int, _ key: ByteView, removing type: ValueType? = nil, _ context: inout ExecutionContext
     ) {
         if !watches.isEmpty { watches.markWritten(database: database, key: key, removing: type) }
         guard collectsWrites(database, &context) else { return }
-        // The cells of one collection follow each other.
+        // The cells of one collection are consecutive.
         if case .written(database, let last) = context.announcements.last, last.withView({ $0 == key }) { return }
         context.announcements.append(.written(database: database, key: key.array))
     }
 }
 
 extension KeyHandle {
-    /// Tells listeners that the key was written: for each frame that has a record of it, while the partition is held.
+    /// Notifies listeners of a write. Called under the partition lock for each frame with a record of the key.
     @inline(__always)
     public func announce() {
         if partition.pointee.isListenedTo(database, &context.pointee), collection?.pointee.writes != .renewals {
@@ -102,8 +102,8 @@ extension KeyHandle {
         }
     }
 
-    /// The same after a write that may have left the key as it was for readers: absent. A DEL by two nodes is one, and a
-    /// FLUSHALL after a DEL that has not settled.
+    /// Like `announce`, for a write that may have left an absent key absent, such as the second of two concurrent DELs
+    /// or a FLUSHALL after an unsettled DEL.
     @inline(__always)
     func announceChange() {
         noteNeighbours()

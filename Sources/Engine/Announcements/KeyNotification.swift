@@ -1,4 +1,4 @@
-/// Keyspace notifications. A command names its own events; those of a peer's frame are named by what its records change.
+/// Keyspace notifications. Commands emit their own events; those of a peer's frame are derived from its records.
 import Base
 import CRDT
 
@@ -31,7 +31,7 @@ extension KeyHandle {
 }
 
 extension CollectionHandle {
-    /// After the change. Where that has taken the last element, `del` follows.
+    /// Call after the change. Also emits `del` if the last element was removed.
     @inline(__always)
     public func notify(_ event: StaticString) {
         if key.context.pointee.audience.events.isEmpty { return }
@@ -81,7 +81,7 @@ struct PeerEvents {
 }
 
 extension Delta {
-    /// The keyspace events of the command that has written this, as far as a record tells.
+    /// The keyspace events of the originating command, as far as they can be inferred from the record.
     public func events(at cell: DatabaseKey) -> [(kind: KeyEvents, name: StaticString)] {
         if cell.part == .whole { return [] }
         let isElement = cell.part == .element

@@ -64,7 +64,7 @@ extension Partition {
         _ = item.free(bucketsMax: .max, &self)
     }
 
-    /// Frees a slice. Returns whether there is more to free.
+    /// Frees one slice. Returns whether more remains.
     public mutating func freeAbandoned(bucketsMax: Int) -> Bool {
         guard var item = collections.abandoned.items.popLast() else { return false }
         let before = footprintBytes

@@ -1,10 +1,10 @@
-/// Looking at every cell of a partition: what digests, states and removes need, which know of no collections.
+/// Iteration over all cells of a partition, for digests, state transfer and removes, which do not deal in collections.
 import Base
 import CRDT
 
 extension Partition {
-    /// Shows the cells of keys from a position to the end of its bucket, those of a collection among them, and returns where
-    /// the next bucket begins, nil behind the last. The body may remove only the cell it is shown.
+    /// Visits the cells, including collection elements, from a position to the end of its bucket. Returns the next
+    /// bucket's position, or nil after the last. The body may remove only the cell that it is given.
     @inline(__always)
     func visitCells(
         _ database: Int, from position: UInt64, _ body: (CellPlace, SlotPosition) -> Void
@@ -29,14 +29,14 @@ extension Partition {
         return places
     }
 
-    /// The entry of a cell, whatever a reader would see there.
+    /// The entry of a cell, whether visible or not.
     func entry(at place: CellPlace) -> Entry? {
         guard place.isInCollection else { return tables[place.database].find(place.key, hash(of: place.key))?.entry }
         guard let collection = findCollection(of: place) else { return nil }
         return collection.pointee.storage.find(place.element, collection.pointee.storage.hash(of: place))?.entry
     }
 
-    /// Lends the handle of a cell. A collection that is not there is made; it goes again where nothing comes into it.
+    /// Calls `body` with the cell's handle. A missing collection is created, and dropped again if it stays empty.
     mutating func withHandle(
         _ place: CellPlace, _ context: inout ExecutionContext, _ body: (KeyHandle) -> Void
     ) {
@@ -52,12 +52,12 @@ extension Partition {
     }
 }
 
-/// A walk over a partition's cells that can pause after any bucket, also inside a large collection. The cells of a collection
-/// follow each other.
+/// A scan of a partition's cells that can pause after any bucket, even inside a large collection. The cells of a
+/// collection are consecutive.
 struct CellCursor: Sendable {
     private var database = 0
     private var position: UInt64 = 0
-    /// Large collections of the bucket before that position that are yet to be shown, and how far the last has come.
+    /// Large collections of the previous bucket that remain to be visited, and the position within the last one.
     private var collections: [DatabaseKey] = []
     private var positionInCollection: UInt64 = 0
 
@@ -67,10 +67,10 @@ struct CellCursor: Sendable {
         database == partition.pointee.databaseCount && collections.isEmpty
     }
 
-    /// The length of the name of the large collection that the walk is in; 0 outside of one.
+    /// The key length of the large collection being scanned; 0 outside one.
     var collectionNameBytes: Int { collections.last?.key.count ?? 0 }
 
-    /// Shows the cells of one bucket, of those keys that are wanted.
+    /// Visits the cells of one bucket whose keys satisfy `wants`.
     @inline(__always)
     mutating func step(
         _ partition: UnsafeMutablePointer<Partition>, wants: (Int, ByteView) -> Bool = { _, _ in true },
@@ -104,7 +104,7 @@ struct CellCursor: Sendable {
     private mutating func step(
         in key: DatabaseKey, _ partition: UnsafeMutablePointer<Partition>, _ body: (CellPlace, Entry) -> Void
     ) {
-        // It may have gone since, or be another.
+        // It may have been removed or replaced since.
         let found = key.withPlace { partition.pointee.findCollection(of: $0) }
         let next = found.flatMap { collection in
             collection.pointee.storage.visit(positionInCollection) { body(collection.place(of: $0), $0.entry) }

@@ -1,17 +1,17 @@
-/// The cells of a collection by the stamp of their write, so that a peer's clear finds the cells that it covers.
+/// Indexes a collection's cells by write stamp, so that a peer's clear finds the cells that it covers without a scan.
 ///
-/// A queue is cleared each time it runs empty. A node that has a backlog of jobs which the clearing node had not seen would
-/// walk that backlog for every job. The first clear that leaves many cells builds this index, and later ones use it.
+/// A queue is cleared each time it runs empty. A node holding many jobs that the clearing node had not seen would
+/// otherwise scan them all for every job. The first clear that leaves many cells builds the index.
 import Base
 import CRDT
 
 struct ClearIndex {
-    /// Hashes of cells with one plain value. An item is stale if its cell has another stamp by now.
+    /// Hashes of cells with one plain value. An item is stale if its cell's stamp has changed.
     var plain = StampQueue<UInt64>()
-    /// Hashes of cells that the next clear has to look at: those written since the last, and those with a history.
+    /// Hashes of cells that the next clear must examine: those written since the last clear, and those with history.
     var unsorted: [UInt64] = []
 
-    /// A walk of fewer cells costs less than keeping an index.
+    /// For fewer cells a scan is cheaper than the index.
     static let cellsMin = 32
 }
 
@@ -19,7 +19,7 @@ extension UnsafeMutablePointer<Collection> {
     @inline(never)
     func addToClearIndex(_ hash: UInt64) {
         guard let index = pointee.clearIndex else { return }
-        // By now these writes have paid for another walk.
+        // These writes have amortized another scan.
         if index.pointee.unsorted.count + index.pointee.plain.count > 3 * pointee.storage.count {
             return forgetClearIndex()
         }
@@ -38,7 +38,7 @@ extension UnsafeMutablePointer<Collection> {
         pointee.clearIndex = nil
     }
 
-    /// The cells that a clear may change, and the earliest stamp of the others. Nil where a walk is needed, or cheaper.
+    /// The cells that a clear may change, and the earliest stamp of the others. Nil if a scan is needed or cheaper.
     func indexedCells(clearedBy frame: FrameContext) -> (affected: [DatabaseKey], earliestKept: Stamp?)? {
         guard let index = pointee.clearIndex else { return nil }
         var affected: [DatabaseKey] = []
@@ -55,7 +55,7 @@ extension UnsafeMutablePointer<Collection> {
             }
         }
         index.pointee.unsorted = withHistory
-        // Unhooking the whole table is cheaper than removing most of its cells one by one.
+        // Replacing the whole table is cheaper than removing most of its cells one by one.
         let affectedMax = affected.count + pointee.storage.count / 4 + ClearIndex.cellsMin
         while let (stamp, hash) = index.pointee.plain.pop(where: { $0 < frame.stamp && frame.covers($0) }) {
             forEachElement(hash) { slot in

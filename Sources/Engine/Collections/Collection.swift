@@ -1,8 +1,8 @@
-/// A hash, a set, a list or a sorted set: a table of its own under the name of a key.
+/// A hash, set, list or sorted set: a table of cells under a key.
 ///
-/// Its entries are cells as keys are, so a field is set, counted and removed by the functions that do it to a key, and
-/// merges, settles and is taken back by the same. What groups them has no history. An entry of kind `collection` stands in the
-/// database's table under the key's name and owns the collection; it comes with the first element and goes with the last.
+/// Elements are cells, like keys, and use the same functions to write, merge, settle and roll back. The collection
+/// itself has no history. An entry of kind `collection` in the database's table owns it; that entry is created with the
+/// first element and removed with the last.
 ///
 /// For its deadline see `CollectionLifetime`.
 import Base
@@ -14,35 +14,35 @@ struct Collection: ~Copyable {
     var storage: CollectionStorage
     let type: ValueType
     let database: Int
-    /// Its name is the key's. Its deadline follows that of the collection when a frame ends.
+    /// The key's entry. Its deadline is updated from the collection's at the end of each frame.
     var owner: Entry
-    /// No cell here has been written later.
+    /// An upper bound on the stamps of the cells.
     var latest = Stamp.zero
-    /// `Entry.earliestStamp`, or zero if that has not been worked out since the last change.
+    /// Caches `Entry.earliestStamp`; zero if not computed since the last change.
     var earliest = Stamp.zero
     /// The deadline of the current frame's EXPIRE, or `Lifetime.never` for a PERSIST; zero for neither.
     var draftedDeadline: Int64 = 0
     /// The elements that this horizon hides are flagged as gone; zero for none.
     var flaggedHorizon: Int64 = 0
-    /// This node has written here.
+    /// This node has written to the collection.
     var isWrittenHere = false
-    /// The frame under way has put the first element in without a clear.
+    /// The current frame has added the first element without a clear.
     var isRefilled = false
     /// There may be a cell with lifetime marks.
     var mayHaveMarks = false
-    /// A cell here has had increments that had not settled.
+    /// A cell here has had unsettled increments.
     var mayHaveHistories = false
-    /// There is something else under the key's name: two regions have written different types at the same time.
+    /// The key also holds another type, written concurrently by another region.
     var isContested = false
-    /// Stands in the partition's list of those that the frame under way has changed.
+    /// In the partition's list of collections that the current frame has changed.
     var isTouched = false
-    /// What clients have done to the elements in the frame under way.
+    /// The kind of client writes to the elements in the current frame.
     var writes = Writes.none
     /// The draft has set the table aside.
     var isFlushed = false
-    /// What the draft has written here.
+    /// The cells that the draft has written.
     var draftedCells = Chain()
-    /// Of a list or a sorted set.
+    /// For a list or a sorted set.
     var order: UnsafeMutablePointer<ElementOrder>?
     /// Nil until the key holds another type too.
     var latestWrites: UnsafeMutablePointer<LatestWrites>?
@@ -51,7 +51,7 @@ struct Collection: ~Copyable {
 
     enum Writes {
         case none
-        /// Members were written as they are, so that they outlive a concurrent remove. Listeners hear nothing of that.
+        /// Members were rewritten unchanged, so that they survive a concurrent remove. Listeners are not notified.
         case renewals
         case changes
     }
@@ -69,7 +69,7 @@ extension Entry {
         }
     }
 
-    /// Whether a string is there, its deadline and other values of the key left aside.
+    /// Whether the entry has a string value, ignoring its deadline and other types under the key.
     var holdsValue: Bool {
         if let state = unsettledState { return state.cell.exists }
         return !isDeletedByDraft
@@ -77,7 +77,7 @@ extension Entry {
 }
 
 extension UnsafeMutablePointer<Collection> {
-    /// Elements that readers see.
+    /// The number of visible elements.
     @inline(__always)
     var count: Int {
         let entries = pointee.storage.count - pointee.storage.goneCount
@@ -91,7 +91,6 @@ extension UnsafeMutablePointer<Collection> {
         noteWritten(hash)
     }
 
-    /// Where a cell of this table stands.
     @inline(__always)
     func place(of slot: SlotPosition) -> CellPlace {
         let entry = slot.entry
@@ -100,14 +99,14 @@ extension UnsafeMutablePointer<Collection> {
             part: pointee.storage.isMarks(slot) ? .deadline : .element, element: entry.key)
     }
 
-    /// What it takes in memory, elements included, from what a few of them take.
+    /// Memory usage including the elements, estimated from a sample.
     var footprintBytes: Int {
         Collection.bytes + pointee.storage.footprintBytes + (pointee.order?.pointee.footprintBytes ?? 0)
     }
 }
 
 extension Table {
-    /// Of some of the entries, on average.
+    /// The average size of a sample of entries.
     var bytesPerEntry: Int {
         var (seen, bytes) = (0, 0)
         var position: UInt64? = 0

@@ -1,8 +1,8 @@
-/// A peer's DEL of a collection: of each cell goes what the author had seen.
+/// Merges a peer's DEL of a collection, which removes from each cell the writes that its author had observed.
 ///
-/// The table is unhooked as a whole. Cells that the author had not seen, and cells with a history, move to a new table first:
-/// a removed counter has to remember how much of it was removed, because its run may go on in a third region.
-/// A collection that has a `ClearIndex` keeps its table and loses single cells.
+/// The whole table is replaced. Unobserved cells and cells with history move to the new table first: a removed counter
+/// must remember how much was removed, because its run may continue in a third region. A collection with a `ClearIndex`
+/// keeps its table and loses individual cells.
 import Base
 import CRDT
 
@@ -36,7 +36,7 @@ struct CollectionClear {
             collection.pointee.database, collection.pointee.owner.key, removing: collection.pointee.type, &context)
     }
 
-    /// Walks the collection and drops the plain cells that a clear covers. Returns what `indexedCells` does.
+    /// Scans the collection and drops the plain cells that a clear covers. The result is that of `indexedCells`.
     private func replaceTable(
         _ partition: inout Partition, _ context: inout ExecutionContext
     ) -> (affected: [DatabaseKey], earliestKept: Stamp?) {
@@ -98,7 +98,7 @@ extension Entry {
         return kind == .marked ? MarkedValue(self).isRemoved(by: clear.covers) : !isUnsettled && clear.covers(stamp)
     }
 
-    /// The entry only remembers increments that were removed: another remove changes nothing of it.
+    /// The entry only records removed increments, so another remove does not change it.
     var isRemoveAlone: Bool {
         if kind == .counter { return !counterExists && CompactCounter(self).marks.isBlank }
         return kind == .general
@@ -107,17 +107,17 @@ extension Entry {
 }
 
 extension UnsafeMutablePointer<Collection> {
-    /// Whether a frame that is still to come may need the history of a cell.
+    /// Whether a frame still in flight may need the history of a cell.
     func hasHistories(after settleCut: Stamp) -> Bool { pointee.mayHaveHistories && pointee.latest > settleCut }
 
-    /// A remove would find something here, shown or expired, and not only what earlier removes remember.
+    /// Whether there is data to remove, visible or expired, as opposed to only the history of earlier removes.
     var hasAnythingToRemove: Bool {
         let (count, gone) = (pointee.storage.count, pointee.storage.goneCount)
         return count > gone || pointee.storage.volatileCount > 0
     }
 
-    /// Removed counters wait here to settle, and no deadline hides anything. Then the last element goes, and the first
-    /// comes, without a clear of the whole, which would look at all of them.
+    /// True if removed counters are waiting to settle and no deadline applies. The collection is then emptied and
+    /// refilled without a whole-collection clear, which would scan all of those counters.
     var emptiesCellByCell: Bool {
         pointee.mayHaveHistories && pointee.storage.goneCount > 0 && pointee.storage.volatileCount == 0
             && !pointee.owner.hasDeadline && pointee.draftedDeadline == 0 && !pointee.isContested

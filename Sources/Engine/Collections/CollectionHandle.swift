@@ -11,16 +11,16 @@ public enum CollectionAccess {
     case found(CollectionHandle)
 }
 
-/// An element as a walk shows it, valid until the next write to the partition.
+/// An element returned by a scan. Valid until the next write to the partition.
 public struct CollectionElement {
     public let name: ByteView
     public let value: StringValue
-    /// Tells elements of one walk apart.
+    /// Unique among the elements of one scan.
     public let id: UInt
-    /// Of a field of a hash.
+    /// For a hash field.
     public let deadlineMilliseconds: Int64?
 
-    /// Of a member of a sorted set.
+    /// For a member of a sorted set.
     public var score: Double {
         switch value {
         case .missing, .wrongType: 0
@@ -50,7 +50,7 @@ extension CollectionHandle {
         let entry = cell.entry
         let now = key.nowMilliseconds
         if entry.kind == .counter, entry.hasDeadline, entry.deadlineMilliseconds <= now {
-            // Only increments that came after the deadline, from a region that had not heard of it, are left.
+            // Only increments made after the deadline, by a region that had not received it, are left.
             let left = CompactCounter(entry).state.visible(at: now)?.withView { $0.canonicalInteger }
             return CollectionElement(
                 name: entry.key, value: .integer(left ?? 0), id: UInt(bitPattern: entry.address),
@@ -79,7 +79,7 @@ public struct CollectionHandle {
             hash: key.partition.pointee.hash(of: name), name: name)
     }
 
-    /// Of the latest write of an element that a walk has shown.
+    /// The stamp of the element's latest write.
     public func stamp(of element: CollectionElement) -> Stamp {
         guard let address = UnsafeMutableRawPointer(bitPattern: element.id) else { return .zero }
         let entry = Entry(address: address)
@@ -110,11 +110,11 @@ public struct CollectionHandle {
 
     public func randomNumber(below bound: Int) -> Int { key.context.pointee.random.below(bound) }
 
-    /// Puts a member into a set. Returns whether it is new.
+    /// Adds a member to a set. Returns whether it is new.
     public func add(_ name: ByteView) -> Bool {
         let member = element(name)
         let isNew = member.liveEntry() == nil
-        // One that is there is written anew where another node may be removing it.
+        // With peers an existing member is written again, so that the add wins over a concurrent remove.
         if !isNew, key.isStandalone { return false }
         noteWrite(isNews: isNew)
         collection.noteWritten(member.hash)
@@ -127,7 +127,7 @@ public struct CollectionHandle {
         if collection.pointee.writes != .changes { collection.pointee.writes = isNews ? .changes : .renewals }
     }
 
-    /// Returns whether there was one. With the last element goes all that the key has.
+    /// Returns whether the element existed. Removing the last element removes the whole key.
     public func remove(_ name: ByteView) -> Bool {
         let element = elementToChange(name)
         guard element.exists else { return false }
@@ -139,27 +139,27 @@ public struct CollectionHandle {
         return true
     }
 
-    /// Shows all elements, in the order of their hashes.
+    /// Visits all elements in hash order.
     public func forEach(_ body: (CollectionElement) -> Void) {
         var position: UInt64? = 0
         while let at = position { position = visit(from: at, body) }
     }
 
-    /// Shows the elements from a position of the hash space to the end of its bucket. Returns where the next begins, nil
-    /// behind the last.
+    /// Visits the elements from a hash position to the end of its bucket. Returns the next bucket's position, or nil
+    /// after the last.
     public func visit(from position: UInt64, _ body: (CollectionElement) -> Void) -> UInt64? {
         collection.pointee.storage.visit(position) { slot in
             if !slot.entry.isGone, !collection.pointee.storage.isMarks(slot) { body(shown(slot)) }
         }
     }
 
-    /// One of the elements by chance, nil where there is none.
+    /// A random element, or nil if the collection is empty.
     public func randomElement() -> CollectionElement? {
         if collection.count == 0 { return nil }
         var chosen: CollectionElement?
         var (seen, buckets) = (0, 0)
         var position: UInt64? = key.context.pointee.random.next()
-        // One bucket has more than another, so it is one of what several have.
+        // Buckets are unevenly filled, so sample from several.
         while seen < Self.sampleMin && buckets < Self.sampleBucketsMax || chosen == nil {
             buckets += 1
             position = collection.pointee.storage.visitBucket(with: position ?? 0) { slot in

@@ -1,11 +1,12 @@
-/// When a collection expires.
+/// Expiry of collections.
 ///
-/// Its lifetime marks are one more cell of its table, without a name or a value, so transfer, clears and digests treat them as
-/// they treat elements. No element carries anything for the deadline. The marks get one record at the end of a frame.
+/// A collection's lifetime marks are an extra cell in its table, without name or value, so state transfer, clears and
+/// digests treat them like an element. Elements store nothing for the deadline. The marks get one record at the end of
+/// a frame.
 ///
-/// Usually a horizon hides all elements or none. If it hides a part, a reader first flags those elements as gone. The flags last
-/// until the next change of the collection, since a peer's frame can move the horizon back. A client's write or the sweep then
-/// removes the elements by a frame.
+/// The expiry horizon usually hides all elements or none. If it hides only some, a reader first flags those as gone.
+/// The flags last until the collection next changes, since a peer's frame can move the horizon back. A client's write
+/// or the sweep then removes the elements with a frame.
 import Base
 import CRDT
 
@@ -16,7 +17,7 @@ extension UnsafeMutablePointer<Collection> {
     @inline(never)
     private func findMarks() -> SlotPosition? { pointee.storage.find(.empty, pointee.storage.marksHash) }
 
-    /// The first time at which readers no longer see all elements, as the last frame left it.
+    /// The earliest time at which any element expires, as of the last frame.
     var firstEnd: Int64? { marksCell?.entry.firstEndOfMarks }
 
     /// The deadline that readers see, in Unix milliseconds; nil for never.
@@ -28,7 +29,7 @@ extension UnsafeMutablePointer<Collection> {
         return marksCell?.entry.unsettledState?.hiding(before: pointee.flaggedHorizon).lifetime.deadline(of: nil)
     }
 
-    /// Readers see no write before this; zero while nothing has expired.
+    /// Writes before this time have expired; zero if none has.
     func horizon(at unixMilliseconds: Int64) -> Int64 {
         guard pointee.owner.hasDeadline, pointee.owner.deadlineMilliseconds <= unixMilliseconds,
             let entry = marksCell?.entry
@@ -37,7 +38,7 @@ extension UnsafeMutablePointer<Collection> {
         return entry.unsettledState?.lifetime.horizon(at: unixMilliseconds) ?? 0
     }
 
-    /// Whether readers see nothing here any more at a time.
+    /// Whether all elements have expired at the given time.
     @inline(__always)
     func isExpired(at unixMilliseconds: Int64) -> Bool {
         pointee.owner.hasDeadline && pointee.owner.deadlineMilliseconds <= unixMilliseconds
@@ -64,7 +65,7 @@ extension UnsafeMutablePointer<Collection> {
     @inline(__always)
     func hides(_ entry: Entry) -> Bool { pointee.flaggedHorizon != 0 && !entry.outlives(pointee.flaggedHorizon) }
 
-    /// Flags the elements that a horizon hides, and no others. Zero takes the flags away.
+    /// Flags exactly the elements that the horizon hides. Zero clears the flags.
     func flagElements(before horizon: Int64, _ ownedBytes: inout Int) {
         pointee.flaggedHorizon = horizon
         let now = pointee.order?.pointee.hiddenUpToMilliseconds ?? .min
@@ -79,7 +80,7 @@ extension UnsafeMutablePointer<Collection> {
 }
 
 extension Entry {
-    /// Of the cell with a collection's marks.
+    /// For the cell that holds a collection's lifetime marks.
     var firstEndOfMarks: Int64? {
         kind == .marked ? MarkedValue(self).marks.firstEnd(of: nil) : unsettledState?.lifetime.firstEnd(of: nil)
     }
@@ -96,7 +97,7 @@ extension Entry {
     }
 }
 
-/// The work on a collection's lifetime that needs its partition.
+/// The operations on a collection's lifetime that need its partition.
 struct CollectionLifetime {
     let collection: UnsafeMutablePointer<Collection>
     let partition: UnsafeMutablePointer<Partition>
@@ -108,7 +109,7 @@ struct CollectionLifetime {
             hash: hash, name: name)
     }
 
-    // MARK: before a reader looks
+    // MARK: before a read
 
     func flagExpiredElements() {
         let now = context.pointee.nowMilliseconds
@@ -117,7 +118,7 @@ struct CollectionLifetime {
         if horizon > collection.pointee.latest.unixMilliseconds, collection.pointee.draftedCells.isEmpty { horizon = 0 }
         if horizon == collection.pointee.flaggedHorizon || collection.pointee.isFlushed { return }
         collection.flagElements(before: horizon, &partition.pointee.ownedBytes)
-        // Only the general form can show a part of a counter.
+        // Only the general form can represent a partly expired counter.
         collection.forEachCell { place, slot in
             guard slot.entry.kind == .counter, !slot.entry.isGone, slot.entry.hasValue(before: horizon) else { return }
             place.element.array.withView { name in
@@ -144,7 +145,7 @@ struct CollectionLifetime {
         let isPartlyExpired = collection.horizon(at: context.pointee.nowMilliseconds) != 0
         if isPartlyExpired { removeExpiredElements() }
         if isStandalone, deadline == nil, !isPartlyExpired {
-            // A node without peers keeps one mark. It must be as late as a write whose stamp has passed the deadline.
+            // A standalone node keeps one mark, which must be as late as any write stamped after the deadline.
             deadline = collection.firstEnd
             guard deadline ?? .max <= partition.pointee.draftStamp.unixMilliseconds else { return }
         }
@@ -164,7 +165,7 @@ struct CollectionLifetime {
         cell(.empty, collection.pointee.storage.marksHash).compose([.clear] + mark, keepsEpoch: true)
     }
 
-    /// The frame has removed the last element without a clear of the whole.
+    /// The frame has removed the last element without a whole-collection clear.
     private func clearMarks() {
         guard let position = collection.marksCell, position.entry.stamp < partition.pointee.draftStamp,
             collection.pointee.flaggedHorizon == 0, !collection.pointee.owner.hasDeadline
@@ -204,8 +205,8 @@ struct CollectionLifetime {
         }
     }
 
-    /// For the sweep. Waits until the collection has settled, because a frame on its way could still extend the deadline.
-    /// Leaves an element that is hidden in part: its removal would write a value, which could replace a client's.
+    /// For the sweep. Waits until the collection has settled, because a frame in flight could still extend the
+    /// deadline. Skips a partly expired element: removing the part writes a value, which could overwrite a client's.
     func removeExpiredPart() {
         let (cut, now) = (partition.pointee.settleCut, context.pointee.nowMilliseconds)
         let horizon = collection.horizon(at: now)

@@ -1,13 +1,13 @@
-/// Keys that two regions have written as different types at the same time.
+/// Type conflicts: keys that two regions have concurrently written as different types.
 ///
-/// Readers see the type with the latest write that is still there. The next write of a client removes the other types.
+/// Readers see the type with the latest surviving write. The next client write removes the other types.
 ///
-/// A winner that has expired still hides the other types. Nodes forget expired values at different moments, so no node forgets
-/// one that has a rival: the sweep first has the losers removed by a frame.
+/// An expired winner still hides the other types. Nodes reclaim expired values at different times, so none reclaims a
+/// value that has a rival: the sweep first removes the losers with a frame.
 ///
-/// Settling gives a cell the stamp of its last record, which may be an EXPIRE or a remove, and nodes settle at different
-/// moments. So such a cell stays unsettled while its key has another type. A cell that settled before the other type came is
-/// older than that type by either stamp.
+/// Settling gives a cell the stamp of its last record, which may be an EXPIRE or a remove, and nodes settle at
+/// different times. Such a cell therefore stays unsettled while its key has another type. A cell that settled before
+/// the other type arrived is older than that type by either stamp.
 import Base
 import CRDT
 
@@ -62,7 +62,7 @@ extension KeyHandle {
         return rival != nil
     }
 
-    /// Whether settling this state could change which type of the key shows.
+    /// Whether settling this state could change which type wins.
     func decidesContest(_ state: KeyState) -> Bool {
         guard hasRival, state.cell.exists, !partition.pointee.faults.contains(.settlesContested) else {
             return false
@@ -78,7 +78,7 @@ extension KeyHandle {
         return values.winner(at: nowMilliseconds)?.kind == .collection
     }
 
-    /// Before a client changes or creates a string: what readers do not see of the key goes.
+    /// Removes the key's hidden types before a client changes or creates a string.
     @inline(__always)
     func deleteLosers() {
         if hasRival, !isCollection, !partition.pointee.faults.contains(.keepsOtherTypes) {
@@ -86,7 +86,7 @@ extension KeyHandle {
         }
     }
 
-    /// Removes what another region wrote under the key's name as another type.
+    /// Removes the key's values of other types.
     @inline(never)
     func deleteValues(otherThan winner: ValueType) {
         if partition.pointee.faults.contains(.keepsOtherTypes) { return }
@@ -107,7 +107,7 @@ extension KeyHandle {
         if slot?.entry.hasAnythingToRemove == true { deleteHiddenCell() }
     }
 
-    /// Removes a cell that readers do not see. No client has asked for that, so it begins no epoch of a HyperLogLog.
+    /// Removes a hidden cell. No client requested this, so it begins no HyperLogLog epoch.
     func deleteHiddenCell() {
         guard let position = slot else { return }
         openDraft()
@@ -117,10 +117,10 @@ extension KeyHandle {
 }
 
 extension Entry {
-    /// Of a key's entry.
+    /// For a key's entry.
     var valueType: ValueType { kind == .collection ? collection.pointee.type : .string }
 
-    /// A remove would find something here, shown or expired.
+    /// Whether there is data to remove, visible or expired.
     var hasAnythingToRemove: Bool {
         kind == .collection ? collection.hasAnythingToRemove : !isDeletedByDraft && holdsValue
     }

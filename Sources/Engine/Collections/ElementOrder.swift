@@ -1,24 +1,24 @@
-/// The order of a list's or a sorted set's elements, and how it follows the cells. A hash has one of those fields that have a
-/// deadline, the next to expire first, as long as there are any (`FieldDeadlines`).
+/// The ordered index of a list or a sorted set. A hash has one while any of its fields has a deadline; it holds those
+/// fields, the next to expire first.
 ///
-/// The order is derived from the cells: no record and no state speaks of it. An element leaves it before its cell changes. It
-/// comes in again when the frame ends, or earlier when a command asks for the order. So the order never points at an entry
-/// that has been freed, whatever changes the cell: a client, a peer's frame, a settling counter, or a draft taken back.
+/// The order is derived from the cells and appears in no record or state. An element is removed from it before its cell
+/// changes, and reinserted when the frame ends or a command needs the order. So the order never points at a freed
+/// entry, whether a client, a peer's frame, settling or a rollback changes the cell.
 import Base
 import CRDT
 
 struct ElementOrder: ~Copyable {
     var tree = OrderedTree()
-    /// Hashes of the names whose cells may have changed since.
+    /// Hashes of the names whose cells may have changed since the last update.
     var changed: [UInt64] = []
-    /// False after a DEL was taken back: the next reader orders all elements anew.
+    /// False after a DEL was rolled back: the next reader rebuilds the order.
     var isKnown = true
-    /// What the frame under way has put into the list; tells the names of its elements apart.
+    /// Counts the elements that the current frame has added to the list, to make their names unique.
     var elementsNamed: UInt64 = 0
-    /// Of a hash: no reader sees the fields whose deadline is this or earlier.
+    /// For a hash: fields with a deadline up to this time are hidden.
     var hiddenUpToMilliseconds = Int64.min
     var survivors = SurvivingFields()
-    /// Where names and scores are spelled.
+    /// Scratch buffer for names and scores.
     var text = ByteBuffer(capacity: 32)
 
     var footprintBytes: Int { MemoryLayout<ElementOrder>.stride + tree.footprintBytes }
@@ -56,7 +56,7 @@ extension UnsafeMutablePointer<Collection> {
 
     // MARK: before a cell changes
 
-    /// To be called before the cell of a name changes, whether there is one or not.
+    /// Call before the named cell changes, whether or not it exists.
     @inline(__always)
     func leaveOrder(_ name: ByteView, _ hash: UInt64, _ ownedBytes: inout Int) {
         guard let order = pointee.order else { return }
@@ -64,7 +64,7 @@ extension UnsafeMutablePointer<Collection> {
         leaveOrder(entry, hash, &ownedBytes)
     }
 
-    /// The same of an entry that is known.
+    /// Call before this entry changes.
     func leaveOrder(_ entry: Entry, _ hash: UInt64, _ ownedBytes: inout Int) {
         guard let order = pointee.order else { return }
         order.pointee.changed.append(hash)
@@ -78,7 +78,7 @@ extension UnsafeMutablePointer<Collection> {
         entry.isOrdered = false
     }
 
-    // MARK: before the order is looked at, and when a frame ends
+    // MARK: updating the order before a read and at the end of a frame
 
     func updateOrder(_ ownedBytes: inout Int) {
         guard let order = pointee.order else { return }
@@ -121,13 +121,13 @@ extension UnsafeMutablePointer<Collection> {
         }
     }
 
-    /// Whether the element of this entry has a place in the order.
+    /// Whether the entry belongs in the order.
     @inline(__always)
     func orders(_ entry: Entry) -> Bool {
         pointee.type.rules.hasExpiringFields ? entry.hasDeadline && !entry.isDeletedByDraft : !entry.isGone
     }
 
-    /// As the order has the element of this entry.
+    /// The entry's item in the order.
     @inline(__always)
     func item(_ entry: Entry) -> OrderedItem {
         let rank =
@@ -143,7 +143,7 @@ extension UnsafeMutablePointer<Collection> {
 }
 
 extension Entry {
-    /// Of a member of a sorted set.
+    /// For a member of a sorted set.
     var score: Double {
         switch kind {
         case .integer: Double(integer)

@@ -1,12 +1,12 @@
-/// Fields of a hash that expire.
+/// Expiry of hash fields.
 ///
-/// A field is a cell as a key is, and expires as one. What differs is how it is found: readers of the hash count its fields, so
-/// those that have expired are marked before a reader counts. The hash keeps the order of their deadlines for that.
+/// A field is a cell and expires like a key. But readers count a hash's fields, so expired ones must be flagged first.
+/// The hash keeps its fields ordered by deadline for that.
 import Base
 import CRDT
 
 extension UnsafeMutablePointer<Collection> {
-    /// The field with this hash, the first here, has got a deadline: from now on the order says which is the next to expire.
+    /// Creates the deadline order when the first field, the one with this hash, gets a deadline.
     @inline(never)
     func orderFieldDeadlines(first hash: UInt64, _ partition: inout Partition) {
         makeOrder(&partition.ownedBytes)
@@ -22,7 +22,7 @@ extension UnsafeMutablePointer<Collection> {
         let hidden = order.pointee.tree.countBefore(upTo: former)
         let expired = order.pointee.tree.countBefore(upTo: unixMilliseconds)
         order.pointee.hiddenUpToMilliseconds = unixMilliseconds
-        // After a clock was set back there are fields again that had expired.
+        // If the clock was set back, expired fields become visible again.
         order.pointee.tree.visit(min(hidden, expired)..<max(hidden, expired)) { item in
             if !item.entry.isDrafted {
                 pointee.storage.setGone(
@@ -33,7 +33,7 @@ extension UnsafeMutablePointer<Collection> {
         order.pointee.survivors.takeDue(from: former, to: unixMilliseconds)?.forEach { takeInFields($0, order) }
     }
 
-    /// The fields with this hash have changed: one may have a later deadline than before, or none, and be there again.
+    /// Reinserts the changed fields with this hash. One whose deadline was extended or removed may be visible again.
     func takeInFields(_ hash: UInt64, _ order: UnsafeMutablePointer<ElementOrder>) {
         let now = order.pointee.hiddenUpToMilliseconds
         order.pointee.survivors.remove(hash: hash)
@@ -51,10 +51,9 @@ extension UnsafeMutablePointer<Collection> {
         }
     }
 
-    // MARK: giving memory back
+    // MARK: reclaiming memory
 
-    /// Forgets expired fields where every member has their deadline. Returns how many, and the earliest deadline that is
-    /// left.
+    /// Frees expired fields whose deadline is causally stable. Returns their count and the earliest remaining deadline.
     func reclaimFields(
         at unixMilliseconds: Int64, _ partition: inout Partition
     ) -> (count: Int, earliestMilliseconds: Int64) {
@@ -76,12 +75,11 @@ extension UnsafeMutablePointer<Collection> {
         return (count, .max)
     }
 
-    /// In one slice of the sweep, of one hash.
+    /// Per hash and slice of the sweep.
     private static var fieldsReclaimedMax: Int { 4096 }
 }
 
 extension CollectionHandle {
-    /// Whether a field of this hash has one.
     public var hasFieldDeadlines: Bool { type.rules.hasExpiringFields && collection.pointee.storage.volatileCount > 0 }
 }
 

@@ -1,4 +1,4 @@
-/// What a key's name means where there are collections. Which of several values a reader sees: see ContestedKeys.
+/// Access to the collections under a key. If the key holds several types, `Contender` decides which is visible.
 import Base
 import CRDT
 
@@ -28,7 +28,7 @@ extension KeyHandle {
             }
             return shown
         }
-        // One that has expired is no longer counted from here on; the sweep frees it.
+        // Stop counting an expired collection; the sweep frees it.
         if let any = values.anyCollection?.entry, !any.collection.pointee.isTouched,
             any.collection.isExpired(at: nowMilliseconds)
         {
@@ -52,7 +52,7 @@ extension KeyHandle {
     @inline(__always)
     var isKeptUnsettled: Bool { hasRival || isBehindHorizon }
 
-    /// Whether the horizon of the element's collection lies in the past that settles. Folding could move a write across it.
+    /// Whether the collection's expiry horizon lies in the settled range, where folding could move a write across it.
     @inline(__always)
     var isBehindHorizon: Bool {
         guard let owner = collection?.pointee.owner, owner.hasDeadline, collection?.pointee.isFlushed == false else {
@@ -64,7 +64,7 @@ extension KeyHandle {
     @inline(__always)
     var isCollection: Bool { shownCollection() != nil }
 
-    /// Removes the key's collections, those that readers no longer see as well. Returns whether they saw one.
+    /// Removes the key's collections, including hidden ones. Returns whether one was visible.
     @discardableResult
     func deleteCollections() -> Bool {
         guard collection == nil, values.anyCollection != nil else { return false }
@@ -74,11 +74,11 @@ extension KeyHandle {
         return wasShown
     }
 
-    /// For a SET. Returns what becomes of the deadline once they are gone.
+    /// Removes the collections for a SET. Returns the deadline change that the SET must then apply.
     @inline(never)
     func replaceCollections(_ change: DeadlineChange) -> DeadlineChange {
         var change = change
-        // A string behind it has a deadline of its own, which no client has seen.
+        // A hidden string has its own deadline, which no client has seen.
         if case .keep = change, let shown = shownCollection()?.entry.collection {
             change = shown.deadline.map { .at(milliseconds: $0) } ?? .none
         }
@@ -86,7 +86,7 @@ extension KeyHandle {
         return change
     }
 
-    /// The key's string has another entry than before: which of the key's values readers see is to be found out anew.
+    /// Call after the string's entry changes, so that the key's visible type is determined again.
     @inline(__always)
     func noteNeighbours() {
         if !partition.pointee.collections.isEmpty, collection == nil {
@@ -104,7 +104,7 @@ extension KeyHandle {
         collection.pointee.draftedDeadline = max(milliseconds, Lifetime.longAgo)
     }
 
-    // MARK: getting hold of one
+    // MARK: opening a collection
 
     /// For a command that reads: counted as a hit or a miss, and as a use of the key.
     public func readCollection(_ type: ValueType) -> CollectionAccess {
@@ -119,7 +119,7 @@ extension KeyHandle {
         return found
     }
 
-    /// Whatever its type.
+    /// The visible collection of any type.
     public func peekCollection() -> CollectionHandle? {
         shownCollection().map { CollectionHandle(key: self, collection: $0.entry.collection) }
     }
@@ -132,20 +132,20 @@ extension KeyHandle {
         return liveEntry() == nil ? .missing : .wrongType
     }
 
-    /// For a command that changes what is there.
+    /// For a command that modifies an existing collection.
     public func changeCollection(_ type: ValueType) -> CollectionAccess {
         let found = peekCollection(type)
         if case .found(let handle) = found {
             noteAccess(handle.collection.pointee.owner)
             partition.pointee.touch(handle.collection)
-            // Only a draft builds on what readers see of an element, and not on its entry.
+            // Only a draft builds on an element's visible value instead of its raw entry.
             if handle.collection.pointee.flaggedHorizon != 0 { openDraft() }
             if handle.collection.pointee.isContested { deleteValues(otherThan: type) }
         }
         return found
     }
 
-    /// For a command that puts something in. Nil where the key holds another type.
+    /// For a command that adds elements. Nil if the key holds another type.
     public func makeCollection(_ type: ValueType) -> CollectionHandle? {
         switch changeCollection(type) {
         case .found(let handle): return handle
@@ -159,7 +159,7 @@ extension KeyHandle {
             emptied.pointee.isRefilled = true
             return CollectionHandle(key: self, collection: emptied)
         }
-        // Other nodes may have elements and a deadline that this one has forgotten with the expired key.
+        // Other nodes may still have elements and a deadline that this node reclaimed with the expired key.
         deleteCollections()
         let collection = partition.pointee.makeCollection(
             type, database, name, hash, access: context.pointee.access.initialWord)
@@ -177,7 +177,7 @@ extension KeyHandle {
 }
 
 extension UnsafeMutablePointer<Partition> {
-    /// The handle of a cell, wherever it stands. A collection that is not there is made.
+    /// The handle of any cell. Creates a missing collection.
     @inline(__always)
     func handle(_ place: CellPlace, _ context: UnsafeMutablePointer<ExecutionContext>) -> KeyHandle {
         if place.isInCollection { return handleInCollection(place, context) }

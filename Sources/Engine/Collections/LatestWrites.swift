@@ -1,6 +1,7 @@
-/// The elements of a collection by the stamp of their latest write, for a key that holds two types (`ContestedKeys`).
+/// Orders a collection's elements by their latest write, to resolve a conflict between two types under one key.
 ///
-/// The first contest walks the collection once. After that a write costs one insert, also when it removes the latest element.
+/// The first conflict scans the collection once. After that a write costs one insert, even if it removes the latest
+/// element.
 import Base
 import CRDT
 
@@ -38,7 +39,7 @@ struct LatestWrites {
 }
 
 extension UnsafeMutablePointer<Collection> {
-    /// To be called before the element with this hash is written.
+    /// Call before writing the element with this hash.
     @inline(__always)
     func noteWritten(_ hash: UInt64) {
         if pointee.latestWrites != nil { addToLatestWrites(hash) }
@@ -48,7 +49,7 @@ extension UnsafeMutablePointer<Collection> {
     @inline(never)
     private func addToLatestWrites(_ hash: UInt64) {
         guard let writes = pointee.latestWrites else { return }
-        // By now these writes have paid for another walk.
+        // These writes have amortized another scan.
         if writes.pointee.count > 2 * pointee.storage.count { return forgetLatestWrites() }
         writes.pointee.insert((.distantFuture, hash))
     }

@@ -1,11 +1,11 @@
-/// The names of a list's elements. They sort as the elements stand, on every node and for ever, so that a list is a table of
-/// cells like any other collection.
+/// Position identifiers of the sequence CRDT for lists. Names never change and sort in list order on every node, so a
+/// list is a table of cells like any other collection.
 ///
 ///     name   = step…, 2
-///     step   = 1: before, or 3: behind what the steps in front of it name; stamp (8); number in the frame (1 to 9)
+///     step   = 1: before or 3: after the position named by the earlier steps; stamp (8); number in the frame (1 to 9)
 ///
-/// What is pushed to an end has one step. An element between two others has the shortest name that sorts between theirs. Of
-/// two elements that two nodes put at the same place at the same time, the later is nearer to that place.
+/// An element pushed to an end has one step. An inserted element gets the shortest name between its neighbours'. Of two
+/// concurrent inserts at the same position, the later is nearer to that position.
 import Base
 import CRDT
 
@@ -15,8 +15,8 @@ public enum ListName {
     private static let behind: UInt8 = 3
     private static let stampBytes = 8
 
-    /// Writes a new name between those of two neighbours, either of which may be missing. `number` tells the elements apart
-    /// that one frame puts in, and rises with each.
+    /// Writes a new name between those of two neighbours, either of which may be missing. `number` increases with each
+    /// element that the frame adds.
     static func write(
         to name: inout ByteBuffer, left: ByteView?, right: ByteView?, _ stamp: Stamp, number: UInt64,
         from end: ListEnd = .right
@@ -31,19 +31,19 @@ public enum ListName {
             compose(&name, right?.slice(0, rightDepth) ?? .empty, before, stamp, number)
             if isBetween(name.view, left, right) { return }
             let (leftNext, rightNext) = (next(left, leftDepth), next(right, rightDepth))
-            // Only names that no a2 has written leave no room between them.
+            // Only names that a2 did not generate can leave no room between them.
             if leftNext == leftDepth, rightNext == rightDepth { return }
             (leftDepth, rightDepth) = (leftNext, rightNext)
         }
     }
 
-    /// The same for a list that comes from elsewhere as a whole: its first element has the number 0. Every node that imports
-    /// the same list gives its elements the same names.
+    /// Writes the name of an element of an imported list, numbered from 0. Every node that imports the same list
+    /// generates the same names.
     public static func write(to name: inout ByteBuffer, number: UInt64) {
         compose(&name, .empty, behind, .zero, number)
     }
 
-    /// The steps that both neighbours begin with: every name between them does so too.
+    /// The length of the neighbours' common steps, which prefix every name between them.
     private static func sharedBytes(_ left: ByteView?, _ right: ByteView?) -> Int {
         guard let left, let right else { return 0 }
         var depth = 0
@@ -57,7 +57,7 @@ public enum ListName {
         (left.map { $0 < name } ?? true) && (right.map { name < $0 } ?? true)
     }
 
-    /// Where the step at `depth` ends; `depth` itself behind the last.
+    /// The end of the step at `depth`, or `depth` itself after the last step.
     private static func next(_ name: ByteView?, _ depth: Int) -> Int {
         guard let name, depth + stampBytes + 1 < name.count, name[depth] != end else { return depth }
         let first = name[depth + 1 + stampBytes]
@@ -71,17 +71,17 @@ public enum ListName {
         name.removeAll()
         name.append(prefix)
         name.append(side)
-        // Of what stands before an element the later comes first.
+        // Among inserts before an element, the later sorts first.
         let mask: UInt64 = side == before ? .max : 0
         name.append(littleEndian: (stamp.rawValue ^ mask).byteSwapped)
         append(number, mask: UInt8(truncatingIfNeeded: mask), to: &name)
         name.append(end)
     }
 
-    /// From here on the first byte says how many follow it.
+    /// From this value up, the first byte gives the number of bytes that follow.
     private static let wideNumberMin = 240
 
-    /// Sorts as the numbers do.
+    /// An order-preserving encoding.
     private static func append(_ number: UInt64, mask: UInt8, to name: inout ByteBuffer) {
         if number < UInt64(wideNumberMin) { return name.append(UInt8(truncatingIfNeeded: number) ^ mask) }
         let bytes = (71 - number.leadingZeroBitCount) / 8
@@ -91,7 +91,7 @@ public enum ListName {
         }
     }
 
-    /// What decides between two names in nearly all cases.
+    /// A sort prefix that decides nearly all comparisons of names.
     @inline(__always)
     static func rank(_ name: ByteView) -> UInt64 {
         if name.count >= 8 { return name.word64(at: 0).byteSwapped }

@@ -1,4 +1,4 @@
-/// What commands ask of the order in a list or a sorted set, and how they put elements into it.
+/// Positional reads and writes of lists and sorted sets.
 import Base
 import CRDT
 
@@ -22,7 +22,7 @@ extension CollectionHandle {
         return order
     }
 
-    /// Shows the elements of these places, the last first where it is `reversed`, until `body` returns false.
+    /// Visits the elements at these positions, optionally in reverse, until `body` returns false.
     public func visit(_ places: Range<Int>, reversed: Bool = false, _ body: (CollectionElement) -> Bool) {
         order.pointee.tree.visit(places, reversed: reversed) { body(shown($0.entry)) }
     }
@@ -38,17 +38,17 @@ extension CollectionHandle {
 
     // MARK: sorted sets
 
-    /// Nil where it is no member.
+    /// Nil for a non-member.
     public func score(of name: ByteView) -> Double? { element(name).liveEntry()?.entry.score }
 
-    /// How many elements stand before a member; nil where it is none.
+    /// The member's rank; nil for a non-member.
     public func place(of name: ByteView) -> Int? {
         guard let entry = element(name).liveEntry()?.entry else { return nil }
         let item = collection.item(entry)
         return order.pointee.tree.countBefore { $0 < item }
     }
 
-    /// How many members have a lower score; `includingEqual`: or the same.
+    /// The number of members with a lower score, or also an equal one with `includingEqual`.
     public func count(below score: Double, includingEqual: Bool) -> Int {
         let rank = score.orderedBits
         return order.pointee.tree.countBefore { $0.rank < rank || includingEqual && $0.rank == rank }
@@ -59,8 +59,8 @@ extension CollectionHandle {
         order.pointee.tree.countBefore { $0.entry.key < name || includingEqual && $0.entry.key == name }
     }
 
-    /// ZADD of one member. One that has the score already (`isNews` is false) is written anew only where another node may be
-    /// removing it.
+    /// ZADD of one member. An unchanged score (`isNews` is false) is rewritten only if there are peers, so that it wins
+    /// over a concurrent remove.
     public func setScore(_ score: Double, of name: ByteView, isNews: Bool = true, mark: ScoreMark? = nil) {
         if !isNews, key.isStandalone { return }
         let member = elementToChange(name, isNews: isNews)
@@ -68,7 +68,7 @@ extension CollectionHandle {
         spell(score) { member.draftSet(.bytes($0), merging: .score(mark)) }
     }
 
-    /// ZINCRBY: adds to whatever score the member has, concurrently with others. The sum is a number; returns it.
+    /// ZINCRBY. Concurrent increments add up. The caller ensures that the sum is not NaN. Returns the sum.
     public func addToScore(_ amount: Double, of name: ByteView) -> Double {
         let member = elementToChange(name)
         let present = member.liveEntry()?.entry.score ?? 0
@@ -81,7 +81,7 @@ extension CollectionHandle {
         key.openDraft()
         var text: [UInt8] = []
         spell(sum) { text = $0.array }
-        // Increments have 17 decimals. A sum with more would go out as a new score, and replace a concurrent one.
+        // Increments have 17 decimals. A sum with more would replicate as a new score and overwrite a concurrent one.
         guard !key.isStandalone, Self.roundedScores ~= sum.magnitude,
             let rounded = text.withView({ Amount(rounding: $0) })?.text
         else {
@@ -95,7 +95,7 @@ extension CollectionHandle {
     /// Larger doubles need no more than 17 decimals. Smaller ones would keep fewer than twelve digits.
     private static let roundedScores = 1e-6..<0.1
 
-    /// Whether integers and doubles count alike here.
+    /// Whether the value is an integer in the range that a double represents exactly.
     private static func isExact(_ value: Double) -> Bool {
         value.magnitude <= 9_007_199_254_740_992 && value == value.rounded()
     }
@@ -117,7 +117,7 @@ extension CollectionHandle {
 
     // MARK: lists
 
-    /// Puts an element between those that stand before and behind a place now.
+    /// Inserts an element before the one now at `place`.
     public func insert(_ value: NewValue, at place: Int, from end: ListEnd = .right) {
         let order = order
         let count = order.pointee.tree.count
@@ -146,7 +146,7 @@ extension CollectionHandle {
         return key.context.pointee.draft.keys[entry.draftNumber].pointee.mergeRule.isLatest
     }
 
-    /// Removes the elements of these places. With the last goes all that the key has.
+    /// Removes the elements at these positions. Removing the last element removes the whole key.
     public func remove(_ places: Range<Int>) {
         if places.isEmpty { return }
         if places.count == count, count > 1 { return key.partitionDraft.flush(collection) }
@@ -161,7 +161,7 @@ extension CollectionHandle {
         remove(0..<kept.lowerBound)
     }
 
-    /// The name lies in the entry, which the write frees.
+    /// Copies the name, because the write frees the entry that holds it.
     private func withName(at place: Int, _ body: (ByteView) -> Void) {
         let order = order
         order.pointee.text.removeAll()

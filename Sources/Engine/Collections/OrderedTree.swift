@@ -1,7 +1,7 @@
-/// The elements of a list or a sorted set in their order: a B+tree in which every branch knows how many stand below it.
+/// A counted B+tree (order-statistic tree) over the elements of a list or a sorted set.
 ///
-/// So an element is found by its place, and its place by the element, in a few steps. A number decides between two
-/// elements, and their names where it is the same. The tree points at the entries of the collection's table and owns none.
+/// It finds an element by position, or the position of an element, in logarithmic time. Items compare by `rank`, then
+/// by name. The tree points at the entries of the collection's table and does not own them.
 import Base
 import CIntrinsics
 
@@ -18,7 +18,7 @@ struct OrderedItem {
 struct OrderedTree: ~Copyable {
     private var root: TreeNode?
     private(set) var count = 0
-    /// Of all nodes.
+    /// The total size of all nodes.
     private(set) var footprintBytes = 0
 
     deinit { if let root { Self.deallocate(root) } }
@@ -41,7 +41,7 @@ struct OrderedTree: ~Copyable {
 
     // MARK: changing
 
-    /// Takes in an item that is not there yet.
+    /// The item must not be in the tree yet.
     mutating func insert(_ item: OrderedItem) {
         count += 1
         guard let root = roomyRoot() else {
@@ -70,7 +70,7 @@ struct OrderedTree: ~Copyable {
         return larger
     }
 
-    /// Returns the new node behind this one where it had to be divided. `isLast`: no node of its level follows it.
+    /// Returns the new right sibling if the node was split. `isLast`: the node is the last on its level.
     private mutating func insert(_ item: OrderedItem, below node: TreeNode, isLast: Bool) -> TreeNode? {
         if node.isLeaf {
             return insert(item, at: node.items.countBefore(node.count) { $0 < item }, of: node, isLast: isLast)
@@ -98,7 +98,7 @@ struct OrderedTree: ~Copyable {
             return nil
         }
         let sibling = makeNode(isLeaf: node.isLeaf, capacity: node.capacity)
-        // Where elements come in their order, the nodes that they leave behind stay full.
+        // Sequential inserts leave full nodes behind.
         let kept = isLast && index == count ? count : index == 0 ? 0 : count / 2
         a2_memory_copy(
             sibling.elements(as: Element.self), elements + kept, (count - kept) * MemoryLayout<Element>.stride)
@@ -149,7 +149,7 @@ struct OrderedTree: ~Copyable {
         return true
     }
 
-    /// Two nodes that have room enough in one become one.
+    /// Merges two siblings if they fit comfortably in one node.
     private mutating func uniteNeighbours(near index: Int, of node: TreeNode) {
         let left = index + 1 < node.count ? index : index - 1
         guard left >= 0 else { return }
@@ -165,9 +165,9 @@ struct OrderedTree: ~Copyable {
         node.removeElement(at: left + 1, as: Branch.self)
     }
 
-    // MARK: looking
+    // MARK: reading
 
-    /// How many items stand before the first for which this does not hold.
+    /// The number of leading items that satisfy `isBefore`.
     func countBefore(_ isBefore: (OrderedItem) -> Bool) -> Int {
         guard var node = root else { return 0 }
         var before = 0
@@ -197,7 +197,7 @@ struct OrderedTree: ~Copyable {
         return node.items[left]
     }
 
-    /// Shows the items of these places, the last first where it is `reversed`, until `body` returns false.
+    /// Visits the items at these positions, optionally in reverse, until `body` returns false.
     func visit(_ places: Range<Int>, reversed: Bool = false, _ body: (OrderedItem) -> Bool) {
         precondition(places.lowerBound >= 0 && places.upperBound <= count, "places \(places) of \(count)")
         if let root, !places.isEmpty { _ = Self.visit(root, places, reversed, body) }
@@ -228,7 +228,7 @@ struct OrderedTree: ~Copyable {
     }
 }
 
-/// A leaf has items, any other node branches:
+/// A leaf holds items, and an inner node holds branches:
 ///
 ///     count u32, capacity u32, is a leaf u64, then the elements
 private struct TreeNode {
@@ -269,7 +269,7 @@ private struct TreeNode {
 
     var first: OrderedItem { isLeaf ? items[0] : branches[0].first }
 
-    /// Of the branch that has the place behind everything that is before it.
+    /// The index of the last branch whose first item satisfies `isBefore`, or 0.
     @inline(__always)
     func branchIndex(_ isBefore: (OrderedItem) -> Bool) -> Int {
         var (low, high) = (0, count)
@@ -293,10 +293,10 @@ private struct TreeNode {
     }
 }
 
-/// A node below another.
+/// An inner node's reference to a child.
 private struct Branch {
     var first: OrderedItem
-    /// Items in it.
+    /// The number of items in the subtree.
     var total: Int
     let node: TreeNode
 

@@ -1,30 +1,30 @@
-/// The collections of a partition: finding and making them, and what becomes of them when a frame has changed them.
+/// A partition's collections: lookup, creation, and the bookkeeping after a frame has changed them.
 import Base
 import CRDT
 
-/// What a partition knows of its collections besides their entries.
+/// Per-partition bookkeeping for collections.
 struct CollectionList {
     var count = 0
-    /// Changed by the frame under way.
+    /// Changed by the current frame.
     var touched: [UnsafeMutablePointer<Collection>] = []
-    /// Collections of which the sweep has found a part expired.
+    /// Collections that the sweep found partly expired.
     var partlyExpired: [DatabaseKey] = []
     var overtaken: [OvertakenGroups] = []
-    /// A key here has held two types: see ContestedKeys.
+    /// A key in this partition has held two types.
     var mayBeContested = false
-    /// Cells that would have settled but for that.
+    /// Cells that only a type conflict keeps unsettled.
     var contestedCells = WaitingKeys()
-    /// Keys of two types of which the sweep would have freed something.
+    /// Keys with two types in which the sweep found expired data.
     var expiredContests: Set<DatabaseKey> = []
     /// Hashes that have fields with a deadline.
     var expiringHashes = 0
     var abandoned = AbandonedTables()
-    /// What every `StagedCollection` here takes.
+    /// The total size of the partition's `StagedCollection`s.
     var stagedBytes = 0
 
     var isEmpty: Bool { count == 0 }
 
-    /// To be called before a cell of the collection changes.
+    /// Call before changing a cell of the collection.
     @inline(__always)
     mutating func touch(_ collection: UnsafeMutablePointer<Collection>) {
         if collection.pointee.isTouched { return }
@@ -32,7 +32,7 @@ struct CollectionList {
         touched.append(collection)
     }
 
-    /// By how much a database's count of keys lags behind what the frame under way has done to collections.
+    /// The current frame's change to the database's key count that the table does not reflect yet.
     func uncountedChange(_ database: Int) -> Int {
         var change = 0
         for collection in touched where collection.pointee.database == database {
@@ -49,7 +49,7 @@ struct CollectionList {
 }
 
 extension Partition {
-    /// The collection that a table is of; nil for a database's.
+    /// The collection that owns the table; nil for a database's table.
     @inline(__always)
     func collection(of table: UnsafeMutablePointer<Table>) -> UnsafeMutablePointer<Collection>? {
         if table >= tables, table < tables + databaseCount { return nil }
@@ -61,7 +61,7 @@ extension Partition {
         KeyValues(table: changeableTable(database), key: key, hash: hash)
     }
 
-    /// The key's collection of this type. One that is not there is made, and goes again where nothing comes into it.
+    /// The key's collection of this type. A missing one is created, and dropped again if it stays empty.
     mutating func makeCollection(
         _ type: ValueType, _ database: Int, _ key: ByteView, _ hash: UInt64, access: UInt32
     ) -> UnsafeMutablePointer<Collection> {
@@ -75,7 +75,7 @@ extension Partition {
         return collection
     }
 
-    /// An empty one, whose entry stands in no table.
+    /// Allocates an empty collection whose entry is not in any table.
     mutating func allocateCollection(
         _ type: ValueType, _ database: Int, _ key: ByteView, access: UInt32
     ) -> UnsafeMutablePointer<Collection> {
@@ -102,7 +102,7 @@ extension Partition {
 
     // MARK: after a frame
 
-    /// Brings the entries of changed collections up to date, and lets go of those that are empty. `stamp` is the frame's.
+    /// Updates the entries of changed collections and frees the empty ones. `stamp` is the frame's.
     @inline(__always)
     mutating func settleTouched(_ stamp: Stamp, isOwnFrame: Bool = false) {
         if !collections.touched.isEmpty { updateTouched(stamp, isOwnFrame) }
@@ -113,7 +113,7 @@ extension Partition {
         while let collection = collections.touched.popLast() { collection.endFrame(stamp, isOwnFrame, &self) }
     }
 
-    /// Writes what peers' frames have left to this node.
+    /// Writes the cleanup records that peers' frames have made necessary.
     public mutating func writeAmendments(_ context: inout ExecutionContext) {
         for key in exchange(&collections.expiredContests, with: []).sorted() {
             withHandle(key, &context) { $0.deleteLosersOfExpired() }
@@ -181,7 +181,7 @@ extension UnsafeMutablePointer<Collection> {
         if pointee.mayHaveMarks { moveDeadline(&partition) }
         let (owner, database) = (pointee.owner, pointee.database)
         if pointee.isContested { return partition.showWinner(database, owner.key, pointee.storage.hash(of: owner.key)) }
-        // Listeners may have heard that it has expired.
+        // Listeners may already have been notified of its expiry.
         let isGone = count == 0 || owner.isGone && isExpired(at: partition.sweep.lookedMilliseconds)
         if isGone != owner.isGone { partition.changeableTable(database).pointee.setGone(owner, isGone) }
     }

@@ -1,7 +1,7 @@
-/// The result of a large COPY, RENAME or STORE, made in parts before the command runs.
+/// The result of a large COPY, RENAME or STORE, built in slices before the command runs.
 ///
-/// It has the destination's cells and the frame's records. The command then takes both in one step, so readers, the log and
-/// peers see all of it or nothing. Where a source has changed meanwhile, the command does its work itself.
+/// It holds the destination's cells and the frame's records. The command installs both in one step, so the write is
+/// atomic for readers, the log and peers. If a source has changed meanwhile, the command computes the result itself.
 import Base
 import CIntrinsics
 import CRDT
@@ -27,10 +27,10 @@ public final class PreparedStore {
     private let name: [UInt8]
     private let partition: UnsafeMutablePointer<Partition>
     private var staged: StagedCollection?
-    /// They get the frame's stamp in the end.
+    /// They receive the frame's stamp when installed.
     private var entries: [Entry] = []
     private var records = ByteBuffer(capacity: 4096)
-    /// The frame's first record, and then those of the part that has been read and not staged. They refer to it for their key.
+    /// The frame's first record, followed by the records read but not yet staged, which refer to it for their key.
     private var part = ByteBuffer(capacity: 4096)
     private var firstRecordBytes = 0
     /// They are watched, and the command holds their partitions.
@@ -50,7 +50,7 @@ public final class PreparedStore {
         clear.append(to: &part)
     }
 
-    /// With the source's partition lent. Returns where the next part begins, nil behind the last.
+    /// Needs the source's partition locked. Returns the next part's position, or nil after the last.
     public func read(_ source: CollectionHandle, from start: UInt64, cellsMax: Int) -> UInt64? {
         var position: UInt64? = start
         var left = cellsMax
@@ -73,7 +73,7 @@ public final class PreparedStore {
 
     private static let partBytesMax = 256 << 10
 
-    /// With the destination's partition lent.
+    /// Needs the destination's partition locked.
     public func stagePart(_ context: UnsafeMutablePointer<ExecutionContext>) {
         let staged = staged ?? StagedCollection(type, database: database, in: partition)
         self.staged = staged
@@ -86,7 +86,7 @@ public final class PreparedStore {
         }
     }
 
-    /// With no partition lent, because the records may move.
+    /// Call with no partition locked, because appending may reallocate the records.
     public func keepPart() {
         records.append(part.view.dropFirst(firstRecordBytes))
         let bookmark = part.bookmark
@@ -94,7 +94,7 @@ public final class PreparedStore {
         part.bookmark = bookmark
     }
 
-    /// With the destination's partition lent, whether a command has taken the cells or not.
+    /// Needs the destination's partition locked. Call whether or not a command took the cells.
     public func discard() { staged.take()?.discard() }
 
     // MARK: in the command
@@ -103,7 +103,7 @@ public final class PreparedStore {
         guard taker == nil, key.partition == partition, key.database == database, name.withView({ $0 == key.name })
         else { return false }
         if sources.contains(where: Self.hasChanged) { return false }
-        // Each of these needs a record of its own for a cell: a waiting client's pop, a counter's reset, a write seen ahead.
+        // These need per-cell records: a blocked client's pop, a counter's reset, a write seen ahead of its frame.
         let former = partition.pointee.values(database, key.name, key.hash).collection(type)
         return !(partition.pointee.hasWaiters && type.isOrdered)
             && former.map { $0.hasHistories(after: partition.pointee.settleCut) } != true
@@ -128,7 +128,7 @@ public final class PreparedStore {
         return entries.count
     }
 
-    /// The frame's records so far are of other values, so these may stand before them.
+    /// The frame's records so far concern other values, so these may precede them.
     func giveRecords(to frame: inout ByteBuffer) {
         records.append(frame.view)
         records.forgetLastPlace()
@@ -137,8 +137,8 @@ public final class PreparedStore {
 }
 
 extension KeyHandle {
-    /// Replaces the key's value with what was prepared for it, and returns the number of elements. Nil, and nothing changed,
-    /// where nothing suits. The draft cannot be taken back after this.
+    /// Replaces the key's value with the prepared one and returns the number of elements. Returns nil, and changes
+    /// nothing, if no prepared value applies. The draft cannot be rolled back afterwards.
     public func takePrepared() -> Int? {
         guard let prepared = context.pointee.preparedStore, prepared.suits(self) else { return nil }
         return prepared.put(under: self)

@@ -1,14 +1,14 @@
-/// A large collection that is built in slices in a partition's memory, under no key.
+/// A large collection built in slices in a partition's memory, not yet under any key.
 ///
-/// Readers, snapshots and peers see nothing of it until it takes the place of a key's cells, in one step. Every method needs
-/// the partition lent.
+/// It is invisible to readers, snapshots and peers until it atomically replaces a key's cells. Every method needs the
+/// partition locked.
 import Base
 import CRDT
 
 final class StagedCollection {
     private let partition: UnsafeMutablePointer<Partition>
     private let cells: UnsafeMutablePointer<Collection>
-    /// Does not count as used yet, or a RENAME would evict keys for its second copy.
+    /// Not counted as used memory yet; otherwise a RENAME would evict keys for its second copy.
     private var bytes = 0
 
     init(_ type: ValueType, database: Int, in partition: UnsafeMutablePointer<Partition>) {
@@ -16,7 +16,7 @@ final class StagedCollection {
         cells = partition.pointee.allocateCollection(type, database, .empty, access: 0)
     }
 
-    /// Nil, and nothing added, where a cell of that name is there.
+    /// Returns nil, and adds nothing, if a cell of that name exists.
     func add(_ plain: PlainEntry, _ context: UnsafeMutablePointer<ExecutionContext>) -> Entry? {
         let hash = cells.pointee.storage.hash(of: plain.place)
         guard cells.pointee.storage.find(plain.place.element, hash) == nil else { return nil }
@@ -47,11 +47,11 @@ final class StagedCollection {
         cells.pointee.order = order
         collection.forgetLatestWrites()
         collection.forgetClearIndex()
-        // A sweep that has passed meanwhile has not seen these deadlines.
+        // A sweep that ran meanwhile has not seen these deadlines.
         if collection.pointee.storage.volatileCount > 0 { partition.pointee.earliestDeadlineMilliseconds = 0 }
     }
 
-    /// To be called once, as the last method.
+    /// Call exactly once, last.
     func discard() {
         partition.pointee.collections.stagedBytes -= bytes
         partition.pointee.free(cells.pointee.owner)

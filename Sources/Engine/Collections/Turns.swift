@@ -1,20 +1,20 @@
-/// Which node may hand an element of a queue out, where clients of several nodes wait for it.
+/// Decides which node may deliver an element of a queue when clients of several nodes are blocked on it.
 ///
-/// Every node works that out by itself from the element's stamp and the time, so no message is needed. The first turn is the
-/// writer's; then the nodes follow each other in a circle, each for one turn.
+/// Each node computes this from the element's stamp and the time, without messages. The first turn (time slice) belongs
+/// to the writer; the nodes then take turns round-robin.
 import Base
 
 public struct Turns: Sendable {
-    /// The nodes that hand the queue out, ascending; this one is among them.
+    /// The nodes that serve the queue, in ascending order, including this one.
     public var nodes: [UInt8]
     public var own: UInt8
     public var turnMilliseconds: Int64
-    /// A turn that changes hands opens with a pause, in which the last holder's pops arrive.
+    /// Each handover starts with a pause in which the previous holder's pops can arrive.
     public var pauseMilliseconds: Int64
-    /// When `nodes` last changed, which hands elements over too.
+    /// When `nodes` last changed, which is also a handover.
     public var changedMilliseconds: Int64
 
-    /// Elements that one pop looks at.
+    /// The most elements that one pop examines.
     public static let reach = 512
 
     public init(
@@ -27,14 +27,14 @@ public struct Turns: Sendable {
         self.changedMilliseconds = changedMilliseconds
     }
 
-    /// `lot` is any number that all nodes have of the element.
+    /// `lot` is any number derived from the element that is the same on all nodes.
     public func isOurs(lot: UInt64, writer: UInt8, since milliseconds: Int64, at nowMilliseconds: Int64) -> Bool {
         if 0..<pauseMilliseconds ~= nowMilliseconds - changedMilliseconds { return false }
         let (turn, elapsed) = max(nowMilliseconds - milliseconds, 0)
             .quotientAndRemainder(dividingBy: turnMilliseconds)
         if turn > 0, elapsed < pauseMilliseconds { return false }
         if turn == 0, nodes.contains(writer) { return writer == own }
-        // By lot, so that a backlog written in one moment is spread over all nodes in every turn.
+        // Start at a pseudo-random node, so that a burst of elements is spread over all nodes in every turn.
         let first = Int((lot &* 0x9E37_79B9_7F4A_7C15) >> 33)
         return nodes[(first + Int(turn)) % nodes.count] == own
     }

@@ -1,22 +1,22 @@
-/// What the frame under way has done so far, while several commands or keys share it.
+/// The draft: the write set, with undo information, of a frame that several commands or keys share.
 ///
-/// The first write of a key takes its entry out of the slot, alive, and puts an entry of the frame's own there. Later
-/// writes change that one in place, and readers see it. At the end `DraftCommit` writes one record a key, the net effect
-/// of all its writes; until then `DraftUndo` can put everything back.
+/// The first write of a key replaces its entry with a new one owned by the frame, and keeps the old entry. Later writes
+/// change the new entry in place, and readers see it. The commit writes one record per key, the net effect of its
+/// writes; until then a rollback can restore everything.
 ///
-/// An element of a collection is drafted as a key is, in a list that the collection has.
+/// Collection elements are drafted like keys, in a list that the collection holds.
 ///
-/// The draft knows a key by its slot: the frame's entry has the key's number here where its stamp will be. A deleted key
-/// keeps its old entry in the slot, marked as gone.
+/// A drafted entry stores the key's number in the draft in place of its stamp. A deleted key keeps its old entry in the
+/// slot, flagged as gone.
 import Base
 import CRDT
 
 /// A key that the frame has written.
 struct DraftedKey {
-    /// The net effect of the frame's writes, against what stood there before.
+    /// The net effect of the frame's writes, relative to the state before the frame.
     struct Effect: OptionSet {
         let rawValue: UInt8
-        /// Everything that stood there is removed.
+        /// The previous state is removed.
         static let clears = Effect(rawValue: 1)
         /// The frame's entry has the value, and its own deadline.
         static let sets = Effect(rawValue: 2)
@@ -39,13 +39,13 @@ struct DraftedKey {
 
     let hash: UInt64
     let table: UnsafeMutablePointer<Table>
-    /// In the key's slot.
+    /// The entry now in the key's slot.
     var entry: Entry
-    /// What stood there before the frame; the same as `entry` while the key is deleted.
+    /// The entry from before the frame; equal to `entry` while the key is deleted.
     var old: Entry?
-    /// The stamp of `old`, while the key's number stands in its place.
+    /// Saves the stamp of `old` while that field holds the key's number.
     var oldStamp = Stamp.zero
-    /// What the frame adds; with `hasExactSum` the place of the amount in the draft.
+    /// The frame's increment; with `hasExactSum`, its index in `exactSums`.
     var sum: Int64 = 0
     /// The first and the last of the frame's patches in the draft.
     var patches = Chain()
@@ -53,9 +53,9 @@ struct DraftedKey {
     var effect: Effect = []
     var mergeRule = MergeRule.latest
     var hasExactSum = false
-    /// No client has asked to delete this very value, so the clear wins over no PFADD: see `CRDT/Merge/Epochs`.
+    /// No client asked to delete this value, so the clear begins no HyperLogLog epoch.
     var keepsEpoch = false
-    /// Taken back by a FLUSHDB that followed.
+    /// Rolled back by a later FLUSHDB.
     var isDropped = false
 
     init(hash: UInt64, table: UnsafeMutablePointer<Table>, database: Int, entry: Entry, old: Entry?) {
@@ -66,14 +66,14 @@ struct DraftedKey {
         self.old = old
     }
 
-    /// The value is the frame's own: whatever the frame did before is part of it.
+    /// The frame now sets the whole value, which includes its earlier changes.
     @inline(__always)
     mutating func set() {
         effect = [.clears, .sets]
         mergeRule = .latest
     }
 
-    /// Nothing is left of the key, and of what the frame did to it.
+    /// Removes the key, including the frame's earlier changes.
     @inline(__always)
     mutating func clear() {
         effect = .clears
@@ -94,16 +94,16 @@ struct DraftedKey {
     }
 }
 
-/// A change of a part of a value; its bytes stand in the draft.
+/// A partial update of a value. Its bytes are in the draft's `patchBytes`.
 struct DraftedPatch {
     let kind: PatchKind
-    /// Of the first byte, or of the bit; of an APPEND nothing.
+    /// The byte or bit offset; unused for APPEND.
     let offset: UInt32
     let start: Int
     var count: UInt32
 }
 
-/// A list whose links stand in an array of their own.
+/// A linked list whose links are stored in a separate array.
 struct Chain {
     static let end = UInt32.max
     var first = Chain.end
@@ -112,7 +112,7 @@ struct Chain {
     var isEmpty: Bool { first == Self.end }
 }
 
-/// Things that follow each other in several lists, one beside the other.
+/// Shared storage for the elements of several `Chain`s.
 struct ChainedBuffer<Element>: ~Copyable {
     private(set) var elements: UnsafeMutablePointer<Element>
     private var links: UnsafeMutablePointer<UInt32>
@@ -163,7 +163,7 @@ struct ChainedBuffer<Element>: ~Copyable {
         capacity = wanted
     }
 
-    /// The elements own nothing. What a large frame took goes back.
+    /// Elements need no deinitialization. Releases the excess capacity left by a large frame.
     mutating func removeAll() {
         count = 0
         if capacity > 16384 { changeCapacity(to: 64) }
@@ -192,7 +192,7 @@ struct Draft: ~Copyable {
 
     // MARK: net effects
 
-    /// `creates`: nothing stood there for a reader, so what the frame adds to is zero.
+    /// `creates`: the key had no visible value, so the increment starts from zero.
     @inline(__always)
     mutating func add(_ amount: Int64, to number: UInt32, creates: Bool) {
         let key = keys[number]
@@ -209,7 +209,7 @@ struct Draft: ~Copyable {
         key.pointee.sum = sum
     }
 
-    /// The same for what INCRBYFLOAT adds.
+    /// Adds an INCRBYFLOAT amount.
     mutating func add(_ amount: Amount, to number: UInt32, creates: Bool) {
         add(0, to: number, creates: creates)
         if keys[number].pointee.effect.contains(.adds) { addExactly(amount, to: keys[number]) }
@@ -228,7 +228,7 @@ struct Draft: ~Copyable {
         key.hasExactSum ? exactSums[Int(key.sum)] : Amount(key.sum)
     }
 
-    /// The value has been changed already; this is how others will repeat it.
+    /// Records a patch for replication. The value has already been changed.
     mutating func patch(_ number: UInt32, _ kind: PatchKind, at offset: Int, _ bytes: ByteView, creates: Bool) {
         let key = keys[number]
         if creates { key.pointee.clear() }
@@ -274,7 +274,7 @@ struct Draft: ~Copyable {
         return operations
     }
 
-    /// What the frame did to the key, as the general rules take it.
+    /// The frame's changes to the key, as operations for the general path.
     func operations(of key: DraftedKey) -> [KeyOperation] {
         switch key.mergeRule {
         case .latest: break
@@ -288,7 +288,7 @@ struct Draft: ~Copyable {
         if key.effect.contains(.adds) { operations.append(.count(amount(of: key))) }
         if key.effect.contains(.patches) { operations.append(.patches(patchOperations(of: key))) }
         if key.effect.contains(.deadline) {
-            // Composing behind a patch copies the key's earlier patches. On a key that exists the order has no effect.
+            // Composing after a patch copies the key's earlier patches. On an existing key the order does not matter.
             operations.insert(.setDeadline(deadline), at: key.effect == [.patches, .deadline] ? 0 : operations.count)
         }
         return operations
@@ -296,7 +296,7 @@ struct Draft: ~Copyable {
 }
 
 extension Entry {
-    /// The bytes that a plain value shows.
+    /// The bytes of a plain value.
     var text: [UInt8] {
         switch kind {
         case .integer: Array(String(integer).utf8)

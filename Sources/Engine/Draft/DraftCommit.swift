@@ -1,7 +1,7 @@
-/// The end of a draft: one record for each key that the frame has written, its net effect.
+/// Commits a draft: writes one record, the net effect, for each key that the frame has written.
 ///
-/// Where the frame's entry already is what the key becomes, it stays, under the frame's stamp. Otherwise the old entry
-/// goes back into its slot, and the net effect is applied to it once, by the rules that any single write goes by.
+/// If the drafted entry is already the key's final state, it stays and gets the frame's stamp. Otherwise the old entry
+/// is restored and the net effect is applied to it as a single write.
 import Base
 import CIntrinsics
 import CRDT
@@ -40,7 +40,7 @@ extension PartitionDraft {
         (context.pointee.drafts, context.pointee.leavesAccessAlone) = (true, leavesAccessAlone)
     }
 
-    /// A key that the frame has written may have a collection beside it.
+    /// A key that the frame has written may also hold a collection.
     private func noteNeighboursOfDrafted() {
         var number = partition.pointee.draftedKeys.first
         while number != Chain.end {
@@ -54,7 +54,7 @@ extension PartitionDraft {
 
     private func commitKeys(_ first: UInt32) {
         var number = first
-        // Of the keys to come the draft's own lines are fetched first, and then their entries.
+        // Prefetch upcoming keys in two stages: first their `DraftedKey`, then their entries.
         var near = number
         for _ in 0..<2 { advance(&near) }
         var far = near
@@ -93,7 +93,7 @@ extension PartitionDraft {
         let entry = key.pointee.entry
         let position = putBack(key)
         position?.entry.access = entry.access
-        // The name lies in the frame's entry, which lasts until the end.
+        // The name points into the drafted entry, which is freed last.
         let handle = makeHandle(key, entry.key)
         key.pointee.write(to: handle, position)
         if entry.isRaw, let written = handle.slot?.entry, written.kind == .bytes || written.kind == .marked {
@@ -110,8 +110,8 @@ extension PartitionDraft {
             collection: partition.pointee.collection(of: key.pointee.table), hash: key.pointee.hash, name: name)
     }
 
-    /// Whether the frame's entry is what the key becomes: always where everything is settled at once, and with peers
-    /// where a value replaces one that has no history.
+    /// Whether the drafted entry is the key's final state. That holds on a standalone node, and with peers if a value
+    /// replaces one without history.
     @inline(__always)
     private func isFinal(_ key: DraftedKey) -> Bool {
         if partition.pointee.holdsAhead || partition.pointee.faults.contains(.composesAll) { return false }
@@ -126,7 +126,7 @@ extension PartitionDraft {
         return old.deadlineMilliseconds > partition.pointee.draftStamp.unixMilliseconds
     }
 
-    /// The frame's entry stays, under the frame's stamp; the old one goes.
+    /// Keeps the drafted entry under the frame's stamp, and frees the old one.
     @inline(__always)
     private func keep(_ key: UnsafeMutablePointer<DraftedKey>) {
         let entry = key.pointee.entry
@@ -135,13 +135,13 @@ extension PartitionDraft {
         guard let old = key.pointee.old else {
             return partition.pointee.resurrectedKeys.noteInsert(partition.pointee.draftStamp)
         }
-        // Without an effect there is no record, and the key is as old as it was.
+        // Without an effect there is no record, so the key keeps its stamp.
         if key.pointee.effect.isEmpty { entry.stamp = old.stamp }
         entry.waits = old.waits
         partition.pointee.free(old)
     }
 
-    /// Hangs the entry from before the frame back into its slot. Nil where there was none.
+    /// Restores the entry from before the frame. Returns nil if there was none.
     func putBack(_ key: UnsafeMutablePointer<DraftedKey>) -> SlotPosition? {
         let (entry, table) = (key.pointee.entry, key.pointee.table)
         guard let position = table.pointee.find(key.pointee.hash, where: { $0.address == entry.address }) else {
@@ -175,10 +175,10 @@ extension PartitionDraft {
         let position = putBack(key)
         let wasMadeHere = key.pointee.old?.address != entry.address
         defer { if wasMadeHere { partition.pointee.free(entry) } }
-        // What the frame made and removed clients that watch must know of, others need not.
+        // A key that the frame created and removed matters only to watching clients.
         if wasMadeHere { makeHandle(key, entry.key).announce() }
         guard let position else { return }
-        // The name lies in what is about to go.
+        // Copy the name, because its entry is about to be freed.
         context.pointee.name.removeAll()
         context.pointee.name.append(position.entry.key)
         let handle = makeHandle(key, context.pointee.name.view)
@@ -188,7 +188,7 @@ extension PartitionDraft {
         key.pointee.write(to: handle, position)
     }
 
-    // MARK: records of what is final
+    // MARK: records of the final state
 
     @inline(__always)
     private func append(_ key: UnsafeMutablePointer<DraftedKey>) {
@@ -249,8 +249,8 @@ extension DraftedKey {
         if !writePlainly(to: handle, position) { writeInGeneral(to: handle) }
     }
 
-    /// The net effect on the entry that was there before, by the rule for plain records. False, and nothing changed, where
-    /// the general rules are needed.
+    /// Applies the net effect to the old entry as a plain record. Returns false, and changes nothing, if the general
+    /// path is needed.
     private func writePlainly(to handle: KeyHandle, _ position: SlotPosition?) -> Bool {
         guard effect.isSubset(of: [.clears, .sets, .adds, .deadline]), !hasExactSum, !effect.isEmpty,
             !handle.context.pointee.draftYields, mergeRule.isLatest,
@@ -283,7 +283,7 @@ extension DraftedKey {
     private func writeInGeneral(to handle: KeyHandle) {
         if effect.isEmpty { return handle.announce() }
         if handle.compose(handle.context.pointee.draft.operations(of: self), keepsEpoch: keepsEpoch) { return }
-        // A number that the general rules cannot count with.
+        // The general path cannot increment this number.
         let deadline = entry.effectiveDeadline
         handle.compose([.set(entry.text, deadline.map { .at($0) } ?? .none)])
     }

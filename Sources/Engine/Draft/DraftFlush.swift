@@ -1,7 +1,7 @@
-/// FLUSHDB and DEL of a collection in a draft: the whole table is set aside and an empty one takes its place.
+/// FLUSHDB and DEL of a collection in a draft: the whole table is set aside and replaced by an empty one.
 ///
-/// What stood there is freed when the frame is committed. Cells whose history has not settled get a record of their own
-/// then: a clear of the whole does not say how much of a running counter it had seen, theirs does.
+/// The old table is freed at commit. Cells with unsettled history then get their own records, because a clear of the
+/// whole does not say how much of a counter's run it had seen.
 import Base
 import CRDT
 
@@ -9,9 +9,9 @@ struct DraftedFlush {
     let database: Int
     /// The database's, or that of a collection in it.
     let table: UnsafeMutablePointer<Table>
-    /// As it was before the frame.
+    /// The table as it was before the frame.
     let aside: UnsafeMutablePointer<Table>
-    /// Taken back by a FLUSHDB that followed.
+    /// Rolled back by a later FLUSHDB.
     var isDropped = false
 }
 
@@ -60,7 +60,7 @@ extension PartitionDraft {
         context.pointee.draft.flushes.append(flush, to: &partition.pointee.draftedFlushes)
     }
 
-    /// Puts the tables back.
+    /// Restores the tables that were set aside.
     func undoFlushes(
         where isMeant: (DraftedFlush) -> Bool = { _ in true }
     ) {
@@ -77,7 +77,7 @@ extension PartitionDraft {
                 collection.forgetOrder(&partition.pointee.ownedBytes)
                 partition.pointee.ownedBytes -= table.pointee.bucketBytes
             } else {
-                // Collections that the frame has made since: there is nothing in them any more.
+                // Free the collections that the frame has created since; they are empty now.
                 var position: UInt64? = table.pointee.count == 0 ? nil : 0
                 while let at = position { position = table.pointee.visit(at) { partition.pointee.free($0.entry) } }
             }
@@ -89,7 +89,7 @@ extension PartitionDraft {
         partition.pointee.recountTableBytes()
     }
 
-    /// Takes back what the frame has done to the collections of some databases.
+    /// Rolls back the frame's changes to the collections of the selected databases.
     func undoCollections(inDatabase isMeant: (Int) -> Bool) {
         for collection in partition.pointee.collections.touched where isMeant(collection.pointee.database) {
             undoKeys(collection.pointee.draftedCells) { _ in true }
@@ -101,7 +101,7 @@ extension PartitionDraft {
         undoFlushes() { partition.pointee.collection(of: $0.table) != nil && isMeant($0.database) }
     }
 
-    /// Writes the records of the flushes, which go before those of keys, and frees what stood there.
+    /// Writes the records of the flushes, which precede those of keys, and frees the old tables.
     func commitFlushes() {
         var number = partition.pointee.draftedFlushes.first
         if number == Chain.end { return }
@@ -175,8 +175,8 @@ extension PartitionDraft {
         }
     }
 
-    /// Gives the cells that have a history, or show more than the frame's versions cover, back to the draft, deleted: the
-    /// record of each names what its author had seen.
+    /// Adds cells to the draft as deleted if they have history, or writes beyond the frame's dependencies. Each then
+    /// gets a record that lists what the author had seen.
     private func takeHistories(
         from aside: UnsafeMutablePointer<Table>, into table: UnsafeMutablePointer<Table>,
         _ dependencies: VersionVector?
@@ -186,7 +186,7 @@ extension PartitionDraft {
         while let at = position {
             position = aside.pointee.visit(at) { slot in
                 if slot.entry.kind == .collection { return }
-                // The clear of the whole says all about a marked value, unless its marks came ahead of their frames.
+                // The whole-table clear suffices for a marked value, unless its marks arrived ahead of their frames.
                 let hasHistory = slot.entry.isUnsettled && (slot.entry.kind != .marked || dependencies != nil)
                 let isSeenAhead = dependencies.map { !$0.covers(slot.entry.stamp) } ?? false
                 if hasHistory || isSeenAhead {
@@ -199,10 +199,10 @@ extension PartitionDraft {
         for (entry, hash) in histories {
             guard let place = aside.pointee.find(hash, where: { $0.address == entry.address }) else { continue }
             aside.pointee.remove(place, hash, &partition.pointee.arena)
-            // The order went with the table.
+            // The order was discarded with the table.
             entry.isOrdered = false
             if let made = table.pointee.find(entry.key, hash)?.entry {
-                // The frame has made the cell anew, which clears what had been there.
+                // The frame has recreated the cell, which clears its previous state.
                 keys[made.draftNumber].pointee.old = entry
                 keys[made.draftNumber].pointee.keepsEpoch = true
                 continue
@@ -224,7 +224,7 @@ extension PartitionDraft {
     }
 
     private func release(_ table: UnsafeMutablePointer<Table>, isLast: Bool) {
-        // Where nothing else lives here the arena forgets all blocks at once; only what is outside it is freed.
+        // If the partition is otherwise empty, the arena drops all blocks at once; only outside memory is freed here.
         let isAlone =
             isLast && partition.pointee.keyCount == 0 && partition.pointee.collections.isEmpty
             && partition.pointee.collections.abandoned.isEmpty

@@ -1,7 +1,7 @@
-/// Taking a draft back: everything is as it was before the frame's first write.
+/// Rolls back a draft to the state before the frame's first write.
 ///
-/// Only the clock stays where it is, because no stamp is used twice, and tables and blocks stay as large as they have
-/// become. Watchers, records and versions hear of a frame when it is committed, so of this one never.
+/// The clock is not rolled back, because stamps must stay unique, and tables and blocks do not shrink. Watches, records
+/// and version vectors are updated only at commit, so they need no rollback.
 import Base
 import CRDT
 
@@ -16,7 +16,7 @@ extension PartitionDraft {
         partition.pointee.settleTouched(.zero)
     }
 
-    /// Puts back what stood in the slots of those keys.
+    /// Restores the old entries of the selected keys.
     func undoKeys(
         _ drafted: Chain, where isMeant: (DraftedKey) -> Bool
     ) {

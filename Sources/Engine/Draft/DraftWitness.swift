@@ -1,4 +1,4 @@
-/// What a partition was before a frame, to be held against what is there after the frame was taken back.
+/// A debug copy of a partition's state before a frame, for comparison after a rollback.
 #if DEBUG
     import Base
     import CRDT
@@ -15,13 +15,13 @@
 
         fileprivate let keys: [Key]
         fileprivate let history: History
-        /// Of entries and what they own; tables stay as large as they have become.
+        /// Counts entries and the memory that they own, but not tables, which do not shrink on rollback.
         fileprivate let entryBytes: Int
         fileprivate let ownedBytes: Int
         fileprivate let owningEntries: Int
         fileprivate let counts: [Int]
 
-        /// What is not the same in the other.
+        /// Describes how this differs from `other`.
         public func difference(from other: DraftWitness) -> String {
             let own = keys.filter { !other.keys.contains($0) }.map { "\($0)".prefix(600) }
             return "\(own) \(history) entries \(entryBytes) blocks \(ownedBytes) of \(owningEntries), counts \(counts)"

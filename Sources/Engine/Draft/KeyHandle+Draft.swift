@@ -1,11 +1,10 @@
-/// Writes in a frame that several commands or keys share: the frame's own entry is changed in place, and the draft notes
-/// the net effect.
+/// Writes in a draft: the frame's own entry is changed in place, and the draft tracks the net effect.
 import Base
 import CIntrinsics
 import CRDT
 
 extension KeyHandle {
-    /// Whether a write goes into the draft, not into a record at once.
+    /// Whether writes go into the draft instead of producing a record immediately.
     @inline(__always)
     var drafts: Bool {
         context.pointee.drafts && !partition.pointee.faults.contains(.severalRecords)
@@ -24,14 +23,14 @@ extension KeyHandle {
         context.pointee.draftYields = !isStandalone
     }
 
-    /// The cell's slot, whatever a reader would see there.
+    /// The cell's slot, whether visible or not.
     @inline(__always)
     var slot: SlotPosition? { table.pointee.find(name, hash) }
 
     // MARK: the frame's entry
 
-    /// Makes the entry in the key's slot one of the frame's own, of this shape, and returns the key's number in the
-    /// draft. The value's bytes are the caller's to write. The entry from before the frame stays alive.
+    /// Puts a drafted entry of this shape into the key's slot, and returns the key's number in the draft. The caller
+    /// writes the value's bytes. The entry from before the frame is kept.
     func draft(_ position: SlotPosition?, _ kind: Entry.Kind, valueLength: Int, deadline: Int64?) -> UInt32 {
         _ = partition.pointee.stampForWrite(&context.pointee)
         guard let position else {
@@ -65,7 +64,7 @@ extension KeyHandle {
             entry.draftNumber = number
             key.pointee.entry = entry
         } else {
-            // `shape` tells the draft where it had to move the entry.
+            // `shape` updates the draft if it moves the entry.
             _ = shape(position, kind: kind, valueLength: valueLength, deadline: deadline, stamp: present.stamp)
         }
         return number
@@ -91,12 +90,12 @@ extension KeyHandle {
 
     func draftedEntry(_ number: UInt32) -> Entry { context.pointee.draft.keys[number].pointee.entry }
 
-    /// The same with the value that is there, to be changed.
+    /// Drafts a copy of the current value, for modification.
     private func draftCopy(_ position: SlotPosition, deadline: Int64?) -> UInt32 {
         let present = position.entry
         if present.isDrafted { return present.draftNumber }
         let number: UInt32
-        // The old entry stays where it is, and what it shows with it.
+        // The old entry is not moved, so views of its value stay valid.
         switch value(of: present) {
         case .integer(let integer):
             number = draft(position, .integer, valueLength: 8, deadline: deadline)
@@ -145,7 +144,7 @@ extension KeyHandle {
         context.pointee.draft.keys[number].pointee.set()
     }
 
-    /// Sets an element under another rule than that of SET. The plain records cannot express one, so this begins a draft.
+    /// Sets an element with a merge rule other than SET's. Plain records cannot express that, so this opens a draft.
     func draftSet(_ value: NewValue, merging rule: DraftedKey.MergeRule) {
         openDraft()
         draftSet(value, .none)
@@ -153,7 +152,7 @@ extension KeyHandle {
         context.pointee.draft.keys[entry.draftNumber].pointee.mergeRule = rule
     }
 
-    /// Of a key that is there. Its entry stays in the slot, marked as gone.
+    /// Deletes an existing key. Its entry stays in the slot, flagged as gone.
     func draftDelete(_ position: SlotPosition) {
         _ = partition.pointee.stampForWrite(&context.pointee)
         let entry = position.entry
@@ -191,12 +190,12 @@ extension KeyHandle {
     func draftIncrementFloat(to text: [UInt8]) {
         let live = liveEntry()
         let present = live.flatMap { bytes(of: value(of: $0.entry)) } ?? ByteView("0")
-        // The visible values before and after are Redis' own; what is shipped is their exact difference.
+        // The new value is computed as in Redis; the exact difference from the old one is replicated.
         let old = Amount(rounding: present)
         let new = text.withView { Amount(decimal: $0) }
         let number = draft(live ?? slot, .bytes, valueLength: text.count, deadline: deadline(of: live))
         text.withView { a2_memory_copy(draftedEntry(number).valueAddress, $0.start, $0.count) }
-        // As a sum of integers a larger one would read as the largest of them.
+        // As an increment, an integer beyond Int64 would read as the Int64 limit.
         if let old, let new, new.integer != nil || !new.isWhole {
             context.pointee.draft.add(new - old, to: number, creates: live == nil)
         } else {
@@ -233,7 +232,7 @@ extension KeyHandle {
         case .setBit: value[offset >> 3] |= mask
         case .raise, .replace, .overwriteBits: break
         }
-        // APPEND to nothing stores what it was given, as SET would.
+        // APPEND to a missing key stores the value as SET would.
         if live == nil, kind == .append { draftedEntry(number).isRaw = false }
         context.pointee.draft.patch(number, kind, at: offset, bytes, creates: live == nil)
         return max(present, end)
@@ -250,12 +249,12 @@ extension KeyHandle {
         context.pointee.draft.patch(number, .raise, at: 0, registers, creates: live == nil)
     }
 
-    /// Gives the frame an entry that shows what is there.
+    /// Drafts an unchanged copy of the entry.
     func draftCopy(_ position: SlotPosition) { _ = draftCopy(position, deadline: deadline(of: position)) }
 
     // MARK: EXPIRE and PERSIST
 
-    /// Of a key that is there.
+    /// The key must exist.
     func draftDeadline(_ milliseconds: Int64?, _ position: SlotPosition) {
         let number: UInt32
         if position.entry.isDrafted {

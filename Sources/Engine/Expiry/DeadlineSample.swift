@@ -1,6 +1,6 @@
-/// INFO's avg_ttl: an estimate of when the keys with a deadline expire, from a few buckets looked at each second.
+/// Estimates INFO's avg_ttl by sampling a few buckets each second.
 ///
-/// What is kept is the mean deadline, not the mean time left: it stays right while time passes.
+/// It stores the mean deadline instead of the mean TTL, so the estimate stays valid as time passes.
 
 struct DeadlineSample {
     private var nextMilliseconds = Int64.min
@@ -8,14 +8,14 @@ struct DeadlineSample {
     private static let restMilliseconds: Int64 = 1000
     private static let bucketsAtFirst = 32
     private static let buckets = 4
-    /// A new mean counts this much less than what was known before.
+    /// A new sample has the weight 1 / `weight` in the moving average.
     private static let weight: Int64 = 8
-    /// Deadlines farther off than a thousand years count as that far: sums of them must not overflow.
+    /// Deadlines are capped at a thousand years ahead, so that their sums cannot overflow.
     private static let farMilliseconds: Int64 = 1000 * 366 * 86_400_000
 
-    /// Looks at a few keys of each database, when a second has passed since the last look.
+    /// Samples a few keys of each database, at most once a second.
     mutating func step(_ tables: UnsafeMutableBufferPointer<Table>, _ now: Int64) {
-        // A clock that was set back must not end the looking.
+        // A clock that was set back must not stop the sampling.
         let isResting =
             now < nextMilliseconds && nextMilliseconds - now <= Self.restMilliseconds
         if isResting { return }

@@ -1,4 +1,4 @@
-/// Choosing which key to give up when memory runs out.
+/// Chooses keys to evict at the memory limit.
 import Base
 import CRDT
 
@@ -16,7 +16,7 @@ public struct EvictionCandidate {
     public let partition: Int
     let database: Int
     let key: [UInt8]
-    /// Higher goes first.
+    /// Higher scores are evicted first.
     let score: UInt64
 
     /// Deletes the key as a client's DEL would, if it still exists.
@@ -39,7 +39,7 @@ public struct EvictionSampler {
 
     public init(_ policy: EvictionPolicy) { self.policy = policy }
 
-    /// Looks at up to `keysMax` keys around a random place and keeps the best candidate in `best`.
+    /// Samples up to `keysMax` keys from a random position and keeps the best candidate in `best`.
     public mutating func sample(_ partition: inout Partition, keysMax: Int, _ context: inout ExecutionContext) {
         var sampled = 0
         for database in 0..<min(partition.databaseCount, Limits.databasesMax) {
@@ -54,7 +54,7 @@ public struct EvictionSampler {
                 position =
                     partition.tables[database].visitBucket(with: at) { slot in
                         let entry = slot.entry
-                        // What is gone already frees nothing.
+                        // Evicting a key that is already gone frees nothing.
                         if sampled >= keysMax || entry.isGone { return }
                         if entry.valueType.rules.limitsWrites { return }
                         if policy.considersVolatileOnly, !entry.hasDeadline { return }

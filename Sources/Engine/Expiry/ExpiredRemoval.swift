@@ -1,40 +1,41 @@
-/// Removes expired keys by a frame, as a DEL does, where they cannot wait for the settle cut.
+/// Removes expired keys with a frame, like DEL, when they cannot wait for the settle cut.
 ///
-/// Nodes forget an expired key without a message once the settle cut has passed its deadline. While a member is away that
-/// never happens. That member may have extended the keys that it knew, so those wait for it. A key is young if it was written
-/// too late for any absent member to have seen it, and the sweep removes those. At maxmemory every expired key may go.
+/// Normally each node frees an expired key locally once the settle cut has passed its deadline, but the cut stalls
+/// while a member is unreachable. That member may have extended the keys that it knew, so those must wait. A key is
+/// *young* if it was written too late for any unreachable member to have seen it, and the sweep removes those. At
+/// maxmemory any expired key may be removed.
 ///
-/// Removal has two steps within one hold of the partition: a walk selects cells, then `removeSelected` drafts their frames.
+/// Removal takes two steps under one partition lock: a scan selects cells, then `removeSelected` drafts their frames.
 import Base
 import CRDT
 
 public enum ExpiredSelection: Sendable {
-    /// Young keys whose grace period is over: what the sweep removes.
+    /// Young keys whose grace period has ended. The sweep removes these.
     case overdue
     case young
     case all
 }
 
 public final class ExpiredRemoval {
-    /// Strings, fields and whole collections. The values of a key with several types follow each other.
+    /// Strings, fields and whole collections. The values of a key with several types are consecutive.
     private(set) var selected: [DatabaseKey] = []
-    /// Cells of which a concurrent DEL has left only an EXPIRE, by their latest stamp. No walk finds them: they have no
-    /// deadline of their own.
+    /// Cells in which a concurrent DEL has left only an EXPIRE, by their latest stamp. No scan finds them, because
+    /// their entries have no deadline.
     private var orphans = StampQueue<DatabaseKey>()
-    /// Where the search for memory goes on.
+    /// The cursor of `searchExpired`.
     private var database = 0
     private var position: UInt64 = 0
 
-    /// A member is taken to have seen whatever was written until this long after its last sign of life.
+    /// A member is assumed to have seen all writes until this long after it was last heard from.
     static let hearingMilliseconds: Int64 = 10_000
-    /// After the deadline. Nodes other than the last writer wait twice as long, so that usually one frame is sent.
+    /// The wait after the deadline. All but the last writer wait twice as long, so usually only one frame is sent.
     static let graceMilliseconds: Int64 = 10_000
-    /// Keeps each hold of a peer's partition short.
+    /// Limits how long a peer holds its partition lock.
     static let frameBytesMax = 2048
-    /// Of one hash in one step of a walk.
+    /// Per hash and step of a scan.
     static let fieldsMax = 4096
 
-    /// Selects in one bucket. Returns where the next begins, nil behind the last.
+    /// Selects from one bucket. Returns the next bucket's position, or nil after the last.
     func selectExpired(
         _ partition: inout Partition, _ selection: ExpiredSelection, _ database: Int, from position: UInt64,
         _ context: inout ExecutionContext
@@ -59,7 +60,7 @@ public final class ExpiredRemoval {
         return next
     }
 
-    /// An expired value that hides other types goes only with them.
+    /// An expired value that hides other types is removed only together with them.
     private func selectKey(
         _ partition: inout Partition, _ entry: Entry, end: Int64, _ database: Int, _ selection: ExpiredSelection,
         _ context: inout ExecutionContext
@@ -102,7 +103,7 @@ public final class ExpiredRemoval {
             return selectKey(&partition, owner, end: end, database, selection, &context)
         }
         var fields: [DatabaseKey] = []
-        // The latest ones: those that wait for an absent member gather at the front.
+        // Take the latest ones, because fields that wait for an unreachable member accumulate at the front.
         order.pointee.tree.visit(max(due - Self.fieldsMax, 0)..<due) { item in
             let field = item.entry
             if let end = field.lastEnd(at: now), partition.causal.mayRemove(field, end: end, selection, now),
@@ -119,7 +120,7 @@ public final class ExpiredRemoval {
         selected += fields
     }
 
-    /// To be called when a cell is stored that has lifetime marks and no value, or the marks of an empty collection.
+    /// Call when storing a cell that has lifetime marks but no value, or the marks of an empty collection.
     func noteOrphan(_ place: CellPlace, modified: Stamp, _ causal: borrowing CausalState) {
         guard !causal.isStandalone, modified.unixMilliseconds > causal.cut.unixMilliseconds + Self.hearingMilliseconds
         else {
@@ -144,7 +145,7 @@ public final class ExpiredRemoval {
         }
     }
 
-    /// For a node at maxmemory: goes on where the last search has stopped. Returns how many buckets it has looked at.
+    /// For a node at maxmemory. Resumes the previous search and returns the number of buckets examined.
     public func search(
         _ partition: inout Partition, for selection: ExpiredSelection, bucketsMax: Int,
         _ context: inout ExecutionContext
@@ -177,7 +178,7 @@ public final class ExpiredRemoval {
             remove(cell, &partition, &context)
             count += 1
             bytes += 32 + cell.key.count + cell.element.count
-            // Between two frames a peer would show the type that was hidden.
+            // If the key were split over two frames, a peer would briefly show the hidden type.
             let keyGoesOn = (cell.type == .string || cell.part == .whole) && selected.last?.key == cell.key
             if bytes >= Self.frameBytesMax, !keyGoesOn { break }
         }
@@ -196,17 +197,17 @@ public final class ExpiredRemoval {
 }
 
 extension CausalState {
-    /// Whether the cut has stood still for long enough that a key may be young.
+    /// Whether the stable cut has stalled long enough that a key may be young.
     func mayHaveYoungKeys(at nowMilliseconds: Int64) -> Bool {
         if isStandalone || members.isEmpty || faults.contains(.keepsYoungExpired) { return false }
         return nowMilliseconds > cut.unixMilliseconds + ExpiredRemoval.hearingMilliseconds
     }
 
-    /// Whether no member can have changed the entry before `untilMilliseconds` without this node's knowledge. Each member's
-    /// fence has passed that time, or the member fell silent well before the entry's first write.
+    /// Whether no member can have changed the entry before `untilMilliseconds` without this node's knowledge: each
+    /// member's fence has passed that time, or the member went silent well before the entry's first write.
     ///
-    /// The cut alone would not do. It stays where the first member left, and says nothing of a second one that has left since,
-    /// or of the members with which this node is still catching up.
+    /// The stable cut is not enough. It stalls when the first member becomes unreachable, and says nothing about a
+    /// second one that failed later, or about members with which this node is still catching up.
     func isYoung(_ entry: Entry, untilMilliseconds: Int64) -> Bool {
         if faults.contains(.removesOldExpired) { return true }
         var known = cut
@@ -222,7 +223,7 @@ extension CausalState {
         return entry.stamp.unixMilliseconds > limit && entry.earliestStamp.unixMilliseconds > limit
     }
 
-    /// Whether the DEL of this entry may leave out the epoch of a HyperLogLog, which would stay until every member is back.
+    /// Whether the DEL of this entry may omit the HyperLogLog epoch, which would be kept until every member is back.
     func skipsEpoch(deleting entry: Entry, at nowMilliseconds: Int64) -> Bool {
         !cut.isZero && mayHaveYoungKeys(at: nowMilliseconds)
             && isYoung(entry, untilMilliseconds: nowMilliseconds - ExpiredRemoval.hearingMilliseconds)
@@ -232,7 +233,7 @@ extension CausalState {
         ExpiredRemoval.graceMilliseconds * (stamp.replica.node == replica.node ? 1 : 2)
     }
 
-    /// `end`: when readers stopped seeing the entry.
+    /// `end` is the time at which the entry expired.
     fileprivate func mayRemove(_ entry: Entry, end: Int64, _ selection: ExpiredSelection, _ now: Int64) -> Bool {
         let wait = selection == .overdue ? waitMilliseconds(after: entry.stamp) : 0
         guard end <= now - wait else { return false }

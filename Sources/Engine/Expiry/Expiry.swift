@@ -12,7 +12,7 @@ extension Partition {
         }
     }
 
-    /// Puts an entry into its table, which has none of that name.
+    /// Inserts an entry. The table must not have one of that name.
     @inline(__always)
     mutating func hang(_ entry: Entry, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64) {
         let before = table.pointee.bucketBytes
@@ -46,10 +46,10 @@ extension Partition {
         arena.free(entry.address, entry.allocatedBytes)
     }
 
-    /// Whether this run has freed expired values, which the log still holds.
+    /// Whether this process has freed expired values that the log still holds.
     public var hasForgottenExpired: Bool { sweep.hasForgotten && !faults.contains(.replaysFreedValues) }
 
-    /// Forgets an expired key, where every member has it: nothing is sent, every node does the same.
+    /// Frees an expired key if it is causally stable. Nothing is replicated, because every node does the same.
     @inline(never)
     mutating func reclaimExpired(
         _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64,
@@ -88,7 +88,7 @@ extension Partition {
         sample.step(UnsafeMutableBufferPointer(start: tables, count: databaseCount), nowMilliseconds)
     }
 
-    /// Goes on moving tables to their new size. Returns whether there is more to do.
+    /// Continues resizing tables. Returns whether work remains.
     public mutating func moveTables(bucketsMax: Int) -> Bool {
         var isMoving = false
         for database in 0..<databaseCount where tables[database].isMoving {

@@ -1,14 +1,14 @@
-/// Deadlines: expiry is a function of state and time; this file only gives memory back.
+/// The expiry sweep. Expiry is a function of state and time, so this file only reclaims memory.
 ///
-/// A read never shows a key past its deadline, whether or not it was reclaimed. A sweep walks the partitions in slices
-/// and frees what has expired and is stable. Each partition knows the earliest deadline in it, and how well the last
-/// sweep paid, so idle partitions cost nothing and a million keys expiring at once are freed in slices that no client
-/// notices. While a member is away nothing becomes stable, and the sweep selects keys for `ExpiredRemoval`.
+/// A read never returns a key past its deadline, reclaimed or not. The sweep scans partitions in slices and frees keys
+/// that are expired and causally stable. Each partition tracks its earliest deadline and the yield of its last sweep,
+/// so idle partitions cost nothing and a mass expiry does not stall clients. While a member is unreachable nothing
+/// becomes stable, and the sweep selects keys for `ExpiredRemoval`.
 import Base
 import CRDT
 
 final class ExpirySweep {
-    /// Where in the hash space of which database the sweep goes on.
+    /// The sweep's cursor: a database and a hash position.
     private var database = 0
     private var position: UInt64 = 0
     private(set) var isUnderWay = false
@@ -18,15 +18,15 @@ final class ExpirySweep {
     /// Seen since the sweep began.
     private var earliestSeenMilliseconds = Int64.max
     private var visited = 0
-    /// Freed, or no longer counted where a member may still lack the deadline.
+    /// Keys freed, or only flagged as gone because a member may still lack the deadline.
     private var reclaimed = 0
-    /// No new sweep before this, and how long the partition rests after one that found little.
+    /// The earliest time for the next sweep, and the pause after a sweep that found little.
     private var nextMilliseconds = Int64.min
     private var restMilliseconds: Int64 = 100
 
     private static let restMillisecondsMin: Int64 = 100
     private static let restMillisecondsMax: Int64 = 10_000
-    /// While caches or subscribers wait to hear of expired keys.
+    /// The maximum pause while tracking clients or subscribers need expiry notifications.
     private static let heardRestMillisecondsMax: Int64 = 1000
 
     /// One slice of the sweep: at most `bucketsMax` buckets. Returns whether there is more to do now.
@@ -155,7 +155,7 @@ final class ExpirySweep {
         partition.forget(position, partition.changeableTable(database), hash)
     }
 
-    /// The entry stays past its deadline: a part of a collection may outlive it, or its key may have another type.
+    /// Handles an entry that outlasts its deadline: a partly expired collection, or a key with another type.
     private func sweepLingering(_ partition: inout Partition, _ entry: Entry, _ now: Int64) {
         if entry.kind == .collection, !entry.isGone, entry.stamp <= partition.settleCut,
             partition.collections.partlyExpired.count < 1024
@@ -174,7 +174,7 @@ final class ExpirySweep {
     private func finish(_ partition: inout Partition, _ now: Int64) {
         isUnderWay = false
         partition.earliestDeadlineMilliseconds = min(partition.earliestDeadlineMilliseconds, earliestSeenMilliseconds)
-        // A sweep that freed a tenth of what it looked at was worth repeating soon.
+        // Sweep again sooner if this one freed at least a tenth of the keys that it visited.
         let paid = reclaimed * 10 >= visited
         let rest = paid ? restMilliseconds / 2 : restMilliseconds * 2
         restMilliseconds = min(
@@ -188,8 +188,8 @@ final class ExpirySweep {
 }
 
 extension CausalState {
-    /// Whether a key that does not exist any more can be forgotten: its past deadline is stable, so no member can
-    /// still hold a write that would have moved it. A history goes only as a whole, and once it has settled.
+    /// Whether an expired key can be freed: its deadline is causally stable, so no member can hold a write that extends
+    /// it. A key with history is freed only as a whole, after it has settled.
     func mayReclaim(_ entry: Entry, _ nowMilliseconds: Int64) -> Bool {
         if entry.kind == .collection {
             if isStandalone { return entry.collection.isExpired(at: nowMilliseconds) }

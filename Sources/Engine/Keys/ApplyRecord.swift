@@ -1,19 +1,19 @@
-/// The rule of SET, DEL, INCR and EXPIRE: one function for the author, for a peer's frame and for the replay of a log.
+/// Applies SET, DEL, INCR and EXPIRE. The author, a peer and log replay all use the same function.
 ///
-/// The callers differ in what the record's author had seen of the key, and in what they do around it:
+/// The callers differ in what the record's author had observed, and in their surrounding steps:
 ///
-///     author             sees all of it    checks type and overflow before, writes record and reply after
-///     a peer's frame     its context       has placed the frame and looked at all records; versions rise after
-///     replay, alone      saw all of it     skips what the snapshot has; the clock and the own stamp rise after
+///     author              observed all     checks type and overflow before; writes record and reply after
+///     peer's frame        frame's context  checks order and all records before; advances the version vector after
+///     standalone replay   observed all     skips what the snapshot has; advances the clock and the own stamp after
 ///
-/// The entry is changed in place and nothing is allocated besides it. A node that is its own only member keeps plain
-/// values: what it has written is stable at once. With peers an increment makes a compact counter of a number.
-/// Whatever does not fit goes by the general rules in `CRDT/Merge`; both leave the same state.
+/// The entry is changed in place, with no other allocation. A standalone node keeps plain values, because its writes
+/// are stable at once. With peers an increment turns a number into a compact counter. Other cases take the general
+/// path, `KeyState.merge`; both paths produce the same state.
 import Base
 import CIntrinsics
 import CRDT
 
-/// What the author of a record had seen of the partition when it wrote it.
+/// The writes in the partition that a record's author had observed.
 protocol Observation {
     func covers(_ dot: Stamp) -> Bool
     /// The cut of the record's frame; nil if this node is writing that frame.
@@ -33,10 +33,10 @@ struct SeenAll: Observation {
 }
 
 extension KeyHandle {
-    /// Applies a record written under `stamp` to the key's entry at `position`, which is looked up whether it has expired
-    /// or not. False, and nothing changed, where the general rules are needed.
+    /// Applies a record written at `stamp` to the entry at `position`, which may have expired. Returns false, and
+    /// changes nothing, if the general path is needed.
     ///
-    /// `block` holds the record's value where the caller has it in one; its reference passes to the key.
+    /// `block` optionally holds the record's value; its reference passes to the key.
     @inline(__always)
     func apply<Author: Observation>(
         _ record: PlainRecord, _ stamp: Stamp, _ author: borrowing Author, _ position: SlotPosition?,
@@ -63,7 +63,7 @@ extension KeyHandle {
         return applyToCounter(record, stamp, author, position, block)
     }
 
-    /// Whether the author of a clear has seen all that a plain value says.
+    /// Whether the author of a clear had observed this plain value.
     @inline(__always)
     private func covers<Author: Observation>(
         _ entry: Entry, _ stamp: Stamp, _ author: borrowing Author
@@ -73,7 +73,7 @@ extension KeyHandle {
         return author.covers(entry.stamp)
     }
 
-    /// SET and DEL: what stood there is gone.
+    /// SET and DEL: replaces the previous state entirely.
     @inline(__always)
     private func replaceAll(
         _ position: SlotPosition?, _ record: PlainRecord, _ stamp: Stamp, _ block: CountedBlock?
@@ -123,7 +123,7 @@ extension KeyHandle {
         return true
     }
 
-    /// Stores a value that says all there is to say of the key.
+    /// Stores a value that needs no history.
     @inline(__always)
     func putPlain(
         _ value: ByteView, _ deadline: Int64?, _ stamp: Stamp, _ position: SlotPosition?, block: CountedBlock? = nil
@@ -139,7 +139,7 @@ extension KeyHandle {
         partition.pointee.ownedBytes += block.footprintBytes
     }
 
-    // MARK: INCR on a node that is alone
+    // MARK: INCR on a standalone node
 
     @inline(__always)
     private func add(_ record: PlainRecord, _ stamp: Stamp, _ position: SlotPosition?) -> Bool {
@@ -171,7 +171,7 @@ extension KeyHandle {
 
     // MARK: with peers
 
-    /// A run that is here goes on.
+    /// Continues an existing run.
     @inline(__always)
     private func extendRun(_ entry: Entry, _ record: PlainRecord, _ stamp: Stamp) -> Bool {
         guard !record.clears, !record.setsBase, record.resetCount == 0, !record.runStart.isZero else { return false }
@@ -192,7 +192,7 @@ extension KeyHandle {
         return false
     }
 
-    /// The rest: a number becomes a counter, a run begins, resets arrive.
+    /// The remaining cases: converting a number to a counter, starting a run, and applying resets.
     @inline(never)
     private func applyToCounter<Author: Observation>(
         _ record: PlainRecord, _ stamp: Stamp, _ author: borrowing Author, _ position: SlotPosition?,
@@ -231,7 +231,7 @@ extension KeyHandle {
         return true
     }
 
-    /// What is there as a counter; nil where it is none and does not go with this record.
+    /// The entry as a counter; nil if it cannot be one and this record does not remove it.
     private func counter<Author: Observation>(
         under record: PlainRecord, _ author: borrowing Author, _ position: SlotPosition?
     ) -> CompactCounter? {
@@ -239,7 +239,7 @@ extension KeyHandle {
         let settleCut = partition.pointee.settleCut
         if entry.kind == .counter {
             var counter = CompactCounter(entry)
-            // It may have settled as a whole since anything looked at it.
+            // It may have settled completely since it was last accessed.
             return counter.modified > settleCut || counter.settle(settleCut) ? counter : nil
         }
         if record.clears, covers(entry, .distantFuture, author) {
@@ -253,7 +253,7 @@ extension KeyHandle {
 }
 
 extension Partition {
-    /// Whether the entry's deadline has passed for every frame that is still to come: settling takes what it hides.
+    /// Whether the settle cut has passed the entry's deadline, so that settling drops the expired parts.
     @inline(__always)
     func hasSettledPast(_ entry: Entry) -> Bool { entry.deadlineMilliseconds <= settleCut.unixMilliseconds }
 }

@@ -1,9 +1,9 @@
-/// What a loop brings along when it executes: the time, chance, scratch memory and counters. One per loop,
-/// lent to whatever partition is being worked on, so that partitions stay small and scratch stays in cache.
+/// Per-loop execution state: the time, a random generator, scratch buffers and counters. It is passed to whichever
+/// partition is being worked on, so that partitions stay small and the buffers stay in cache.
 import Base
 
 public struct ExecutionContext: ~Copyable {
-    /// Unix milliseconds, read once a turn: the same for every command of a batch.
+    /// Unix milliseconds, read once per loop iteration, so it is the same for every command of a batch.
     public var nowMilliseconds: Int64 = 0
     /// The records of the frame being drafted.
     public var records = ByteBuffer(capacity: 4096)
@@ -11,14 +11,14 @@ public struct ExecutionContext: ~Copyable {
     public var hasOmittedRecord = false
     /// The node has a log.
     public var keepsLargeRecords = false
-    /// Several commands or keys share a frame: what they write goes into the draft.
+    /// Several commands or keys share the frame, so writes go into the draft.
     public var drafts = false
-    /// The values of this draft yield to what other nodes write at the same time: see `CellBase.yields`.
+    /// The draft's values lose to concurrent writes of other nodes; see `CellBase.yields`.
     public var draftYields = false
     var draft = Draft()
     public var quotas = QuotaContext()
     public var announcements: [Announcement] = []
-    /// Nil unless the context takes in the frames of linked peers.
+    /// Nil unless the context applies frames from connected peers.
     public var streamReceipts: StreamReceipts?
     public let audience: Audience
     public var random: SeededRandom
@@ -32,13 +32,13 @@ public struct ExecutionContext: ~Copyable {
     public var expiredKeys: UInt64 = 0
     public var evictedKeys: UInt64 = 0
     public var framesWritten: UInt64 = 0
-    /// Into the log, besides frames: what came from peers, and what happened to the node.
+    /// Log entries other than local frames: data from peers, and node events.
     public var logEntriesWritten: UInt64 = 0
     public var frameBytes: UInt64 = 0
     /// For the one command that runs next.
     public var preparedStore: PreparedStore?
 
-    /// Where a value is put together that is stored in another form than it is shown.
+    /// Scratch buffer for rendering a value that is stored in another form.
     var text = ByteBuffer(capacity: 64)
     /// The name of a key that is being deleted.
     var name = ByteBuffer(capacity: 64)
@@ -51,7 +51,7 @@ public struct ExecutionContext: ~Copyable {
     /// Bytes of APPEND, SETRANGE and PFADD that the draft keeps for its records.
     public var draftedPatchBytes: Int { draft.patchBytes.count }
 
-    /// Every partition has committed its part of the draft, or taken it back.
+    /// Call after every partition has committed or rolled back its part of the draft.
     public mutating func endDraft() {
         drafts = false
         draftYields = false
@@ -60,8 +60,8 @@ public struct ExecutionContext: ~Copyable {
     }
 }
 
-/// How the last use of an entry is remembered in its 32-bit access word: a second count for LRU, or for LFU
-/// minutes above a logarithmic counter, as Redis does it.
+/// Encodes an entry's last use in its 32-bit access word: seconds for LRU, or minutes and a logarithmic counter for
+/// LFU, as in Redis.
 public struct AccessClock: Sendable {
     public var countsFrequency = false
     public var seconds: UInt32 = 0
@@ -84,12 +84,12 @@ public struct AccessClock: Sendable {
         countsFrequency ? frequencyTouched(word, &random) : seconds
     }
 
-    /// The counter after the minutes that passed without an access.
+    /// The counter, decayed by the idle time.
     public func decayedFrequency(_ word: UInt32) -> UInt32 {
         let counter = word & 0xFF
         guard decayMinutes > 0 else { return counter }
         let passed = (minutes &- (word >> 8)) & 0xFF_FFFF
-        // More than half of what can be told: an access of later than now.
+        // More than half the range means that the access time is in the future.
         if passed > 0x7F_FFFF { return counter }
         let periods = passed / UInt32(decayMinutes)
         return periods > counter ? 0 : counter - periods
@@ -105,7 +105,7 @@ public struct AccessClock: Sendable {
         return minutes << 8 | counter
     }
 
-    /// Seconds since the last access; none since one of later than now, which a thread whose clock is a turn ahead may
-    /// note, or a clock that was set back since.
+    /// Seconds since the last access. Zero if that is in the future, because another thread's cached time is ahead or
+    /// the clock was set back.
     public func idleSeconds(_ word: UInt32) -> Int { max(Int(Int32(bitPattern: seconds &- word)), 0) }
 }

@@ -1,15 +1,14 @@
-/// The fingerprint of what a key shows: its database, name, visible value and deadline, and nothing of how the
-/// value is stored or how it came about.
+/// A key's fingerprint covers its database, name, visible value and deadline, but not its encoding or history.
 import Base
 import CRDT
 
 extension KeyHandle {
-    /// Spoils what the key shows and tells no peer; false for a key that is not there.
+    /// Corrupts the visible value without replicating the change. Returns false for a missing key.
     public func corrupt() -> Bool {
         partition.pointee.corrupt(database: database, key: name, &context.pointee)
     }
 
-    /// Nil for a key that is not there.
+    /// Nil for a missing key.
     public func fingerprint(key: (UInt64, UInt64)) -> UInt128? {
         if let collection = peekCollection() {
             var sum: UInt128 = 0
@@ -30,7 +29,7 @@ extension KeyHandle {
 }
 
 extension CollectionHandle {
-    /// Adds the cells of one bucket to what `KeyHandle.fingerprint` is in the end. Returns where the next bucket begins.
+    /// Adds one bucket's cells to the key's fingerprint. Returns the next bucket's position.
     public func addFingerprints(from position: UInt64, key clusterKey: (UInt64, UInt64), to sum: inout UInt128)
         -> UInt64?
     {

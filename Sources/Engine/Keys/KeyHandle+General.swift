@@ -1,7 +1,7 @@
-/// Writing by the general rules: what has a history that the rule for plain records does not fit.
+/// The general write path, for keys whose history a plain record cannot handle.
 ///
-/// Operations are composed into one `Delta` against the state that the key has, and the key becomes that state with the
-/// delta applied: by the merge that peers will use.
+/// Operations are composed into one `Delta` against the key's state, which is then applied with the same merge that
+/// peers use.
 import Base
 import CRDT
 
@@ -12,8 +12,8 @@ extension KeyHandle {
         return partition.pointee.state(of: entry)
     }
 
-    /// Applies operations that are one write, and writes their record. False, and nothing changed, where they cannot be
-    /// done on the value as it is.
+    /// Applies the operations as one write and appends its record. Returns false, and changes nothing, if they are
+    /// invalid for the current value.
     @discardableResult
     func compose(_ operations: [KeyOperation], keepsEpoch: Bool = false) -> Bool {
         var author = partition.pointee.causal.author(at: context.pointee.nowMilliseconds)
@@ -27,7 +27,7 @@ extension KeyHandle {
         for operation in operations {
             guard delta.compose(operation, before: before, author: author) else { return false }
         }
-        // What a restored quota notes in its ledger is no former value.
+        // The ledger cells of a restored quota are new writes, not restored values.
         if context.pointee.draftYields, database < Limits.databasesMax { delta.base?.yields = true }
         if author.dependencies != nil {
             partition.pointee.causal.rememberUnseen(delta, of: DatabaseKey(place), by: author)
@@ -44,7 +44,7 @@ extension KeyHandle {
         return true
     }
 
-    /// A write, here or elsewhere, has given the key this state.
+    /// Stores the state that a local or remote write has produced.
     func become(_ state: KeyState) {
         state.store(for: self)
         announceChange()
@@ -62,7 +62,7 @@ extension KeyHandle {
         return sum
     }
 
-    /// What INCR adds to.
+    /// The current value for INCR.
     func integer(of live: SlotPosition?) throws(IncrementFailure) -> Int64 {
         guard let entry = live?.entry else { return 0 }
         switch value(of: entry) {
@@ -98,7 +98,7 @@ extension KeyHandle {
     func generalDeadline(_ milliseconds: Int64?) {
         let wasRaw = liveEntry()?.entry.isRaw ?? false
         compose([.setDeadline(milliseconds)])
-        // The value has been stored anew, but it is the same.
+        // The value is unchanged, so keep its encoding.
         if wasRaw, let entry = liveEntry()?.entry, entry.kind == .bytes || entry.kind == .marked {
             entry.isRaw = true
         }
@@ -108,7 +108,7 @@ extension KeyHandle {
     func generalPatch(_ operation: PatchOperation) -> Int {
         let wasThere = exists
         compose([.patches([operation])])
-        // APPEND to nothing stores what it was given, as SET would.
+        // APPEND to a missing key stores the value as SET would.
         if case .append = operation, !wasThere {
             return liveEntry().map { $0.entry.valueLength(at: nowMilliseconds) } ?? 0
         }
@@ -116,14 +116,14 @@ extension KeyHandle {
         return liveEntry().map { $0.entry.valueLength(at: nowMilliseconds) } ?? 0
     }
 
-    /// What any reader sees, whatever the type.
+    /// The visible value, of any type.
     public var visible: VisibleValue? {
         if let collection = peekCollection() { return collection.visible }
         if isBehindCollection { return nil }
         return state.visible(at: nowMilliseconds).map { .string($0) }
     }
 
-    /// When it will be gone for any reader; nil for never, or where there is nothing.
+    /// The visible deadline; nil for none, or for a missing key.
     public var visibleDeadline: Int64? {
         if let owner = shownCollection()?.entry { return owner.collection.deadline }
         if isBehindCollection { return nil }
@@ -165,7 +165,7 @@ extension KeyState {
         let spent = state.spentResets
         if let own = partition.pointee.causal.ownReset(among: spent) { state.dropReset(own) }
         if state.isBlank {
-            // A remove that came ahead of all it removes finds nothing, and is one all the same.
+            // A remove that arrived before its targets finds nothing, but still counts as a remove.
             partition.pointee.resurrectedKeys.noteVanishing(state.modified)
             if let position { partition.pointee.discard(position, handle.table, handle.hash) }
             return
@@ -193,10 +193,10 @@ extension KeyState {
         let entry = handle.shape(
             position, kind: .general, valueLength: 8, deadline: state.effectiveDeadline, stamp: state.modified)
         partition.pointee.give(state, to: entry)
-        // A clear of the whole collection says all about any other cell.
+        // A whole-collection clear suffices for all other cells.
         if state.cell.hasIncrements || !state.cell.resets.isEmpty { handle.collection?.pointee.mayHaveHistories = true }
         handle.table.pointee.setGone(entry, !isMarks && !state.exists(at: handle.nowMilliseconds))
-        // What is settled stays as it is until the next write: only other types keep the general form then.
+        // A settled state does not change until the next write; only a type conflict keeps it in general form.
         if waits {
             partition.pointee.unsettled.insert(DatabaseKey(handle.place))
         } else if isHeld {

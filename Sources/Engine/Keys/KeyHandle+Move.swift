@@ -16,7 +16,7 @@ extension KeyHandle {
             block.retain()
             destination.set(.block(block), deadline: change)
         case .bytes(let view):
-            // The views of a partition end with the next write to it.
+            // Views into a partition are invalidated by the next write to it.
             var value = ByteBuffer(capacity: view.count + 1)
             value.append(view)
             destination.set(.bytes(value.view), deadline: change)

@@ -1,6 +1,6 @@
-/// Changing a part of a string: APPEND, SETRANGE, SETBIT, BITFIELD, PFADD.
+/// Partial updates of a string: APPEND, SETRANGE, SETBIT, BITFIELD, PFADD.
 ///
-/// Each is a patch, so that two regions changing disjoint parts keep both changes.
+/// Each is a patch, so concurrent changes of disjoint parts in two regions both survive.
 import Base
 import CIntrinsics
 import CRDT
@@ -17,7 +17,7 @@ extension KeyHandle {
         }
         let length = position.entry.valueLength(at: nowMilliseconds)
         if suffix.isEmpty {
-            // Nothing changes, but Redis counts it as a write, and has taken the value out of its compact encoding.
+            // The value does not change, but Redis counts a write and converts it to the raw encoding.
             if drafts { draftCopy(position) } else { announce() }
             takeOutOfCompactEncoding(position, length)
             return length
@@ -85,21 +85,21 @@ extension KeyHandle {
             _ = generalPatch(.setBit(offset: offset, bit: bit))
             return
         }
-        // Written even where it changes nothing, but then no client that watches need know.
+        // Record the write even if the bit is unchanged, but do not notify watching clients then.
         let isChange = position.entry.changesBit(byteOffset, mask, bit)
         recordPatch(bit ? .setBit : .clearBit, on: position, at: offset, .empty, isAnnounced: isChange)
         let value = extend(position, to: max(position.entry.valueLength(at: nowMilliseconds), byteOffset + 1))
         value[byteOffset] = bit ? value[byteOffset] | mask : value[byteOffset] & ~mask
     }
 
-    /// Overwrites several parts with one record, which is all that a key has in a frame.
+    /// Overwrites several ranges with one record, because a frame has at most one per key.
     public func overwrite(_ parts: [(offset: Int, bytes: [UInt8])]) {
         openDraft()
         for part in parts { _ = part.bytes.withView { overwrite(at: part.offset, $0) } }
     }
 
-    /// PFADD and PFMERGE: raises registers of the HyperLogLog that the value is, or of a new one; three bytes for each, as
-    /// `HyperLogLog` has them.
+    /// PFADD and PFMERGE: raises registers, creating the HyperLogLog if needed. `registers` has three bytes for each,
+    /// as `HyperLogLog.raise` takes them.
     public func raise(_ registers: ByteView) {
         deleteLosers()
         if drafts { return draftRaise(registers) }
@@ -154,8 +154,8 @@ extension KeyHandle {
         liveEntry()?.entry.isRaw = true
     }
 
-    /// Gives the value room for `length` bytes, new ones zeroed, in its own memory and under a new stamp.
-    /// Returns where its bytes are.
+    /// Makes the value uniquely owned and `length` bytes long, zero-filled, under a new stamp. Returns a pointer to its
+    /// bytes.
     func extend(_ position: SlotPosition, to length: Int) -> UnsafeMutablePointer<UInt8> {
         let entry = position.entry
         let stamp = entry.isDrafted ? entry.stamp : partition.pointee.stampForWrite(&context.pointee)
@@ -180,7 +180,7 @@ extension KeyHandle {
             grown.isRaw = true
             return block.bytes
         }
-        // The old bytes survive in scratch while the entry changes under them.
+        // Save the old bytes, because `shape` may overwrite or free them.
         if entry.kind == .bytes { digits.append(entry.inlineBytes) }
         let grown = shape(position, kind: .bytes, valueLength: length, deadline: deadline, stamp: stamp)
         let value = grown.valueAddress.assumingMemoryBound(to: UInt8.self)

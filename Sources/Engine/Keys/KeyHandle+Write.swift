@@ -1,13 +1,12 @@
-/// Writing one key: SET, DEL, INCR, EXPIRE and PERSIST, as their author does it.
+/// Local writes of one key: SET, DEL, INCR, EXPIRE and PERSIST.
 ///
-/// SET, DEL and INCR make a `PlainRecord`, apply it by the rule that peers apply it by (`ApplyRecord`) and write it into
-/// the frame. What that rule does not fit goes through the general state in `KeyHandle+General`. Where several writes
-/// share a frame, they go into the draft.
+/// SET, DEL and INCR build a `PlainRecord`, apply it with the same function that peers use, and append it to the frame.
+/// Other cases take the general path, `compose`. If several writes share a frame, they go into the draft.
 import Base
 import CIntrinsics
 import CRDT
 
-/// What SET stores.
+/// The value for a SET.
 public enum NewValue {
     case bytes(ByteView)
     /// A block whose reference passes to the key.
@@ -30,7 +29,7 @@ public enum NewValue {
     }
 }
 
-/// What becomes of a key's deadline when its value is set.
+/// How a key's deadline changes when its value is set.
 public enum DeadlineChange {
     case none
     case keep
@@ -51,15 +50,14 @@ extension KeyHandle {
         return !entry.isUnsettled && !isOvertaken(entry)
     }
 
-    /// Where the key's entry stands for the author of a write. A node that is alone forgets an expired key here; with
-    /// peers it may still be there.
+    /// The key's slot for a local write. A standalone node frees an expired key here; with peers its entry may remain.
     @inline(__always)
     private func writtenPosition() -> SlotPosition? {
         isStandalone ? liveEntry() : slot
     }
 
-    /// Whether the stamp of a write passes the key's deadline: the key has expired, or stamps lead the clock. A reader of
-    /// the frame would let the change outlive the key, so the record has to tell the whole value.
+    /// Whether the write's stamp is past the key's deadline, because the key has expired or stamps run ahead of the
+    /// clock. A receiver would let the change outlive the key, so the record must carry the whole value.
     @inline(__always)
     func isOvertaken(_ entry: Entry) -> Bool {
         entry.hasDeadline
@@ -67,11 +65,11 @@ extension KeyHandle {
                 <= partition.pointee.causal.nextStamp(at: context.pointee.nowMilliseconds).unixMilliseconds
     }
 
-    /// Applies what this node itself writes. False where the general rules are needed, which will use the same stamp.
+    /// Applies a local write. Returns false if the general path is needed, which then uses the same stamp.
     @inline(__always)
     func write(_ record: PlainRecord, _ position: SlotPosition?, block: CountedBlock? = nil) -> Bool {
         let stamp = partition.pointee.stampForWrite(&context.pointee)
-        // What the versions do not cover has to be named.
+        // Writes seen beyond the version vector must be listed in the record, which needs the general path.
         if partition.pointee.holdsAhead || !partition.pointee.faults.isDisjoint(with: .lifetimeRules) {
             return false
         }
@@ -87,7 +85,7 @@ extension KeyHandle {
         record.append(to: &context.pointee.records)
     }
 
-    /// Spares the copy of a large value that no log and no peer would read.
+    /// Avoids copying a large value that no log and no peer would read.
     @inline(__always)
     func omitsRecord(valueBytes: Int) -> Bool {
         guard valueBytes > Limits.backlogFrameBytesMax, !context.pointee.keepsLargeRecords,
@@ -97,7 +95,7 @@ extension KeyHandle {
         return true
     }
 
-    /// Whether a clear by this node is a plain record, to which what it has to name has been added.
+    /// Whether a local clear fits a plain record. Adds the required resets to `record`.
     @inline(__always)
     func clearsPlainly(_ entry: Entry, _ record: inout PlainRecord) -> Bool {
         guard entry.isUnsettled, entry.kind != .marked else { return true }
@@ -105,13 +103,13 @@ extension KeyHandle {
         return entry.stamp <= partition.pointee.settleCut || record.addResets(of: CompactCounter(entry))
     }
 
-    /// Whether this plain value is a HyperLogLog to which a peer may be adding: see `CRDT/Merge/Epochs`.
+    /// Whether this plain value is a HyperLogLog to which a peer may be adding; see `Cell.epoch`.
     @inline(__always)
     func beginsEpoch(deleting entry: Entry) -> Bool {
         !isStandalone && collection == nil && entry.isHyperLogLog
     }
 
-    /// SET: everything observed of the key goes, the new value stands alone.
+    /// SET: replaces everything observed with the new value.
     @inline(__always)
     public func set(_ value: NewValue, deadline change: DeadlineChange = .none) {
         let change = partition.pointee.collections.isEmpty ? change : replaceCollections(change)
@@ -129,7 +127,7 @@ extension KeyHandle {
         if !write(record, position, block: value.block) { generalSet(value, deadline) }
     }
 
-    /// DEL: everything observed goes. Returns whether there was anything.
+    /// DEL: removes everything observed. Returns whether the key existed.
     @discardableResult
     public func delete() -> Bool {
         let wasCollection = !partition.pointee.collections.isEmpty && deleteCollections()
@@ -147,7 +145,7 @@ extension KeyHandle {
         return true
     }
 
-    /// INCRBY: adds to whatever number stands there, concurrently with other nodes.
+    /// INCRBY. Concurrent increments on other nodes add up.
     @inline(__always)
     public func increment(by amount: Int64) throws(IncrementFailure) -> Int64 {
         if isCollection { throw .wrongType }
@@ -176,8 +174,8 @@ extension KeyHandle {
         return sum
     }
 
-    /// Makes the key's entry one of this shape, in place where it fits, and puts it under its stamp. The
-    /// value's bytes are the caller's to write.
+    /// Gives the key an entry of this shape and stamp, reusing the old one if it fits. The caller writes the value's
+    /// bytes.
     @inline(__always)
     func shape(
         _ position: SlotPosition?, kind: Entry.Kind, valueLength: Int, deadline: Int64?, stamp: Stamp
@@ -216,7 +214,7 @@ extension KeyHandle {
         return entry
     }
 
-    /// Gives the key a new entry whose value is `headBytes` for the caller to write, then `text`, which may lie in the old one.
+    /// Replaces the key's entry: `headBytes` for the caller to write, then `text`, which may point into the old one.
     func move(
         _ text: ByteView, to kind: Entry.Kind, after headBytes: Int, _ position: SlotPosition?, deadline: Int64?,
         stamp: Stamp
@@ -237,13 +235,13 @@ extension KeyHandle {
         return entry
     }
 
-    /// The entry takes the slot, and what goes with it.
+    /// Replaces the slot's entry and carries over its bookkeeping.
     private func take(_ entry: Entry, _ position: SlotPosition, _ deadline: Int64?) {
         let old = position.entry
         entry.waits = old.waits
         if old.isGone {
             table.pointee.countGone(old, -1)
-            // It may have stood behind a collection.
+            // A collection may have hidden it.
             noteNeighbours()
         }
         partition.pointee.countDeadline(table, hash, from: old.hasDeadline, to: deadline)
@@ -261,8 +259,7 @@ extension KeyHandle {
         }
     }
 
-    /// EXPIREAT: the key ends at `milliseconds`. The caller has checked that it exists and that the moment
-    /// lies in the future.
+    /// EXPIREAT. The caller has checked that the key exists and that the time is in the future.
     public func setDeadline(milliseconds: Int64) { changeDeadline(to: milliseconds) }
 
     /// PERSIST. Returns whether there was a deadline.

@@ -8,7 +8,7 @@ public struct KeyHandle {
     let partition: UnsafeMutablePointer<Partition>
     let context: UnsafeMutablePointer<ExecutionContext>
     public let database: Int
-    /// That the element is of; nil for a key.
+    /// The element's collection; nil for a key.
     let collection: UnsafeMutablePointer<Collection>?
     public let hash: UInt64
     /// The key's, or the element's.
@@ -46,14 +46,14 @@ public struct KeyHandle {
     /// Whether every member has a write with this stamp, and knows that of the others.
     public func isSettled(_ stamp: Stamp) -> Bool { stamp <= partition.pointee.settleCut || isStandalone }
 
-    /// Where its entry stands.
+    /// The table that holds the entry.
     @inline(__always)
     var table: UnsafeMutablePointer<Table> {
         guard let collection else { return partition.pointee.changeableTable(database) }
         return collection.looseCells
     }
 
-    /// As records and states name it.
+    /// The cell's address in records and states.
     @inline(__always)
     var place: CellPlace {
         if collection == nil { return CellPlace(database: database, key: name) }
@@ -75,7 +75,7 @@ public struct KeyHandle {
     }
 }
 
-/// What a key holds, as far as string commands care. Views are valid until the next write to the partition.
+/// A key's value for string commands. Views are valid until the next write to the partition.
 public enum StringValue {
     case missing
     case wrongType
@@ -85,7 +85,7 @@ public enum StringValue {
 }
 
 extension KeyHandle {
-    /// The live cell, or nil where there is none or it is past its deadline. A collection is none. Does not count as an access.
+    /// The visible cell; nil if it is missing, expired or a collection. Does not count as an access.
     @inline(__always)
     func liveEntry() -> SlotPosition? {
         guard let position = table.pointee.find(name, hash) else { return nil }
@@ -107,14 +107,14 @@ extension KeyHandle {
         if entry.hasDeadline {
             partition.pointee.reclaimExpired(position, table, hash, &context.pointee)
         } else if isStandalone, !entry.isDrafted {
-            // A short write that follows takes the slot for free.
+            // Free the slot, because a following fast-path write assumes that it is empty.
             partition.pointee.discard(position, table, hash)
         }
         return nil
     }
 
-    /// What a node wrote without having seen the deadline outlives it; what is only remembered of a deleted key is no
-    /// key. May give the entry another form.
+    /// Writes whose author had not seen the deadline survive it. A deleted key's history is not visible. May convert
+    /// the entry to another form.
     private func isVisible(_ position: SlotPosition) -> Bool {
         let entry = position.entry
         let now = nowMilliseconds
@@ -144,12 +144,12 @@ extension KeyHandle {
         return true
     }
 
-    /// Of the key, whatever its type.
+    /// The key's visible entry, of any type.
     var shownEntry: Entry? { liveEntry()?.entry ?? shownCollection()?.entry }
 
     public var type: ValueType? { shownEntry?.valueType }
 
-    /// The value, counted as a keyspace hit or miss: what a reading command calls.
+    /// The value, for a reading command. Counts a keyspace hit or miss.
     @inline(__always)
     public func read() -> StringValue {
         guard let position = liveEntry() else { return readOther() }
@@ -161,7 +161,7 @@ extension KeyHandle {
     @inline(never)
     private func readOther() -> StringValue { touch() ? .wrongType : .missing }
 
-    /// The value, not counted: what a writing command looks at first.
+    /// The value, for a writing command. Counts no hit or miss.
     @inline(__always)
     public func peek() -> StringValue {
         guard let position = liveEntry() else { return isCollection ? .wrongType : .missing }
@@ -183,8 +183,8 @@ extension KeyHandle {
         }
     }
 
-    /// The bytes a value shows, whatever its form; nil where there is none. An integer's are put together
-    /// in the context's scratch and last until the next such call.
+    /// The value's bytes, or nil if there is none. An integer is formatted in the context's scratch buffer, and is
+    /// valid until the next such call.
     @inline(__always)
     public func bytes(of value: StringValue) -> ByteView? {
         switch value {
@@ -198,7 +198,7 @@ extension KeyHandle {
         }
     }
 
-    /// Unix milliseconds at which the key ends, nil where it does not; only of a key that exists.
+    /// The deadline in Unix milliseconds, or nil for none. The key must exist.
     public var deadlineMilliseconds: Int64? {
         if let live = liveEntry() { return deadline(of: live) }
         return shownCollection()?.entry.collection.deadline
@@ -210,7 +210,7 @@ extension KeyHandle {
         return entry.general.takeUnretainedValue().unhidden.deadline(at: nowMilliseconds)
     }
 
-    /// What OBJECT and A2.META tell of a key, without touching it.
+    /// Key metadata for OBJECT and A2.META. Reading it does not count as an access.
     public struct Description {
         public let entry: Entry
         public let stamp: Stamp

@@ -3,8 +3,8 @@ import Base
 import CRDT
 
 extension PlainRecord {
-    /// Names what this node has seen of the increments that a clear takes away: of each replica the latest run. False
-    /// where there are more of them than a record has room for.
+    /// Adds a reset for each replica's latest run, to identify the increments that the clear removes. Returns false if
+    /// the record has no room for them.
     @inline(never)
     mutating func addResets(of counter: CompactCounter) -> Bool {
         for index in counter.runsInOrder where counter.isLatestRun(index) {
@@ -28,8 +28,8 @@ extension PlainRecord {
         return addLifetime(setting: deadline, living, partition)
     }
 
-    /// Adds what `LifetimeRules.change` asks of a write to this entry, of which nothing has expired. Returns false where the
-    /// general rules are needed.
+    /// Adds the result of `LifetimeRules.change` for a write to this entry, no part of which has expired. Returns false
+    /// if the general path is needed.
     @inline(never)
     mutating func addLifetime(setting deadline: Int64?, _ entry: Entry?, _ partition: UnsafeMutablePointer<Partition>)
         -> Bool
@@ -56,8 +56,8 @@ extension PlainRecord {
         return fits
     }
 
-    /// Goes on with this replica's run where no member may have folded it, else begins one. False where it has grown
-    /// too large.
+    /// Continues this replica's run unless a member may have folded it; otherwise starts one. Returns false on
+    /// overflow.
     @inline(__always)
     private mutating func addRun(_ amount: Int64, _ entry: Entry?, _ partition: UnsafeMutablePointer<Partition>) -> Bool
     {

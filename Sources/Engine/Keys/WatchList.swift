@@ -1,7 +1,7 @@
-/// The keys of one partition that clients WATCH, each with whether it was written since.
+/// The keys of one partition that clients WATCH, and whether each has been written since.
 ///
-/// Nearly always empty, so a write pays one test. Otherwise it finds the watches of its key by their hash: a client that
-/// watches a hundred thousand keys slows no other client's writes.
+/// It is nearly always empty, so a write pays for one test. Otherwise watches are found by key hash, so a client that
+/// watches many keys does not slow other clients' writes.
 import Base
 import CRDT
 
@@ -10,7 +10,7 @@ struct WatchList {
         let client: UInt64
         let database: Int
         let key: [UInt8]
-        /// What the key showed when it was watched: its expiring counts as a write.
+        /// The key's type when it was watched, so that its expiry counts as a write.
         let type: ValueType?
         var wasWritten = false
 
@@ -45,7 +45,7 @@ struct WatchList {
         isEmpty = hashesByClient.isEmpty
     }
 
-    /// `removing`: the write only took from the key's value of this type. A client that did not see that value has missed nothing.
+    /// `removing` is set if the write only removed from the value of that type; clients that saw another ignore it.
     @inline(never)
     mutating func markWritten(database: Int, key: ByteView, removing type: ValueType?) {
         let hash = keyHash(key, seed: seed)

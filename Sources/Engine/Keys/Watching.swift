@@ -1,4 +1,4 @@
-/// WATCH, as one partition sees it.
+/// The per-partition part of WATCH.
 import Base
 import CRDT
 

@@ -50,19 +50,19 @@ public struct CausalState: ~Copyable {
     /// Whether a test has switched a rule off.
     public var breaksRules: Bool { !faults.subtracting([.takesLargePaths, .packsEagerly, .composesAll]).isEmpty }
 
-    /// Whether a test sends small keys along the paths of large ones.
+    /// Whether a test forces small keys onto the code paths for large ones.
     public var takesLargePaths: Bool { faults.contains(.takesLargePaths) }
 
     // MARK: Versions
 
-    /// For each replica the highest stamp applied here, this one's own included.
+    /// The partition's version vector, including this replica.
     public var versions: VersionVector {
         var versions = receiver.versions
         versions.advance(to: latestOwnStamp)
         return versions
     }
 
-    /// What a frame of this replica depends on: everything applied here from others.
+    /// The dependencies of a local frame: everything applied from other replicas.
     public var dependencies: VersionVector { receiver.versions }
 
     /// The highest stamp of `origin` applied here.
@@ -113,42 +113,42 @@ public struct CausalState: ~Copyable {
         return clock.next(unixMilliseconds: nowMilliseconds, replica: replica)
     }
 
-    /// The replica that writes the frame being drafted, and what is known here.
+    /// The context for composing the current frame's deltas.
     mutating func author(at nowMilliseconds: Int64) -> Delta.Author {
         Delta.Author(
             stamp: stampForWrite(at: nowMilliseconds), nowMilliseconds: nowMilliseconds, announcedCut: announcedCut,
             foldedUpTo: foldedUpTo, dependencies: dependenciesBehind())
     }
 
-    /// Whether the frame being drafted has dependencies to tell: never twice in a row without a peer's frame
-    /// between, so never on a node without peers but for its first.
+    /// Whether the current frame must carry dependencies. Only the first frame does, and those that follow a peer's
+    /// frame.
     @inline(__always)
     public var hasDependenciesToTell: Bool { dependencyChain.hasNews }
 
-    /// Whether those to tell are all of them, not only what changed.
+    /// Whether the frame carries the full vector instead of a delta.
     public var tellsAllDependencies: Bool { dependencyChain.tellsAll }
 
-    /// What the frame being drafted tells of its dependencies.
+    /// The dependency entries for the current frame.
     @inline(__always)
     public mutating func takeDependencies() -> FewStamps { dependencyChain.take(receiver.versions, author: replica) }
 
-    /// Nothing is written here any more with a tick at or below this.
+    /// Ensures that no later local write has a tick at or below this one.
     public mutating func raiseFence(tick: UInt64) {
         clock.observe(Stamp(tick: tick, replica: replica))
     }
 
     // MARK: Stable cuts
 
-    /// What every member is known to have applied.
+    /// The stable cut that local frames carry.
     @inline(__always)
     public var announcedCut: Stamp { isStandalone ? latestOwnStamp : cut }
 
-    /// A member may have folded any run of this replica that ended at or before this: of a former life it is not known
-    /// which cut it announced last.
+    /// A member may have folded any run of this replica that ended at or before this stamp. The last cut announced
+    /// before a restart is unknown, so all earlier writes count.
     @inline(__always)
     var foldedUpTo: Stamp { max(announcedCut, formerOwnPast) }
 
-    /// What every member has announced as its cut: history at or before it may be forgotten.
+    /// The lowest stable cut that any member has announced. History at or before it may be compacted.
     @inline(__always)
     public var settleCut: Stamp {
         if isStandalone { return latestOwnStamp }
@@ -156,8 +156,8 @@ public struct CausalState: ~Copyable {
         return faults.contains(.settlesAtOwnCut) ? cut : announcedByAll
     }
 
-    /// The cut, where it speaks of all members: not on a node that counts only itself, nor while there are writes here
-    /// from before both sides had heard of each other.
+    /// The stable cut if it covers all members. Zero on a standalone node, and while there are writes from before two
+    /// sides learned of each other.
     var cutAgreed: Stamp { isStandalone || announcedByAll < settlesAfter ? .zero : cut }
 
     mutating func startCounting() {
@@ -169,25 +169,25 @@ public struct CausalState: ~Copyable {
     mutating func adopt(cut: Stamp, settleCut: Stamp, fences: VersionVector) {
         self.cut = max(self.cut, cut)
         if !isWalked { announcedByAll = max(announcedByAll, settleCut) }
-        // A state, or this node's former life, may have shown more of a replica than has been heard since.
+        // A peer's state, or the log from before a restart, may have given a higher fence than any received since.
         if fences.covers(self.fences) { self.fences = fences } else { self.fences.formUnion(fences) }
         if receiver.deferred.isEmpty, receiver.pendingClears.isEmpty { return }
-        // What a crash has lost everywhere never comes; no node has to remember that it was removed.
+        // Writes lost everywhere in a crash never arrive, so their pending removes can be dropped.
         var applied = receiver.versions
         applied.formUnion(fences)
         receiver.deferred.purge(applied)
         receiver.pendingClears.purge(applied)
     }
 
-    /// Whether what was known of one replica is here, as far as the cut speaks of it.
+    /// Whether the writes of `known`'s replica have been applied here up to `known` or `cut`, whichever is lower.
     @inline(__always)
     private func holds(_ known: Stamp, upTo cut: Stamp) -> Bool {
         let replica = known.replica
         return replica == self.replica || receiver.versions[replica] >= min(known, cut) || fences[replica] >= cut
     }
 
-    /// Whether everything that a frame's cut promises to be everywhere is here. All that its author knew of a
-    /// replica up to the cut is what every member has of it.
+    /// Whether this partition has everything that a frame's cut declares stable: the author's dependencies up to the
+    /// cut, which every member must have.
     func holdsEverything(upTo cut: Stamp, of dependencies: VersionVector) -> Bool {
         for known in dependencies.stamps where !holds(known, upTo: cut) { return false }
         return true
@@ -202,8 +202,8 @@ public struct CausalState: ~Copyable {
         return isAll || holdsEverything(upTo: cut, of: dependencyChain.origins[index].versions)
     }
 
-    /// A snapshot writes this partition out, slice by slice. Nothing more settles until it is done: writes in between
-    /// keep their stamps in the snapshot, and the log repeats them.
+    /// Starts a snapshot scan. Settling is suspended until it ends, so that concurrent writes keep their stamps in the
+    /// snapshot; the log replays them too.
     public mutating func beginWalk() { walkers += 1 }
 
     private var isWalked: Bool { walkers > 0 && !faults.contains(.settlesWhileWalked) }
@@ -213,7 +213,7 @@ public struct CausalState: ~Copyable {
         walkers -= 1
     }
 
-    /// The highest cut here, and the highest settle cut: what was stable before.
+    /// The highest stable cut and settle cut recovered.
     public var recoveredCuts: (cut: Stamp, settleCut: Stamp) { (cut, announcedByAll) }
 
     // MARK: Writes beyond the version vector
@@ -222,17 +222,17 @@ public struct CausalState: ~Copyable {
     // cover. The version vector rises only to the head's, and those frames arrive afterwards. A remove in the meantime must
     // name the writes that its client has seen, or the frames would bring the key back.
 
-    /// There are parts here that go by these stamps.
+    /// Notes that the partition holds writes with these stamps.
     mutating func noteSeen(_ stamps: VersionVector) { ahead.formUnion(stamps) }
 
-    /// Whether a key here may show a write that the versions do not cover.
+    /// Whether a key may hold a write that the version vector does not cover.
     public var showsMore: Bool {
         let versions = versions
         let cut = announcedCut
         return ahead.stamps.contains { $0 > cut && !versions.covers($0) }
     }
 
-    /// What a frame written now depends on, where more may be here than that covers; nil where all of it is covered.
+    /// The dependencies of a frame written now, if the partition may hold writes beyond them; otherwise nil.
     mutating func dependenciesBehind() -> VersionVector? {
         guard holdsAhead else { return nil }
         receiver.versions.advance(to: latestOwnStamp)
@@ -242,7 +242,7 @@ public struct CausalState: ~Copyable {
         return holdsAhead && !faults.contains(.forgetsSeenAhead) ? covered : nil
     }
 
-    /// To be called for what this replica has written: what it removed is refused when it comes by its own frame.
+    /// Call for local writes, so that a write that they removed is rejected when its own frame arrives.
     mutating func rememberUnseen(_ delta: Delta, of key: DatabaseKey, by author: Delta.Author) {
         guard let dependencies = author.dependencies else { return }
         let frame = FrameContext(
@@ -252,8 +252,8 @@ public struct CausalState: ~Copyable {
 
     // MARK: Joining a state
 
-    /// Takes the sender's word for this replica's own past: to be called after `joinState`, by a node that has lost
-    /// its memory and has written nothing since.
+    /// Adopts the sender's record of this replica's own writes. Call after `joinState`, on a node that has lost its
+    /// data and has written nothing since.
     public mutating func adoptOwnPast() {
         guard draftStamp.isZero, ownPast > latestOwnStamp else { return }
         latestOwnStamp = ownPast
@@ -263,7 +263,7 @@ public struct CausalState: ~Copyable {
         dependencyChain.startOver()
     }
 
-    /// What is known here.
+    /// The local causal context.
     var stateContext: StateContext {
         StateContext(
             versions: versions, fences: fences, settleCut: settleCut, cut: cutAgreed, deferred: receiver.deferred,
@@ -305,8 +305,8 @@ public struct CausalState: ~Copyable {
             ownPast = there.versions[replica]
             ownTold = joiner.head.chains.first { $0.replica == replica }?.versions ?? VersionVector()
         }
-        // A former life's too: what is settled there is told from it here as well. It has promised to write nothing more up
-        // to there.
+        // This includes the fence from before this node's restart. It promised to write nothing more up to there, and
+        // the sender's settled data relies on that.
         for fence in there.fences.stamps { fences.advance(to: fence) }
         clock.observe(fences[replica])
         noteSeen(joiner.seenAhead)
@@ -321,7 +321,7 @@ public struct CausalState: ~Copyable {
 
     // MARK: Recovery
 
-    /// This replica's own writes are the latest of its state, and its next frame in the log builds on the last.
+    /// Resumes from this replica's latest write in the loaded state, on which its next frame in the log builds.
     mutating func resumeOwnPast() {
         latestOwnStamp = max(latestOwnStamp, ownPast)
         clock.observe(latestOwnStamp)
@@ -346,9 +346,9 @@ public struct CausalState: ~Copyable {
         precondition(draftStamp.isZero, "another generation in the middle of a frame")
         receiver.versions.advance(to: latestOwnStamp)
         self.replica = replica
-        // Nothing, but where a snapshot that a log is replayed over was taken after this.
+        // Zero, unless the log is being replayed over a snapshot taken after this change.
         latestOwnStamp = receiver.versions[replica]
-        // What others told of the former generation is not this one's past.
+        // Stamps that peers reported for the previous generation do not belong to this one.
         if !faults.contains(.inheritsFormerWrites) { ownPast = latestOwnStamp }
         ownTold = VersionVector()
         if faults.contains(.dropsSnapshotDependencies) { dependencyChain.forget(replica) }

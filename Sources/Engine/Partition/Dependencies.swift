@@ -1,8 +1,8 @@
-/// What a frame says of its author's versions, and how a receiver puts them together again.
+/// Delta encoding of the dependency vectors in frames.
 ///
-/// A frame carries only the entries that changed since its origin's previous frame in the partition, all of
-/// them where there is none to build on. Frames of one origin apply in order, so the receiver always has what
-/// the next one builds on. Where nothing arrived between two own frames, there is nothing to say.
+/// A frame carries only the entries that changed since its origin's previous frame in the partition, or the full vector
+/// if there is none to build on. Frames of one origin apply in order, so the receiver always has the previous vector.
+/// If nothing arrived between two local frames, the delta is empty.
 import Base
 import CRDT
 
@@ -12,37 +12,37 @@ struct Dependencies {
         var versions: VersionVector
     }
 
-    /// Of each origin, what its last frame applied here depends on.
+    /// Per origin, the dependency vector of its last applied frame.
     private(set) var origins: [Origin] = []
-    /// As this replica's last frame told them.
+    /// The dependency vector of this replica's last frame.
     private(set) var told = VersionVector()
     private(set) var tellsAll = true
-    /// The next frame of this replica has something to tell.
+    /// This replica's next frame has dependency changes to send.
     private(set) var hasNews = true
 
     mutating func noteNews() { hasNews = true }
 
-    /// The next frame cannot count on its predecessor's being known.
+    /// Makes the next frame carry the full vector, because receivers may lack its predecessor.
     mutating func startOver() {
         tellsAll = true
         hasNews = true
     }
 
-    /// The node takes another name. A snapshot that began before may hold frames of that name already, as those of a
-    /// peer: the next frame in the log builds on what they told.
+    /// Switches to a new replica id. A snapshot that began earlier may already hold frames of that id as a peer's; the
+    /// next frame in the log builds on their dependencies.
     mutating func goOn(as replica: Replica) {
         if let index = last(of: replica) { told = origins.remove(at: index).versions }
         startOver()
     }
 
-    /// This replica's next frame, which its log has, builds on what the last one told.
+    /// Restores the vector of this replica's last frame, on which its next frame in the log builds.
     mutating func resume(told versions: VersionVector) {
         told = versions
         tellsAll = false
         hasNews = true
     }
 
-    /// All dependencies of a frame of this replica's own log.
+    /// Reconstructs the full dependency vector of a local frame from the log.
     @inline(__always)
     mutating func retell(_ stamps: borrowing FewStamps, isAll: Bool) -> VersionVector {
         if isAll { told = VersionVector() }
@@ -62,11 +62,11 @@ struct Dependencies {
         return stamps
     }
 
-    /// Of a frame's origin, what the frame before it depended on; nil where that is not known.
+    /// The index in `origins` of the origin's last dependency vector; nil if unknown.
     @inline(__always)
     func last(of replica: Replica) -> Int? { origins.firstIndex { $0.replica == replica } }
 
-    /// All dependencies of a frame that follows the last one of its origin here, which has `index`, and will be
+    /// Reconstructs and stores the full vector of the next frame of the origin at `index`. The frame must then be
     /// applied.
     @inline(__always)
     mutating func whole(_ stamps: borrowing FewStamps, isAll: Bool, at index: Int) -> VersionVector {
@@ -88,6 +88,6 @@ struct Dependencies {
         origins.map { ($0.replica, $0.versions) } + [(own, VersionVector(told.stamps.filter { $0.replica != own }))]
     }
 
-    /// The next frame of the origin cannot build on what is known here.
+    /// The origin's next frame must then carry a full vector.
     mutating func forget(_ replica: Replica) { origins.removeAll { $0.replica == replica } }
 }

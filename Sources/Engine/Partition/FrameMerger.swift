@@ -34,7 +34,7 @@ struct FrameMerger {
 
     // MARK: Plain records
 
-    /// Applies a frame's records. False, and nothing changed, where they are malformed.
+    /// Applies a frame's records. Returns false, and changes nothing, if they are malformed.
     @inline(__always)
     private func apply(_ records: ByteView) -> Bool {
         guard admitsFastMerge else { return applyAny(records) }
@@ -50,7 +50,7 @@ struct FrameMerger {
     }
 
     private func applySeveral(_ records: ByteView) -> Bool {
-        // All of it is looked at before anything is changed.
+        // Validate all records before changing anything.
         var reader = ByteReader(records)
         while !reader.isAtEnd {
             guard let record = PlainRecord(&reader), record.place.database < partition.pointee.databaseCount else {
@@ -95,8 +95,8 @@ struct FrameMerger {
         return applyToCell(record)
     }
 
-    /// The record, or an earlier remove, has overtaken a write of a third node. With links of unequal delay that is the
-    /// usual case, so it does not go the general way either.
+    /// This record, or an earlier remove, has arrived before a third node's write. That is common when link latencies
+    /// differ, so it also avoids the general path.
     @inline(never)
     private func takeOutOfOrder(_ record: PlainRecord) -> Bool {
         let key = DatabaseKey(record.place)
@@ -132,7 +132,7 @@ struct FrameMerger {
 
     // MARK: General records
 
-    /// The general way. False, and nothing changed, where the records are malformed.
+    /// The general path. Returns false, and changes nothing, if the records are malformed.
     private func applyAny(_ records: ByteView) -> Bool {
         guard let decoded = decode(records) else { return false }
         for record in decoded { merge(record) }
@@ -165,7 +165,7 @@ struct FrameMerger {
             }
             decoded.append(record)
         }
-        // No frame removes, or builds on, what is still to be written.
+        // A frame cannot refer to writes later than itself.
         return reader.latestStamp <= frame.stamp ? decoded : nil
     }
 

@@ -1,12 +1,12 @@
-/// What a partition still remembers beyond its keys and values: on a quiet cluster, nothing.
+/// Counts the merge metadata that a partition holds besides keys and values. All are zero on an idle cluster.
 import Base
 import CRDT
 
 public struct History: Equatable, Sendable {
     /// Strings in general form that will settle.
     public var unsettledStrings = 0
-    /// Strings that keep their history until the next write: they stand beside what a deadline hides, or merging took a sum
-    /// out of Int64, or their key holds two types.
+    /// Strings that keep their history until the next write: partly expired, overflowed by a merge, or in a type
+    /// conflict.
     public var keptStrings = 0
     public var deferredKeys = 0
     public var pendingClears = 0
@@ -15,7 +15,7 @@ public struct History: Equatable, Sendable {
 
     public init() {}
 
-    /// Looks at every key: not for the hot path.
+    /// Scans every key, so it is not for the hot path.
     public init(of partition: borrowing Partition) {
         deferredKeys = partition.causal.receiver.deferred.keyCount
         pendingClears = partition.causal.receiver.pendingClears.count

@@ -1,8 +1,9 @@
-/// One of the 256 partitions of a node: the keys of 64 consecutive slots, their clock and their context.
+/// One of a node's 256 partitions: the keys of 64 consecutive hash slots, their hybrid logical clock and causal
+/// context.
 ///
-/// The unit of locking. The caller of a method has been lent the partition; nothing here knows of threads. A write
-/// stamps itself with the partition's clock, applies, and leaves its record in the execution context; when the command
-/// is done, Core turns the records into a frame and closes the draft.
+/// It is the unit of locking. Callers hold the lock; nothing here deals with threads. A write takes a stamp from the
+/// clock, is applied, and leaves its record in the execution context. After the command, Core encodes the records as a
+/// frame, the unit of logging and replication, and closes the draft.
 import Base
 import CRDT
 
@@ -17,7 +18,7 @@ public struct Partition: ~Copyable {
     var arena: Arena
 
     public var causal: CausalState
-    /// Keys whose stamps do not tell of a remove that came before.
+    /// Tracks keys whose stamps do not reveal an earlier remove.
     var resurrectedKeys = ResurrectedKeys()
     /// Keys in general form, to be settled when the cut moves.
     var unsettled = WaitingKeys()
@@ -33,22 +34,22 @@ public struct Partition: ~Copyable {
 
     /// Bytes of shared blocks and histories, which entries own outside the arena.
     var ownedBytes = 0
-    /// Bytes of values that histories keep as they were last shown.
+    /// Bytes of cached visible values in general states.
     var shownBytes = 0
     /// Entries that hold something the arena cannot free by itself, or a history.
     var owningEntries = 0
-    /// What `footprintBytes` was when it was last added to the node's total.
+    /// The memory usage last added to the node's total.
     private var reportedBytes = 0
     /// Bytes of all tables' bucket arrays.
     var tableBytes = 0
 
     /// Keys that a client watches, and whether they were written since.
     var watches: WatchList
-    /// Clients are blocked on keys here; clients have cached keys from here. The layer above keeps them.
+    /// Whether clients are blocked on, or tracking, keys of this partition. Core maintains both.
     public var hasWaiters = false
     public var hasTrackers = false
 
-    /// No key here expires before this; the sweep need not look.
+    /// No key here expires earlier, so the sweep can skip the partition until then.
     public internal(set) var earliestDeadlineMilliseconds = Int64.max
     let sweep = ExpirySweep()
     public let removal = ExpiredRemoval()
@@ -71,7 +72,7 @@ public struct Partition: ~Copyable {
     }
 
     deinit {
-        // Entries that own memory are freed one by one; the arena takes the rest with it.
+        // Entries that own memory are freed one by one; the arena frees the rest.
         collections.releaseAll(in: tables, databaseCount: databaseCount, pages)
         for database in 0..<databaseCount {
             if owningEntries > 0 {
@@ -86,30 +87,30 @@ public struct Partition: ~Copyable {
         tables.deallocate()
     }
 
-    /// A table to be changed. For ThreadSanitizer the compiler takes a change of `tables[database]` for an access to
-    /// the whole partition, and refuses, or crashes on, `&arena` beside it.
+    /// A table for mutation. Under ThreadSanitizer the compiler treats a change of `tables[database]` as an access to
+    /// the whole partition, and rejects or crashes on `&arena` in the same call.
     @inline(__always)
     func changeableTable(_ database: Int) -> UnsafeMutablePointer<Table> { tables + database }
 
-    // What reads and runs for every command under the lock is `mutating`: then a pointer's target is passed as it is,
-    // where the compiler would copy the whole partition to the stack for a call that borrows it.
+    // Hot-path readers are `mutating` so that the partition is passed by address. For a borrowing call through a
+    // pointer the compiler would copy the whole partition to the stack.
 
     @inline(__always)
     public func hash(of key: ByteView) -> UInt64 { keyHash(key, seed: hashSeed) }
 
-    /// Entries of all databases, be there a key for readers or not.
+    /// Entries of all databases, visible or not.
     public var keyCount: Int {
         var sum = 0
         for database in 0..<databaseCount { sum += tables[database].count }
         return sum
     }
 
-    /// Memory in use by keys, values and tables, and by what waits to settle; without what is about to be freed.
+    /// Memory used by keys, values, tables and unsettled history, excluding memory about to be freed.
     public var usedBytes: Int {
         mutating get { max(footprintBytes - collections.abandoned.bytes - collections.stagedBytes, 0) }
     }
 
-    /// The same with it.
+    /// Memory usage including memory about to be freed.
     public var footprintBytes: Int {
         mutating get {
             arena.liveBytes + tableBytes + ownedBytes + shownBytes + unsettled.footprintBytes
@@ -118,14 +119,14 @@ public struct Partition: ~Copyable {
         }
     }
 
-    /// What the footprint has changed by since this was last asked: what is to be added to the node's sum.
+    /// The change in `usedBytes` since the last call, to be added to the node's total.
     public mutating func takeUnreportedBytes() -> Int {
         let change = usedBytes - reportedBytes
         reportedBytes += change
         return change
     }
 
-    /// To be called after tables may have changed size other than by an insert.
+    /// Call after tables may have changed size other than by an insert.
     mutating func recountTableBytes() {
         tableBytes = 0
         for database in 0..<databaseCount { tableBytes += tables[database].bucketBytes }
@@ -146,7 +147,7 @@ public struct Partition: ~Copyable {
     @inline(__always) var faults: Faults { causal.faults }
 
     #if DEBUG
-        /// Leaves rules out, so that tests can show that each is needed.
+        /// Disables rules, so that tests can show that each is needed.
         public mutating func leaveOut(_ faults: Faults) { causal.receiver.faults = faults }
     #endif
 
@@ -172,18 +173,18 @@ public struct Partition: ~Copyable {
         set { causal.draftStamp = newValue }
     }
 
-    /// The next stamp's time at least, Unix milliseconds: later than the machine's clock after a restart, or where a peer's
-    /// clock leads. Nothing that clients see goes by it.
+    /// A lower bound on the next stamp's time, in Unix milliseconds. It can be ahead of the wall clock after a restart
+    /// or because of a peer's clock. No client-visible behaviour depends on it.
     @inline(__always)
     public var momentMilliseconds: Int64 { causal.clock.unixMilliseconds }
 
-    /// The stamp of the frame being drafted; the first write of a frame makes it.
+    /// The current frame's stamp. The frame's first write generates it.
     @inline(__always)
     mutating func stampForWrite(_ context: inout ExecutionContext) -> Stamp {
         causal.stampForWrite(at: context.nowMilliseconds)
     }
 
-    /// Closes the draft: its frame is on its way.
+    /// Closes the draft after its frame has been written.
     @inline(__always)
     public mutating func closeDraft() {
         assert(draftStamp > latestOwnStamp, "a frame that does not raise this replica's version")
@@ -202,7 +203,7 @@ public struct Partition: ~Copyable {
 
     // MARK: Entries
 
-    /// Gives up what an entry owns outside the arena, when the partition ends.
+    /// Releases an entry's memory outside the arena, when the partition is destroyed.
     static func releaseOwned(_ entry: Entry) {
         switch entry.kind {
         case .shared: entry.block.release()
@@ -248,27 +249,27 @@ public struct Partition: ~Copyable {
         }
     }
 
-    /// A write leaves nothing of the key.
+    /// Frees the entry of a key that a write has removed entirely.
     mutating func discard(_ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64) {
         resurrectedKeys.noteVanishing(position.entry.stamp)
         forget(position, table, hash)
     }
 
-    /// Takes the entry out of its table and frees it.
+    /// Removes the entry from its table and frees it.
     mutating func forget(_ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64) {
         let entry = position.entry
         if entry.isOrdered, let collection = collection(of: table) { collection.leaveOrder(entry, hash, &ownedBytes) }
         if entry.isGone { table.pointee.countGone(entry, -1) }
         if entry.hasDeadline { table.pointee.volatileCount -= 1 }
         table.pointee.remove(position, hash, &arena)
-        // Another type may have stood behind it.
+        // It may have hidden another type.
         if collections.mayBeContested, collection(of: table) == nil { showWinner(table - tables, entry.key, hash) }
         free(entry)
         if table.pointee.count == 0, let collection = collection(of: table) { touch(collection) }
     }
 }
 
-/// The partitions of a node in memory of the shell's choosing, which puts a lock beside each.
+/// A node's partitions, in memory laid out by the host, which places a lock beside each.
 public struct PartitionArray: @unchecked Sendable {
     private let first: UnsafeMutableRawPointer
     private let strideBytes: Int
@@ -285,12 +286,12 @@ public struct PartitionArray: @unchecked Sendable {
     }
 }
 
-/// Hints, also from who has not been lent the partition: pointers, because a call that borrows the partition copies it.
+/// Prefetch hints, also usable without the lock. They take pointers because a borrowing call copies the partition.
 extension UnsafeMutablePointer<Partition> {
     public func prefetchBucket(database: Int, hash: UInt64) { pointee.tables[database].prefetchBucket(hash) }
 
-    /// The table must not be replaced meanwhile. A small entry spans two lines more often than not, a counter that has
-    /// not settled always.
+    /// The table must not be replaced meanwhile. A small entry usually spans two cache lines, and an unsettled counter
+    /// always does.
     public func prefetchEntry(database: Int, hash: UInt64) {
         pointee.tables[database].prefetchEntry(hash, secondLineOffset: pointee.isStandalone ? 48 : 64)
     }

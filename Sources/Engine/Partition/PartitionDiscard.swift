@@ -1,9 +1,9 @@
-/// Dropping all that a partition has of a cluster which the node gives up.
+/// Drops all of a partition's data when the node abandons its cluster.
 import Base
 import CRDT
 
 extension Partition {
-    /// The tables stay where they are, because loops prefetch from them. The clock does not go back.
+    /// The tables are not moved, because loops prefetch from them. The clock is not reset.
     public mutating func discardAll(_ context: inout ExecutionContext) {
         precondition(draftStamp.isZero, "discarded in the middle of a frame")
         for database in 0..<databaseCount {

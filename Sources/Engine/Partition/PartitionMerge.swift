@@ -1,20 +1,20 @@
-/// Taking in a peer's frame: the other side of a write.
+/// Merges a peer's frame into a partition.
 ///
-/// A frame applies if it follows the last one of its origin here and everything its cut promises has
-/// arrived. Its records are decoded before the first is applied, so a malformed frame changes nothing.
+/// A frame applies if it directly follows the last one from its origin and everything up to its cut has arrived. All
+/// records are decoded before the first is applied, so a malformed frame changes nothing.
 import Base
 import CRDT
 
-/// What becomes of a frame that arrives.
+/// The result of receiving a frame.
 public enum MergeOutcome: Equatable, Sendable {
     case applied
     /// Seen before.
     case duplicate
     /// An earlier frame of its origin is missing; this is the last one here.
     case gap(after: Stamp)
-    /// Its cut is ahead of what this node has applied: hold it until that has come.
+    /// Its cut is ahead of what this node has applied. Hold it until the node has caught up.
     case waitsForCut
-    /// It overlaps what is here without continuing it: two nodes write under one name, or history was lost.
+    /// It overlaps the applied frames without continuing them: two nodes share a replica id, or history was lost.
     case fork
     case malformed
 }

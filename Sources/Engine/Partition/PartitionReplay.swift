@@ -1,14 +1,13 @@
-/// Becoming again what this replica was: its own state from a snapshot, then the frames of its log, one after the
-/// other as they were applied the first time.
+/// Crash recovery of a partition: loads its snapshot state, then replays the log's frames in their original order.
 ///
-/// What others wrote is merged as when it arrived; what was written here is merged by the same rules, except on a
-/// node that was its own only member, where it is applied as it was written: everything stable at once. Nothing is
-/// held back for its cut: it was applied at this place before, so all that the cut promised was there.
+/// Peers' frames and local frames are merged by the same rules, except on a standalone node, where local frames are
+/// applied as when they were written and are stable at once. No frame is held for its cut: it was applied at this point
+/// before, so everything up to its cut is present.
 import Base
 import CRDT
 
 extension Partition {
-    /// Takes back a state of this partition that this node wrote out. Only for a partition that holds nothing.
+    /// Loads a state that this node wrote. The partition must be empty.
     public mutating func reload(_ state: ByteView, _ context: inout ExecutionContext) -> StateJoinOutcome {
         precondition(keyCount == 0 && versions.stamps.isEmpty, "a snapshot loaded over keys")
         let outcome = joinState(state, &context)
@@ -16,7 +15,7 @@ extension Partition {
         return outcome
     }
 
-    /// A frame of the log. `gap` and `fork` mean that the log does not follow from what was loaded before.
+    /// Replays a frame of the log. `gap` and `fork` mean that the log does not continue the loaded state.
     @inline(__always)
     public mutating func replay(
         stamp: Stamp, prev: Stamp, cut: Stamp, dependencies: borrowing FewStamps, hasAllDependencies: Bool,
@@ -39,9 +38,8 @@ extension Partition {
         return outcome
     }
 
-    /// What every member had applied when the log came to this place, and the fences that go with it: a node that says
-    /// that it has settled up to a cut and not that it has everything up to there is taken for one that lost its
-    /// memory.
+    /// Restores the cuts logged at this point, with their fences. Without the fences, the node would report a settle
+    /// cut that its version vector does not reach, and peers would conclude that it has lost data.
     public mutating func replayCuts(
         cut: Stamp, settleCut: Stamp, fences: VersionVector, _ context: inout ExecutionContext
     ) {
@@ -50,7 +48,7 @@ extension Partition {
         settleWhatIsStable(&context)
     }
 
-    /// The log is at its end: from here on this replica writes, nothing at or below `tick` any more.
+    /// Ends the replay. Later local writes have ticks above `tick`.
     public mutating func finishReplay(tick: UInt64, _ context: inout ExecutionContext) {
         causal.finishReplay(tick: tick)
         while !unsettled.isEmpty || !waitingCounters.isEmpty {
@@ -64,7 +62,7 @@ extension Partition {
 }
 
 extension UnsafeMutablePointer<Partition> {
-    /// As it was before anything was written, for the same replica.
+    /// Resets the partition to empty, for the same replica.
     public func startOver() {
         var fresh = Partition(
             index: pointee.index, replica: pointee.replica, databases: pointee.databaseCount,

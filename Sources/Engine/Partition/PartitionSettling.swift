@@ -3,7 +3,7 @@ import Base
 import CRDT
 
 extension Partition {
-    /// Forgets the history that no frame still in flight can ask for; of compact counters a share of them.
+    /// Compacts causally stable history. Each call handles only a share of the compact counters.
     public mutating func settleWhatIsStable(_ context: inout ExecutionContext) {
         collections.retryContestedCells(at: settleCut, in: &unsettled)
         settleHistories(&context)
@@ -25,14 +25,14 @@ extension Partition {
         for key in unsettled.take(at: settleCut) {
             withHandle(key, &context) { handle in
                 guard let entry = handle.slot?.entry, entry.kind == .general else { return }
-                // Storing settles, and remembers the key again if something is left.
+                // `store` settles the state, and requeues the key if history remains.
                 entry.general.takeUnretainedValue().state.store(for: handle)
                 handle.noteNeighbours()
             }
         }
     }
 
-    /// One slice.
+    /// Processes one slice.
     private mutating func settleCounters(_ context: inout ExecutionContext) {
         if waitingCounters.isEmpty { return }
         let cut = isStandalone ? Stamp.distantFuture : settleCut
@@ -46,8 +46,10 @@ extension Partition {
         }
     }
 
-    /// One slice. Returns whether there may be more to drop at once. `hasOwnPast`: every frame that this replica ever wrote is
-    /// here. Otherwise a peer may yet bring back one that continues a run.
+    /// Processes one slice. Returns whether more may be ready.
+    ///
+    /// `hasOwnPast`: every frame that this replica ever wrote is here. Otherwise a peer may still return one that
+    /// continues a run.
     @discardableResult
     public mutating func dropSpentResets(hasOwnPast: Bool, _ context: inout ExecutionContext) -> Bool {
         if spentResets.isEmpty { return false }

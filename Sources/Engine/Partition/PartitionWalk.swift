@@ -1,22 +1,22 @@
-/// Looking at every key of a partition: what KEYS, SCAN and RANDOMKEY need.
+/// Iteration over a partition's keys, for KEYS, SCAN and RANDOMKEY.
 ///
-/// A position is a place in the partition's 64-bit hash space. Buckets stand in hash order, so "everything
-/// before this position has been visited, and nothing behind it" stays true while the table grows, shrinks and moves.
+/// A position is a point in the partition's 64-bit hash space. Buckets are in hash order, so exactly the keys before a
+/// position have been visited, even while the table grows, shrinks or is being resized.
 import Base
 import CRDT
 
-/// A key as a walk shows it. The name is valid until the next write to the partition.
+/// A key returned by a scan. The name is valid until the next write to the partition.
 public struct WalkedKey {
     public let name: ByteView
     public let type: ValueType
 }
 
 extension Partition {
-    /// A position says no more than so many upper bits.
+    /// Only this many high bits of a position are significant.
     public static var positionBits: Int { Table.positionBits }
 
-    /// Shows the keys from `position` to the end of its bucket, without those past their deadline, and returns
-    /// where the next bucket begins, nil behind the last.
+    /// Visits the unexpired keys from `position` to the end of its bucket. Returns the next bucket's position, or nil
+    /// after the last.
     @inline(__always)
     public mutating func visitKeys(
         database: Int, from position: UInt64, nowMilliseconds: Int64, _ body: (WalkedKey) -> Void
@@ -24,7 +24,7 @@ extension Partition {
         tables[database].visit(position) { show($0.entry, database, nowMilliseconds, body) }
     }
 
-    /// Shows all keys of the bucket that a random position falls into.
+    /// Visits all keys of the bucket that contains a random position.
     public mutating func sampleKeys(
         database: Int, at position: UInt64, nowMilliseconds: Int64, _ body: (WalkedKey) -> Void
     ) {

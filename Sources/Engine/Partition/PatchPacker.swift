@@ -1,21 +1,21 @@
-/// Decides when this node packs its patches of a key, and which ones. `CRDT/Merge/PatchPack` has the rule for merging.
+/// Decides when this node packs its patches of a key, and which ones. `PatchPack` has the merge rule.
 ///
-/// A key is due when its own patches have doubled since they were last packed and take more memory than the value. So the
-/// memory of a key follows its value, and packing costs a constant amount for each write.
+/// A key is due when its local patches have doubled since the last packing and take more memory than the value. A key's
+/// memory thus stays proportional to its value, and packing has constant amortized cost per write.
 ///
-/// Only patches are packed that no member can have removed in part or written between. The absent member has not seen them,
-/// because they are more than ten seconds above the cut. Every linked member has them, and this node has all that those wrote
-/// meanwhile. In a healthy cluster nothing is that far above the cut, so nothing is packed.
+/// Patches are packed only if no member can have removed some of them or written between them. The unreachable member
+/// has not seen them, because they are more than ten seconds above the cut. Every connected member has them, and this
+/// node has all of those members' concurrent writes. In a healthy cluster nothing is that far above the cut.
 import Base
 import CRDT
 
-/// The own patches of one key.
+/// Tracks the local patches of one key.
 struct PackingProgress {
-    /// Those that the last packing left.
+    /// The size of the patches left by the last packing.
     fileprivate var keptBytes = 0
-    /// Those that it has not looked at.
+    /// The size of the patches added since.
     fileprivate var addedBytes = 0
-    /// The key waits until the linked members have this patch; zero while it is not due.
+    /// The key waits until the connected members have this patch; zero while it is not due.
     fileprivate var dueStamp = Stamp.zero
 }
 
@@ -50,8 +50,8 @@ public struct PatchPacker {
         key.partition.pointee.packer.due.insert(DatabaseKey(key.place))
     }
 
-    /// Patches up to this stamp stay as they are. It is never below a cut that this replica may have announced: a peer that
-    /// has settled a part of a range would apply that part twice.
+    /// Patches up to this stamp are not packed. It is never below a cut that this replica may have announced: a peer
+    /// that has settled part of a range would apply that part twice.
     private static func floor(in partition: UnsafeMutablePointer<Partition>) -> Stamp {
         let (announced, faults) = (partition.pointee.causal.foldedUpTo, partition.pointee.faults)
         guard faults.isDisjoint(with: [.packsEagerly, .packsOldPatches]) else { return announced }
@@ -59,13 +59,13 @@ public struct PatchPacker {
         return max(announced, Stamp(tick: min(tick, Stamp.tickMax), replica: partition.pointee.replica).asCut)
     }
 
-    /// The keys for `pack`. `shared`: up to this stamp this node and each linked member have all writes of each other.
+    /// The keys for `pack`. Up to `shared`, this node and each connected member have all of each other's writes.
     public static func takeDueKeys(in partition: UnsafeMutablePointer<Partition>, shared: Stamp) -> [DatabaseKey] {
         guard !partition.pointee.packer.due.isEmpty, shared > partition.pointee.packer.due.cut else { return [] }
         return partition.pointee.packer.due.take(at: shared)
     }
 
-    /// Writes the record that packs the own patches of a key, if there are any to pack. The caller commits the frame.
+    /// Writes the record that packs a key's local patches, if there are any to pack. The caller commits the frame.
     public static func pack(
         _ key: DatabaseKey, in partition: UnsafeMutablePointer<Partition>, shared: Stamp,
         _ context: UnsafeMutablePointer<ExecutionContext>
@@ -75,7 +75,7 @@ public struct PatchPacker {
         key.withPlace { place in
             let handle = partition.handle(place, context)
             guard let string = InPlaceString(handle) else {
-                // The key is gone or hidden. If it shows again, its next patch counts anew.
+                // The key is removed or hidden. If it reappears, its next patch restarts the count.
                 if let entry = handle.slot?.entry, entry.kind == .general {
                     entry.general.takeUnretainedValue().packing = nil
                 }

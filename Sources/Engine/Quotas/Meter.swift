@@ -1,21 +1,21 @@
-/// What this node has spent of a rate, and when that comes back. No other node knows a meter.
+/// Tracks this node's spending of a rate and when the tokens are replenished. A meter is never replicated.
 ///
-/// A token is back a period after its use by this node's own stopwatch. So no interval of that length holds two uses of it, by
-/// whichever clock, and nodes need no clock in common.
+/// A token is replenished one period after its use, by this node's monotonic clock. No interval of that length can then
+/// contain two uses of it, so nodes need no synchronized clocks.
 import CRDT
 
 /// One moment on a node's three clocks, in milliseconds.
 public struct QuotaTime: Sendable {
-    /// Never set.
+    /// The monotonic clock.
     public let steady: Int64
     public let wall: Int64
-    /// The partition's clock, which is never behind a gift. It cuts fixed windows: a slow receiver would otherwise spend a token in
-    /// the window in which the giver had spent it.
+    /// The partition's hybrid logical clock, never earlier than a received transfer. It delimits fixed windows: a
+    /// receiver with a slow clock would otherwise spend a token in the window in which the donor had spent it.
     public let stamp: Int64
 
     /// The clock guard stops a node whose wall clock is further off.
     public static let wallErrorMillisecondsMax: Int64 = 65_000
-    /// A wall clock that moves further against the steady one has been set.
+    /// A larger change of the wall clock relative to the monotonic one means that it was set.
     public static let stepMillisecondsMin: Int64 = 3000
 }
 
@@ -33,16 +33,16 @@ struct Meter {
     }
 
     private var kind = Kind.sliding
-    /// Of a sliding window, the oldest first. Uses close together are one run, which is back with its last.
+    /// For a sliding window, oldest first. Uses close together form one run, which is replenished as of its last use.
     private var runs: [Run] = []
     private var count: Int64 = 0
     private var periodMilliseconds = 1.0
-    /// The period, and a millisecond for a clock that is read in whole ones.
+    /// The period, plus a millisecond for the clock's resolution.
     private var restMilliseconds: Int64 = 1
-    /// What a bucket gets back in a period.
+    /// Tokens that a bucket regains per period.
     var refill: Double = 0
 
-    /// What has been spent under a former rule stays spent.
+    /// Switches to a rule. Tokens spent under the previous rule stay spent.
     mutating func follow(_ rule: QuotaRule, stretch: Double, _ now: QuotaTime) {
         if rule.kind == .budget { return }
         let before = spent(now)
@@ -75,7 +75,7 @@ struct Meter {
         }
     }
 
-    /// `time` is earlier than now for what a former process has spent.
+    /// `time` is in the past for tokens spent before a restart.
     @inline(__always)
     mutating func spend(_ tokens: Int64, _ rule: QuotaRule, _ time: QuotaTime) {
         guard tokens > 0 else { return }
@@ -98,14 +98,14 @@ struct Meter {
         }
     }
 
-    /// A bucket that has given parts away fills more slowly, so that it may need a whole period again.
+    /// After a transfer the bucket refills more slowly, so it may need a whole period again.
     mutating func noteGift(_ now: QuotaTime) {
         if case .bucket(let missing, let upTo, let lastUse) = kind {
             kind = .bucket(missing: missing, refilledUpTo: upTo, lastUse: max(lastUse, now.steady))
         }
     }
 
-    /// Until no more than so many tokens are spent.
+    /// The time until at most `wanted` tokens are spent.
     mutating func milliseconds(untilSpent wanted: Int64, _ now: QuotaTime) -> Int64 {
         var left = spent(now)
         if left <= wanted { return 0 }
@@ -123,10 +123,10 @@ struct Meter {
         }
     }
 
-    /// A booking tells times this coarsely.
+    /// The time resolution of a booking.
     var slotMilliseconds: Int64 { restMilliseconds / 16 }
 
-    /// With so many tokens more, which the node may spend within a slot.
+    /// The meter as a booking, with `ahead` more tokens that the node may spend within one slot.
     mutating func booking(_ rule: QuotaRule, ahead: Int64, _ now: QuotaTime) -> QuotaBooking {
         var booking = QuotaBooking(rule)
         let total = spent(now) + ahead

@@ -1,6 +1,6 @@
-/// What a node keeps in memory of a quota that is in use. The thread that holds the partition owns it.
+/// A node's in-memory state for a quota in use. Guarded by the partition lock.
 ///
-/// An account goes by the key's name and outlives the key: deleting a quota and making it again refills nothing.
+/// An account is identified by the key's name and outlives the key, so deleting and recreating a quota refills nothing.
 import Base
 import CRDT
 
@@ -8,39 +8,39 @@ public final class QuotaAccount {
     public let key: DatabaseKey
     let hash: UInt64
     fileprivate var nextOfHash: QuotaAccount?
-    /// The key's; where it has none any more, its last.
+    /// The key's rule, or its last one if it was deleted.
     public internal(set) var rule: QuotaRule
     var spending = Spending()
     var share = Share()
     var demand = Demand()
-    /// The wall clock less the steady one, when the account was looked at last.
+    /// The wall clock minus the monotonic clock, at the account's last access.
     var clockOffsetMilliseconds: Int64 = 0
     var nextUpkeepMilliseconds: Int64 = 0
     /// When the upkeep found a budget's ledger without its key, on the partition's clock.
     var orphanedMilliseconds: Int64?
 
-    /// What a draft that is taken back puts back.
+    /// The state that a draft's rollback restores.
     struct Spending {
         var meter = Meter()
-        /// Booked and not spent yet; good until a time of the steady clock, for a fixed window of the partition's.
+        /// Tokens booked but unspent, and until when: on the monotonic clock, or the partition's for a fixed window.
         var ahead: Int64 = 0
         var aheadUntilMilliseconds: Int64 = 0
         var disk = Disk.hasBooking
-        /// The booking lacks uses of an approximate quota, or is of another rule or another setting of the clock.
+        /// The booking is stale: it lacks uses of an approximate quota, or predates a rule change or a clock step.
         var hasNews = false
-        /// This process has spent nothing: the meter is the booking of a former one, as the wall clock dates it.
+        /// This process has spent nothing: the meter comes from an earlier process' booking, dated by the wall clock.
         var isRestored = true
         var rested: QuotaRest?
     }
 
     enum Disk {
         case hasBooking
-        /// The frame of the booking has no known place yet.
+        /// The log position of the booking's frame is not known yet.
         case lacksBooking
         case hasBookingOnceDurable(position: UInt64)
     }
 
-    /// Worked out from rule, ledger and roster, until one of them changes or bookings have aged.
+    /// Computed from rule, ledger and roster, and cached until one of them changes or bookings have aged.
     struct Share {
         var rosterVersion: UInt64 = 0
         var untilMilliseconds = Int64.min
@@ -48,10 +48,10 @@ public final class QuotaAccount {
         var isAlone = true
         var hindrance: QuotaHindrance?
         var parts: Int64 = 0
-        /// What other nodes have given or spent beyond their holdings. This node leaves as much of its own unused.
+        /// How far other nodes have transferred or spent beyond their shares. This node leaves as much unused.
         var debtParts: Int64 = 0
         var tokens: Int64 = 0
-        /// What is left of the whole, but for this node's meter.
+        /// The remainder of the whole quota, not counting this node's meter.
         var left: Int64 = 0
         var writtenOff: Int64 = 0
         var faults: QuotaFaults = []
@@ -61,14 +61,14 @@ public final class QuotaAccount {
 
     func forgetShare() { share.untilMilliseconds = .min }
 
-    /// About; a busy meter has up to 3 KB more.
+    /// An estimate; a busy meter takes up to 3 KB more.
     fileprivate var footprintBytes: Int { 560 + key.key.count }
 }
 
-/// Why a node spends nothing of a strict quota.
+/// Why a node cannot spend from a strict quota.
 public enum QuotaHindrance: String, Sendable {
     case joining, resting, isolated
-    /// Of a budget that was made again while another node was about to forget it.
+    /// The budget was recreated while another node was about to remove its ledger.
     case closing
 }
 
@@ -81,7 +81,7 @@ public struct QuotaCounts: Sendable {
     public var waited = 0
     public var questions = 0
     public var gifts = 0
-    /// Tokens of budgets, as of the last walk over the ledgers.
+    /// Lost budget tokens, as of the last scan of the ledgers.
     public var writtenOff = 0
 
     public init() {}
@@ -101,7 +101,7 @@ public struct QuotaBook {
     public private(set) var accounts: [QuotaAccount] = []
     public var counts = QuotaCounts()
     private(set) var footprintBytes = 0
-    /// Where the upkeep stands among the accounts and among the ledgers, and what it has added up there.
+    /// The upkeep's cursors in the accounts and the ledgers, and its running total.
     var upkeepPlace = 0
     var ledgerPosition: UInt64 = 0
     var writtenOffSoFar = 0
@@ -122,7 +122,7 @@ public struct QuotaBook {
         footprintBytes += account.footprintBytes
     }
 
-    /// The last account takes the place.
+    /// Moves the last account into the gap.
     mutating func remove(at place: Int) {
         accounts.swapAt(place, accounts.count - 1)
         let gone = accounts.removeLast()
@@ -144,18 +144,18 @@ public struct QuotaBook {
     }
 }
 
-/// A thread's part in spending.
+/// Per-thread state for quota spending.
 public struct QuotaContext {
-    /// Whether the command under way may wait for a peer's tokens.
+    /// Whether the current command may wait for a peer's tokens.
     public enum Attempt: Sendable {
-        /// The thread cannot let a client wait.
+        /// The thread cannot block a client.
         case only
         case first, again, last
     }
 
     public var attempt = Attempt.only
     public var isRepeated: Bool { attempt == .again || attempt == .last }
-    /// The replies made since this was last cleared must wait until the log is durable, under every fsync policy.
+    /// Replies since this was last cleared must wait until the log is durable, under every fsync policy.
     public var needsDisk = false
     var drafted: [(account: QuotaAccount, before: QuotaAccount.Spending)] = []
 

@@ -1,27 +1,27 @@
-/// What the loops and the peer thread tell each other about quotas. One for a node.
+/// Quota state shared between the event loops and the peer thread. There is one per node.
 import Base
 import CRDT
 import Synchronization
 
-/// The last moment at which tokens may have been spent that no meter knows of.
+/// The last time at which tokens may have been spent without a meter recording it.
 public struct QuotaRest: Equatable, Sendable {
     public let unixMilliseconds: Int64
     let steadyMilliseconds: Int64
-    /// How far the spender's clock may have been ahead of that time, in another fixed window.
+    /// How far the spender's clock may have been ahead of that time, possibly in a later fixed window.
     public var leadMilliseconds = QuotaTime.wallErrorMillisecondsMax
 
-    /// Of a time that has passed. Where it lies further back than clocks can differ, the wall clock says how far.
+    /// For a past time. Only the age beyond the maximum clock skew is credited.
     public init(since unixMilliseconds: Int64, wall: Int64, steady: Int64) {
         self.unixMilliseconds = unixMilliseconds
         steadyMilliseconds = steady - max(wall - unixMilliseconds - QuotaTime.wallErrorMillisecondsMax, 0)
     }
 
-    /// Whether they are back under every rule whose uses are not booked.
+    /// Whether those tokens are replenished under every rule whose uses are not booked.
     public func outlastsUnbooked(steady: Int64) -> Bool {
         steady - steadyMilliseconds > QuotaRule.unbookedMillisecondsMax + 100
     }
 
-    /// Until those tokens are back; 0 when they are.
+    /// The time until those tokens are replenished, or 0.
     func millisecondsLeft(_ rule: QuotaRule, _ now: QuotaTime) -> Int64 {
         if rule.kind == .fixed { return max(rule.windowEnd(at: unixMilliseconds + leadMilliseconds) - now.stamp, 0) }
         return max(steadyMilliseconds + Int64(rule.periodMilliseconds * QuotaRule.driftFactor) + 2 - now.steady, 0)
@@ -33,24 +33,24 @@ public struct QuotaRoster: Equatable, Sendable {
     public struct Member: Equatable, Sendable {
         public let owner: QuotaOwner
         public var isReachable = false
-        /// The node has stopped for good. A period later the others have its share.
+        /// Set if the node has left permanently. The others take over its share one period later.
         public var retirement: QuotaRest?
-        /// The members have all its bookings, so a key without one need not wait.
+        /// The members have all its bookings, so a key without a booking need not wait.
         public var hasLeftInOrder = false
 
         public init(_ owner: QuotaOwner) { self.owner = owner }
     }
 
     public var own: QuotaOwner
-    /// Ascending, with this node.
+    /// In ascending order, including this node.
     public var members: [Member]
-    /// Every other node has made room for this one. Until then it spends and gives nothing.
+    /// Every other node has reduced its share for this one. Until then it neither spends nor transfers.
     public var isAdmitted: Bool
-    /// This node's share was another's until then, or it has forgotten what it spent of it.
+    /// Until this time, another node held this node's share, or this node's spending was lost.
     public var shareRest: QuotaRest?
-    /// The same for rates whose uses are not booked: a crash has lost their meters.
+    /// Like `shareRest`, for rates whose uses are not booked and whose meters a crash has lost.
     public var unbookedRest: QuotaRest?
-    /// On the steady clock: no booking of a former process speaks of a later use.
+    /// The process start on the monotonic clock. Bookings of earlier processes record no later use.
     public var startMilliseconds = Int64.max
     public var faults: QuotaFaults = []
 
@@ -68,15 +68,15 @@ public struct QuotaRoster: Equatable, Sendable {
 public final class QuotaCoordinator: Sendable {
     private let current: Guarded<QuotaRoster>
     private let version = Atomic<UInt64>(1)
-    /// Until when a majority has promised not to take this node's share, on both clocks: the steady one stands still in a suspend.
+    /// The lease on this node's share, granted by a majority. On both clocks: the monotonic one stops in a suspend.
     private let steadyLease = Atomic<Int64>(.min)
     private let wallLease = Atomic<Int64>(.min)
     private let calls = Guarded<[DatabaseKey]>([])
     private let isCalled = Atomic<Bool>(false)
     private let lastUnbookedUse = Atomic<Int64>(.min)
-    /// There are accounts or ledgers to look after.
+    /// There are accounts or ledgers to maintain.
     public let isUsed = Atomic<Bool>(false)
-    /// Counts whatever may let a waiting client go on.
+    /// Incremented on any event that may unblock a waiting client.
     public let changeCount = Atomic<UInt64>(0)
     /// `quota-wait`.
     public let waitMilliseconds = Atomic<Int64>(0)
@@ -98,7 +98,7 @@ public final class QuotaCoordinator: Sendable {
         steady < steadyLease.load(ordering: .relaxed) && wall < wallLease.load(ordering: .relaxed)
     }
 
-    /// Whether this node knows all that may make the same budget, and they count it.
+    /// Whether this node knows every node that might create the same budget, and they all count it as a member.
     public func mayDivide(steady: Int64, wall: Int64) -> Bool {
         let roster = roster
         return roster.isAdmitted && (roster.isAlone || hasLease(steady: steady, wall: wall))
@@ -114,12 +114,12 @@ public final class QuotaCoordinator: Sendable {
         if lastUnbookedUse.load(ordering: .relaxed) < steady { lastUnbookedUse.max(steady + 1000, ordering: .relaxed) }
     }
 
-    /// Whether tokens may be spent here that no booking tells of.
+    /// Whether this node may have spent tokens that no booking records.
     public func hasUnbookedUse(steady: Int64) -> Bool {
         lastUnbookedUse.load(ordering: .relaxed) > steady - QuotaRule.unbookedMillisecondsMax - 100
     }
 
-    /// A loop wants the peer thread to look at a key.
+    /// Asks the peer thread to handle a key. Called by a loop.
     func call(for key: DatabaseKey) {
         calls.withLock { $0.append(key) }
         isCalled.store(true, ordering: .sequentiallyConsistent)
@@ -132,7 +132,7 @@ public final class QuotaCoordinator: Sendable {
     }
 }
 
-/// Rules to leave out, so that tests can show that each is needed. Only debug builds can set them.
+/// Fault injection: each flag disables one rule, so that tests can show that it is needed. Debug builds only.
 public struct QuotaFaults: OptionSet, Sendable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }

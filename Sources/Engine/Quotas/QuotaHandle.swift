@@ -1,8 +1,8 @@
-/// A grip on a quota, and how much of it this node may use. Valid while the partition is held.
+/// A handle on a quota, an escrow counter, and on this node's share of it. Valid while the partition is locked.
 ///
-/// Every node has an equal share of every rate, plus what the ledger says it was given. When a node joins, all shares shrink: a
-/// node that had given or spent more is in debt, and the others leave that much unused. The newcomer begins only when it has
-/// every frame from before, so it sees all such debts.
+/// Every node has an equal share of every rate, adjusted by the transfers in the ledger. When a node joins, all shares
+/// shrink: a node that had transferred or spent more is in debt, and the others leave that much unused. The new node
+/// starts only once it has all earlier frames, so it sees all such debts.
 import Base
 import CRDT
 import Synchronization
@@ -13,7 +13,7 @@ public struct QuotaHandle {
     public unowned(unsafe) let account: QuotaAccount
     public private(set) var now: QuotaTime
 
-    /// Keys travel in offers and questions.
+    /// Limited because offers and transfer requests carry the key.
     public static let nameBytesMax = 1024
 
     /// The statistics of the quota's partition.
@@ -29,7 +29,7 @@ public struct QuotaHandle {
         key.setDeadline(milliseconds: milliseconds)
     }
 
-    /// Nil where the key is no quota.
+    /// Nil if the key is not a quota.
     @inline(__always)
     public init?(_ key: KeyHandle, _ desk: QuotaCoordinator, steadyMilliseconds: Int64) {
         guard let cells = key.shownCollection()?.entry.collection, cells.pointee.type == .quota else { return nil }
@@ -61,7 +61,7 @@ public struct QuotaHandle {
     private static func open(_ key: KeyHandle, _ desk: QuotaCoordinator, _ now: QuotaTime) -> QuotaAccount {
         let roster = desk.roster
         let booking = key.quotaLedger.booking(of: roster.own.node)
-        // A ledger without a rule only has parts to give back, for which a rate of whichever numbers will do.
+        // A ledger without a rule only has parts to return, and any rate will do for that.
         guard
             let rule = booking?.rule ?? key.quotaRule
                 ?? QuotaRule(.sliding, limit: 1 << 20, windowMilliseconds: QuotaRule.unbookedMillisecondsMax)
@@ -73,7 +73,7 @@ public struct QuotaHandle {
         return account
     }
 
-    /// A booking is dated by the wall clock: the old one is read anew, or this process' own is to be written anew.
+    /// Handles a wall clock step, which misdates bookings: rereads a restored one, or marks this process' own as stale.
     @inline(never)
     private func followClock() {
         let roster = desk.roster
@@ -85,7 +85,7 @@ public struct QuotaHandle {
         if account.spending.meter.spent(now) < spent { account.spending = former }
     }
 
-    /// Begins with what a former process has booked.
+    /// Initializes the meter from an earlier process' booking.
     private static func restore(
         _ account: QuotaAccount, _ booking: QuotaBooking?, _ roster: QuotaRoster, _ now: QuotaTime
     ) {
@@ -124,10 +124,10 @@ public struct QuotaHandle {
         return ledger.holdings(among: counted.map(\.owner.node))
     }
 
-    /// As the ledger names a node.
+    /// The member's identity in the ledger.
     public func owner(_ member: QuotaOwner) -> QuotaOwner { rule.kind == .budget ? member : QuotaOwner(member.node) }
 
-    /// Of another node, as last heard.
+    /// Another node's spending, as last reported.
     public func spent(by node: UInt8, _ ledger: QuotaLedger) -> Int64 {
         if rule.kind == .budget { return 0 }
         let booked = ledger.booking(of: node)?.spent(at: rule.kind == .fixed ? now.stamp : now.wall) ?? 0
@@ -153,7 +153,7 @@ public struct QuotaHandle {
                 continue
             }
             share.left -= spent(by: holding.owner.node, ledger)
-            // By the slowest clock that the other node may have.
+            // Assume the slowest clock that the other node may have.
             let time =
                 rule.kind == .fixed
                 ? now.stamp : now.wall - QuotaTime.wallErrorMillisecondsMax - Int64(rule.periodMilliseconds / 400)
@@ -185,7 +185,7 @@ public struct QuotaHandle {
             present, stretch: roster.faults.contains(.noDriftMargin) ? 1 : QuotaRule.driftFactor, now)
     }
 
-    /// A bucket fills at the rate of what is owned. Of an approximate one each node fills what it has taken.
+    /// A bucket refills in proportion to the node's share. For an approximate quota each node refills what it spent.
     private func setRefill(_ share: QuotaAccount.Share) {
         let spent = Double(max(account.spending.meter.spent(now), 1))
         account.spending.meter.refill =
@@ -193,12 +193,12 @@ public struct QuotaHandle {
             ? Double(rule.size) * spent / (spent + Double(max(rule.size - share.left, 0))) : Double(share.tokens)
     }
 
-    /// Counts as spent what may have been spent without this meter.
+    /// Counts as spent all tokens that may have been spent without this meter recording it.
     private func rest(_ share: QuotaAccount.Share, _ roster: QuotaRoster) -> QuotaHindrance? {
         guard roster.isAdmitted else { return .joining }
         if rule.kind == .budget { return nil }
         if let rest = roster.shareRest, account.spending.rested != rest, rest.millisecondsLeft(rule, now) > 0 {
-            // A fixed window may begin in which the share still rests.
+            // The wait may extend into the next fixed window.
             if rule.kind == .fixed, rest.millisecondsLeft(rule, now) > rule.windowEnd(at: now.stamp) - now.stamp {
                 return .resting
             }
@@ -230,7 +230,7 @@ extension KeyHandle {
         return ledger
     }
 
-    /// Lends the cell for a write, which goes into the draft.
+    /// Calls `body` to write the ledger cell. The write goes into the draft.
     func change(_ cell: LedgerCell, _ body: (KeyHandle) -> Void) {
         openDraft()
         partition.pointee.quotas.noteChange(hash: hash)
@@ -241,7 +241,7 @@ extension KeyHandle {
         cell.name(database: database).withView { body(cells.elementToChange($0)) }
     }
 
-    /// Not while the cells of a deleted budget are going, and a new one only where the node knows its owners.
+    /// A budget cannot be created while a deleted one's cells are being removed, nor while its owners are unknown.
     public func mayMakeBudget(_ desk: QuotaCoordinator, steadyMilliseconds: Int64) -> Bool {
         let ledger = quotaLedger
         if ledger.isClosing, !partition.pointee.isStandalone { return false }
@@ -249,13 +249,13 @@ extension KeyHandle {
             || desk.mayDivide(steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds)
     }
 
-    /// QUOTASET. `left` is of a restored budget. False, and nothing changed, where the node cannot make the budget yet.
+    /// QUOTASET. `left` is for a restored budget. Returns false, changing nothing, if the budget cannot be made yet.
     public func setQuota(_ rule: QuotaRule, left: Int64? = nil, _ desk: QuotaCoordinator, steadyMilliseconds: Int64)
         -> Bool
     {
         if rule.kind == .budget {
             let (ledger, roster) = (quotaLedger, desk.roster)
-            // On a node that is alone a DEL is stable at once.
+            // On a standalone node a DEL is stable at once.
             let isNew = ledger.deals.isEmpty || partition.pointee.isStandalone && quotaRule?.kind != .budget
             guard mayMakeBudget(desk, steadyMilliseconds: steadyMilliseconds) else { return false }
             if isNew, partition.pointee.isStandalone { for cell in ledger.budgetCells { change(cell) { $0.delete() } } }

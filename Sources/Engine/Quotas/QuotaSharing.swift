@@ -1,38 +1,39 @@
-/// Which node should hold how much: demand, offers, questions and pledges. This is policy, and cannot break a limit.
+/// The policy for rebalancing shares: demand estimates, offers, requests and pledges. It cannot violate a limit.
 ///
-/// Tokens that lie free in one region while another denies are the only loss. So the nodes say what they can spare of a key of
-/// which one is short, and a node that runs dry asks one that offers. Where none offers it denies at once, and sends nothing.
+/// The only loss is tokens that are idle in one region while another denies requests. So when a node runs short on a
+/// key, all nodes advertise what they can spare, and the node requests a transfer from one with an offer. If there is
+/// no offer it denies at once and sends nothing.
 import Base
 import CRDT
 
-/// All times are of the steady clock.
+/// All times are on the monotonic clock.
 struct Demand {
-    /// Tokens asked for in a horizon, remembered for a quarter of one and for two.
+    /// Tokens requested per horizon, as moving averages over a quarter of a horizon and over two.
     var recent = 0.0
     var lasting = 0.0
     var fadedMilliseconds = Demand.never
     var lastRequestMilliseconds = Demand.never
-    /// The last request that found too little.
+    /// The last client request that found too few tokens.
     var hunger = (amount: Int64(0), milliseconds: Demand.never)
-    /// When this node was short last, and when a peer said that it was.
+    /// When this node last ran short, and when a peer last reported that it had.
     var shortMilliseconds = Demand.never
     var peerShortMilliseconds = Demand.never
     var offers: [(node: UInt8, offer: QuotaOffer, milliseconds: Int64)] = []
     var question = Question.none
-    /// What each node held when it was asked last: one that still holds the same has refused.
+    /// Each node's share when it was last asked. An unchanged share means that it refused.
     var asked: [(node: UInt8, held: Double, milliseconds: Int64)] = []
-    /// Until then no peer is worth asking ahead of need, unless one makes a new offer.
+    /// Until then no transfer is requested in advance, unless a peer makes a new offer.
     var nextLookMilliseconds = Demand.never
-    /// Tokens that go to a poorer node as they come back.
+    /// Tokens promised to a needier node, transferred as they are replenished.
     var pledge: (node: UInt8, tokens: Int64)?
     var pledgedMilliseconds = Demand.never
     var nextOfferMilliseconds = Demand.never
-    /// The peer thread looks at the key with every tick.
+    /// The peer thread handles the key on every tick.
     var isListed = false
 
     enum Question {
         case none
-        /// A loop has called the peer thread.
+        /// A loop has asked the peer thread to send a request.
         case wanted
         case open(nodes: [UInt8], untilMilliseconds: Int64)
     }
@@ -50,10 +51,10 @@ extension QuotaHandle {
     private static let answerMilliseconds = 200.0
     private static let horizonMillisecondsMax = 30_000.0
 
-    /// How far ahead a node provides for its clients.
+    /// How far ahead a node plans for its clients' demand.
     var horizonMilliseconds: Double { isLong ? Self.horizonMillisecondsMax : max(rule.periodMilliseconds, 1) }
 
-    /// What is spent now is not back within the horizon.
+    /// Tokens spent now are not replenished within the horizon.
     private var isLong: Bool { rule.kind == .budget || rule.periodMilliseconds > Self.horizonMillisecondsMax }
     private var supply: Double { Double(isLong ? free : account.share.tokens) }
     private var recentMilliseconds: Double { max(horizonMilliseconds / 4, 500) }
@@ -64,7 +65,7 @@ extension QuotaHandle {
         return rate > 0.05 ? min(rate + rate.squareRoot() + 1, Double(rule.kind == .budget ? remaining : rule.size)) : 0
     }
 
-    /// What clients will ask for before an answer could come.
+    /// The expected demand before a peer's answer could arrive.
     private var soon: Double {
         let isOver = Double(now.steady - account.demand.lastRequestMilliseconds) > 2 * Self.answerMilliseconds
         return isOver ? 0 : account.demand.recent * Self.answerMilliseconds / horizonMilliseconds
@@ -91,7 +92,7 @@ extension QuotaHandle {
 
     // MARK: on a loop
 
-    /// A client has asked for tokens, whether it got them or not.
+    /// Records a client's request, whether or not it was admitted.
     @inline(__always)
     public func noteRequest(_ amount: Int64) {
         account.demand.lastRequestMilliseconds = now.steady
@@ -105,10 +106,10 @@ extension QuotaHandle {
 
     private var runsDry: Bool { Double(available) < 1 + soon && need > supply }
 
-    /// A request has found too little. Returns whether more may come within a round trip.
+    /// Records that a request found too few tokens. Returns whether more may arrive within a round trip.
     public func noteShortage(of amount: Int64) -> Bool {
         if let hindrance {
-            // A node that has just started hears its peers in a moment.
+            // A node that has just started will hear from its peers shortly.
             let roster = desk.roster
             return hindrance != .resting && hindrance != .closing
                 && roster.members.allSatisfy { $0.isReachable || $0.retirement != nil || $0.owner == roster.own }
@@ -130,7 +131,7 @@ extension QuotaHandle {
         desk.call(for: account.key)
     }
 
-    /// Of an approximate quota.
+    /// Marks an approximate quota's booking as stale.
     func noteNews() {
         guard !account.share.isAlone, !exchange(&account.spending.hasNews, with: true), !account.demand.isListed else {
             return
@@ -138,7 +139,7 @@ extension QuotaHandle {
         desk.call(for: account.key)
     }
 
-    /// One that offers enough, drawn by the size of its offer; for a request that waits, several that do together.
+    /// Picks one sufficient offer at random, weighted by size; for a blocked request, several that suffice together.
     private func chooseGivers() -> [UInt8] {
         guard hindrance == nil, account.share.hasRule, isHungry || runsDry else { return [] }
         let (ledger, roster) = (key.quotaLedger, desk.roster)
@@ -147,7 +148,7 @@ extension QuotaHandle {
             let node = member.owner.node
             let held = held(by: member, holdings)
             let guess = held - Double(spent(by: node, ledger))
-            // A request for several tokens may have more than is offered, and a ledger that has every use is newer than an offer.
+            // A request for several tokens may take more than is offered, and a complete ledger is newer than offers.
             let hasRefused = account.demand.asked.contains {
                 $0.node == node && $0.held == held && now.steady - $0.milliseconds < 300
             }
@@ -175,7 +176,7 @@ extension QuotaHandle {
 
     // MARK: on the peer thread
 
-    /// All beyond its own need; else what clients will not ask for at once; else the fraction of a token.
+    /// Offers the surplus over its own need; else the tokens not needed immediately; else the fraction of a token.
     public var offer: QuotaOffer {
         fade()
         let spare = Double(account.share.faults.contains(.givesSpentTokens) ? account.share.tokens : available)
@@ -190,7 +191,7 @@ extension QuotaHandle {
 
     public func hear(_ offer: QuotaOffer, from node: UInt8, isAnswer: Bool) {
         var offer = offer
-        // Two busy nodes would hand single tokens back and forth with every round trip.
+        // Otherwise two busy nodes would pass single tokens back and forth on every round trip.
         if isAnswer, !isLong, offer.tokens < Double(rule.size) / 64 { offer.tokens = 0 }
         note(offer, of: node)
         if offer.isShort { account.demand.peerShortMilliseconds = now.steady }
@@ -206,17 +207,17 @@ extension QuotaHandle {
         account.demand.offers.append((node, offer, now.steady))
     }
 
-    /// A peer would like so many tokens, and has a client that needs `needed` of them.
+    /// Answers a peer that asks for `wanted` tokens, of which a blocked client needs `needed`.
     public func answer(_ asker: QuotaOwner, wanted: Int64, needed: Int64) {
         account.demand.peerShortMilliseconds = now.steady
-        // Two nodes that collect at once would swap what they have.
+        // Break the tie, or two nodes that ask at the same time would just swap their tokens.
         if account.demand.isAsking, isHungry, asker.node > key.partition.pointee.replica.node { return }
         guard account.share.hasRule, !rule.isApproximate else { return }
         let offered = min(wanted, Int64(offer.tokens))
         give(tokens: needed > 1 || isLong ? max(offered, min(needed, available)) : offered, to: asker)
     }
 
-    /// Opens a question where one is due.
+    /// Starts a transfer request if one is due.
     public func ask(patienceMilliseconds: Int64) -> (nodes: [UInt8], wanted: Int64, needed: Int64)? {
         if case .open(_, let until) = account.demand.question, now.steady < until { return nil }
         fade()
@@ -246,7 +247,7 @@ extension QuotaHandle {
     /// Returns whether the key is new to the peer thread's list.
     public func list() -> Bool { !exchange(&account.demand.isListed, with: true) }
 
-    /// With each tick of a listed key. Returns whether it stays listed, and whether its offer is due.
+    /// Called on each tick for a listed key. Returns whether it stays listed, and whether its offer is due.
     public func tick(mayWrite: Bool) -> (stays: Bool, offers: Bool) {
         if rule.isApproximate {
             account.demand.isListed = account.spending.hasNews
@@ -266,7 +267,7 @@ extension QuotaHandle {
         return (true, true)
     }
 
-    /// Where all are short, shares follow the demand slowly: the node that has most for its demand pays the one that has least.
+    /// If all nodes are short, shares slowly follow demand: the node with most per demand pays the one with least.
     private func evenOut() {
         let roster = desk.roster
         if let (node, tokens) = account.demand.pledge {

@@ -1,4 +1,4 @@
-/// Spending and giving: the two ways in which tokens leave a node. Everything that keeps a limit stands here and in `QuotaHandle`.
+/// Spending and transferring, the two ways for tokens to leave a node. All limit enforcement is in `QuotaHandle`.
 import Base
 import CRDT
 
@@ -15,22 +15,22 @@ extension QuotaHandle {
     @inline(__always)
     public var spent: Int64 { rule.kind == .budget ? 0 : account.spending.meter.spent(now) }
 
-    /// What this node could spend or give now.
+    /// Tokens that this node could spend or transfer now.
     @inline(__always)
     public var free: Int64 { hindrance == nil ? max(account.share.tokens - spent, 0) : 0 }
 
-    /// What it admits now: without what it has promised to a poorer node.
+    /// Tokens available to clients now: `free` minus the pledge.
     @inline(__always)
     public var available: Int64 { max(free - (account.demand.pledge?.tokens ?? 0), 0) }
 
-    /// In all regions, as far as this node has heard.
+    /// Tokens left in all regions, as far as this node knows.
     @inline(__always)
     public var remaining: Int64 { max(max(account.share.left, account.share.tokens) - spent, 0) }
 
     public var held: Int64 { account.share.tokens }
     public var writtenOff: Int64 { account.share.writtenOff }
 
-    /// Until this node has so many tokens; -1 for never.
+    /// The time until this node has `amount` tokens; -1 for never.
     public func retryMilliseconds(for amount: Int64) -> Int64 {
         if amount <= available { return 0 }
         if rule.kind == .budget ? amount > remaining : amount > rule.size { return -1 }
@@ -38,19 +38,19 @@ extension QuotaHandle {
             return left
         }
         if hindrance != nil || rule.kind == .budget { return 1000 }
-        // Where its own share is too small, it guesses that tokens come back evenly elsewhere.
+        // If the local share is too small, assume that tokens are replenished evenly elsewhere.
         guard amount <= account.share.tokens else {
             return Int64((rule.periodMilliseconds * Double(amount) / Double(rule.size)).rounded(.up))
         }
         return max(account.spending.meter.milliseconds(untilSpent: account.share.tokens - amount, now), 1)
     }
 
-    /// Until all that this node has spent is back; -1 for never.
+    /// The time until all of this node's spent tokens are replenished; -1 for never.
     public var resetMilliseconds: Int64 {
         rule.kind == .budget ? -1 : account.spending.meter.milliseconds(untilSpent: 0, now)
     }
 
-    /// The caller has seen that so many are available.
+    /// The caller has checked that `amount` tokens are available.
     @inline(__always)
     public func spend(_ amount: Int64) {
         if amount == 0 { return }
@@ -62,7 +62,7 @@ extension QuotaHandle {
         if rule.kind == .fixed { holdClock() }
         if rule.isApproximate { return noteNews() }
         guard rule.isBooked else {
-            // A newcomer with a slower clock comes to this fixed window later.
+            // A joining node with a slower clock enters this fixed window later.
             return desk.noteUnbookedUse(
                 steady: now.steady + (rule.kind == .fixed ? QuotaTime.wallErrorMillisecondsMax : 0))
         }
@@ -74,7 +74,7 @@ extension QuotaHandle {
         }
     }
 
-    /// After `spend`, with the log's positions: the reply waits where the disk lacks the booking that covers it.
+    /// Call after `spend` with the log's positions. Delays the reply until the booking that covers it is durable.
     @inline(__always)
     public func awaitBooking(_ positions: () -> (end: UInt64, durable: UInt64)) {
         if case .hasBooking = account.spending.disk { return }
@@ -106,7 +106,7 @@ extension QuotaHandle {
             tick: UInt64(max(now.stamp - Stamp.epochMilliseconds, 0)) << Stamp.counterBits)
     }
 
-    /// A sale, or new stock. The ledger has each, so a crash writes nothing off.
+    /// Spends from or adds to a budget. The ledger records every change, so a crash loses no tokens.
     @inline(never)
     public func changeStock(by amount: Int64) {
         add(amount, to: desk.roster.own)
@@ -114,7 +114,7 @@ extension QuotaHandle {
         awaitDisk()
     }
 
-    /// After a new rule, or a step of the clock.
+    /// Rewrites the booking after a rule change or a clock step.
     public func renewBooking() {
         if account.spending.hasNews, rule.isBooked || rule.isApproximate { book() }
     }
@@ -136,7 +136,7 @@ extension QuotaHandle {
         }
     }
 
-    /// Whether the ledger can say so much: a counter beyond its bound would read as less.
+    /// Whether the ledger can represent the result: a counter beyond its bound would be clamped.
     public func fits(_ parts: Int64, _ owner: QuotaOwner) -> Bool {
         let sum = parts + (rule.kind == .budget ? key.quotaLedger.stock.first { $0.owner == owner }?.change ?? 0 : 0)
         return QuotaLedger.bounded(sum) == sum
@@ -146,15 +146,15 @@ extension QuotaHandle {
         key.change(rule.kind == .budget ? .stock(owner) : .parts(owner.node)) { _ = try? $0.increment(by: parts) }
     }
 
-    /// Parts that no spent token stands on. `paysDebt`: the parts that this node leaves unused for others' debts count too.
+    /// Parts that back no spent token. With `paysDebt` this includes those left unused for other nodes' debts.
     func freeParts(paysDebt: Bool = false) -> Int64 {
         guard hindrance == nil else { return 0 }
         let kept = account.share.faults.contains(.givesSpentTokens) ? 0 : rule.parts(forTokens: spent)
         return max(account.share.parts - (paysDebt ? 0 : account.share.debtParts) - kept, 0)
     }
 
-    /// Gives no more than is free. Only the peer thread gives: it tells no peer of the frame before the disk has it, so a
-    /// crash never takes back a gift that has arrived.
+    /// Transfers at most the free parts. Only the peer thread transfers: it sends the frame only once it is durable, so
+    /// a crash never rolls back a transfer that a peer has received.
     func give(parts wanted: Int64, to receiver: QuotaOwner, paysDebt: Bool = false) {
         let parts = min(wanted, freeParts(paysDebt: paysDebt))
         guard parts > 0, fits(-parts, desk.roster.own), fits(parts, receiver) else { return }
@@ -162,13 +162,13 @@ extension QuotaHandle {
         add(parts, to: receiver)
         key.context.pointee.quotas.needsDisk = true
         account.spending.meter.noteGift(now)
-        // What was booked ahead would count as a debt.
+        // Tokens booked in advance would now count as a debt.
         book()
         key.partition.pointee.quotas.counts.gifts += 1
         workOutShare()
     }
 
-    /// So many tokens, and with them the fraction of one that is of no use here.
+    /// Transfers `tokens`, plus the fraction of a token that is useless here.
     func give(tokens: Int64, to receiver: QuotaOwner) {
         let kept = rule.parts(forTokens: max(account.share.tokens - tokens, 0))
         let parts = account.share.parts - account.share.debtParts - kept

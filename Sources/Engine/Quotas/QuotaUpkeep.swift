@@ -1,7 +1,7 @@
-/// How a quota that is no longer used comes to take no memory, without a decision of the cluster.
+/// Garbage collection of unused quotas, without cluster-wide coordination.
 ///
-/// An idle node gives back what it was given. It then removes its own counter, which is 0: that changes no holding, whatever
-/// other nodes write at the same time. The peer thread does this, since it gives.
+/// An idle node returns what was transferred to it. It then removes its own counter, which is 0, so no share changes
+/// whatever other nodes write concurrently. This runs on the peer thread, because it makes transfers.
 import Base
 import CRDT
 
@@ -11,7 +11,7 @@ extension QuotaHandle {
         workOutShare()
         let (ledger, roster) = (key.quotaLedger, desk.roster)
         account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
-        // Peers have yet to say whether the clock is right, by which bookings have run out.
+        // Bookings expire by the wall clock, which peers have not confirmed yet.
         guard desk.mayDivide(steady: now.steady, wall: now.wall) || rule.isApproximate else { return true }
         if rule.kind == .fixed { holdClock() }
         renewBooking()
@@ -36,7 +36,7 @@ extension QuotaHandle {
         return isOrphaned
     }
 
-    /// The richest node pays a holding that is below 0.
+    /// The node with the largest share covers a negative one.
     private func payDebt(_ ledger: QuotaLedger, _ roster: QuotaRoster) {
         let holdings = holdings(ledger, roster).sorted { ($0.parts, $0.owner.node) < ($1.parts, $1.owner.node) }
         guard !rule.isApproximate, let debtor = holdings.first, holdings.last?.owner == owner(roster.own) else {
@@ -45,11 +45,11 @@ extension QuotaHandle {
         give(parts: -debtor.parts, to: debtor.owner, paysDebt: true)
     }
 
-    /// All nodes match those that have received with those that have given in the same order, so that none is paid twice.
+    /// All nodes match receivers with donors in the same order, so that no donor is repaid twice.
     private func giveBack(_ ledger: QuotaLedger, _ roster: QuotaRoster) {
         guard var surplus = ledger.change(of: roster.own.node) else { return }
         if surplus == 0 {
-            // A second remove after a crash would cover other gifts, and the two together more than 0.
+            // If a crash lost this remove, a second one would cover different transfers, and both together more than 0.
             key.context.pointee.quotas.needsDisk = true
             return key.change(.parts(roster.own.node)) { $0.delete() }
         }
@@ -61,8 +61,8 @@ extension QuotaHandle {
         }
     }
 
-    /// A budget's cells go in two steps, each when every member has seen the one before. First a mark says that no node is to go on
-    /// with them: one that did would hold a gift which its giver has forgotten. Returns whether a step is due later.
+    /// Removes a budget's cells in two steps, each after all members saw the previous one. The first, a mark, stops
+    /// reuse, which could leave a node a transfer that its donor forgot. Returns whether a step remains.
     private func removeDeletedBudget(_ ledger: QuotaLedger) -> Bool {
         let isThere = account.share.hasRule && rule.kind == .budget
         guard !ledger.budgetCells.isEmpty, !isThere || ledger.isClosing, let cells = key.ledgerCells else {
@@ -78,7 +78,7 @@ extension QuotaHandle {
             return true
         }
         if ledger.isClosing || account.share.faults.contains(.forgetsBudgetsAtOnce) {
-            // A node that had not seen the mark may have made the budget again: then that goes on.
+            // A node that had not seen the mark may have recreated the budget, which then continues.
             for cell in isThere ? [.closing] : ledger.budgetCells { key.change(cell) { $0.delete() } }
         } else {
             key.change(.closing) { $0.set(.bytes(.empty)) }
@@ -86,7 +86,7 @@ extension QuotaHandle {
         return true
     }
 
-    /// A node that leaves hands its part of a budget on: no other node could take it.
+    /// A leaving node transfers its share of a budget, which no other node could take over.
     public func bequeath() {
         guard rule.kind == .budget, let heir = desk.roster.members.first(where: \.isReachable) else { return }
         give(parts: .max, to: heir.owner)
@@ -106,7 +106,7 @@ extension UnsafeMutablePointer<Partition> {
         key.withPlace { body(QuotaHandle(anyKey: handle($0, context), desk, steadyMilliseconds: steadyMilliseconds)) }
     }
 
-    /// The keys that have a ledger in the bucket of a position, and where the next bucket begins.
+    /// The keys that have a ledger in the bucket at `position`, and the next bucket's position.
     public func quotaLedgers(from position: UInt64) -> (keys: [DatabaseKey], next: UInt64?) {
         guard hasQuotaLedgers else { return ([], nil) }
         var keys: [DatabaseKey] = []

@@ -1,4 +1,4 @@
-/// A command's grip on a consumer group, which is one group in all regions.
+/// A command's handle on a consumer group. All regions share the same group.
 import Base
 import CRDT
 
@@ -9,9 +9,9 @@ public struct GroupHandle {
 
     private var nowMilliseconds: Int64 { stream.cells.key.nowMilliseconds }
 
-    // MARK: what has been handed out
+    // MARK: delivered entries
 
-    /// Of all writers.
+    /// The merged progress of all writers.
     public var progress: GroupProgress {
         var progress = GroupProgress(epoch: start.epoch)
         stream.forEachCell(under: StreamName.progress.prefix(name)) { progress.formUnion(GroupProgress($1)) }
@@ -22,7 +22,7 @@ public struct GroupHandle {
         stream.write(progress, as: StreamName.progress.prefix(name, then: StreamName.bytes(of: stream.ownLane)))
     }
 
-    /// Entries that no consumer has got yet.
+    /// The number of entries not yet delivered to any consumer.
     public var lag: Int {
         let handedOut = progress.handedOut
         var count = 0
@@ -36,18 +36,18 @@ public struct GroupHandle {
 
     public struct Offer {
         public var entries: [StreamEntry] = []
-        /// With the entries in it.
+        /// The progress including `entries`.
         public var progress: GroupProgress
-        /// Others wait for their turn.
+        /// Other entries were withheld because it is another node's turn.
         public var hasWithheld = false
     }
 
-    /// The first entries that no consumer has got, and whose turn it is here.
+    /// The first undelivered entries that this node may deliver in its turn.
     public func offer(limit: Int, _ turns: Turns?) -> Offer {
         var offer = Offer(progress: progress)
         var found: [(entry: StreamEntry, from: StreamID)] = []
-        // A span takes in the ids between two entries, which were never used or have been deleted. Where a peer's state has
-        // brought entries ahead of its frames, they may be on their way instead.
+        // A span includes the ids between two entries, which were never used or were deleted. But if state transfer
+        // delivered entries ahead of their frames, those ids may still be in flight.
         let isGapless = !stream.cells.key.partition.pointee.holdsAhead
         stream.forEachLane { last, places in
             var (taken, passed) = (0, 0)
@@ -60,7 +60,7 @@ public struct GroupHandle {
                 var from = gap.lowerBound
                 stream.cells.visit(open) { cell in
                     let entry = StreamEntry(name: cell.name, value: stream.bytes(cell.value))
-                    // Sixteen in a row share their turns, which keeps the spans few.
+                    // Sixteen consecutive entries share their turns, which keeps the spans few.
                     if turns?.isOurs(lot: entry.number >> 4, written: stream.cells.stamp(of: cell), at: nowMilliseconds)
                         ?? true
                     {
@@ -86,7 +86,7 @@ public struct GroupHandle {
         return offer
     }
 
-    /// Whether the group has yet to get the entry, or to acknowledge it.
+    /// Whether the entry is still undelivered or unacknowledged in this group.
     public func needs(_ entry: StreamEntry) -> Bool {
         entry.id > start.floor && !progress.handedOut.contains(entry.id, lane: entry.lane) || claim(on: entry.id) != nil
     }
@@ -103,7 +103,7 @@ public struct GroupHandle {
         stream.read(StreamName.reclaimed.prefix(name, then: id.bytes)) ?? first
     }
 
-    /// In the order of their ids, until `body` returns false. It must not write.
+    /// Visits in id order until `body` returns false. `body` must not write.
     public func forEachPending(from id: StreamID = .zero, _ body: (StreamID, StreamClaim) -> Bool) {
         let end = stream.places(under: StreamName.pending.prefix(name)).upperBound
         let hasReclaimed = !stream.places(under: StreamName.reclaimed.prefix(name)).isEmpty
@@ -113,8 +113,8 @@ public struct GroupHandle {
         }
     }
 
-    /// Of a pending entry that is not in the stream: whether it was deleted. One region's delivery can arrive ahead of the entry,
-    /// which a third has added.
+    /// Whether a pending entry that is missing from the stream was deleted. One region's delivery can arrive before the
+    /// entry itself, which a third region added.
     public func hasSeenEntry(_ id: StreamID) -> Bool {
         let partition = stream.cells.key.partition
         guard !partition.pointee.isStandalone,
@@ -125,7 +125,7 @@ public struct GroupHandle {
         return stamp.replica == partition.pointee.replica || stamp <= partition.pointee.announcedCut
     }
 
-    /// The entry is pending from now on.
+    /// Makes the entry pending.
     public func deliver(_ id: StreamID, _ claim: StreamClaim) {
         var cell = StreamName.pending.prefix(name, then: id.bytes)
         stream.write(claim, as: cell)
@@ -133,7 +133,7 @@ public struct GroupHandle {
         cell.withView { _ = stream.removeCell($0) }
     }
 
-    /// Of an entry that is pending.
+    /// The entry must be pending.
     public func redeliver(_ id: StreamID, _ claim: StreamClaim) {
         stream.write(claim, as: StreamName.reclaimed.prefix(name, then: id.bytes))
     }
@@ -149,7 +149,7 @@ public struct GroupHandle {
 
     // MARK: consumers
 
-    /// By name, each with the ids that it has pending. One that another region has removed is there while it has any.
+    /// Sorted by name, each with its pending ids. A consumer that another region removed is listed while it has any.
     public var consumers: [(name: [UInt8], times: ConsumerTimes, pending: [StreamID])] {
         var found: [[UInt8]: (times: ConsumerTimes, pending: [StreamID])] = [:]
         stream.forEachCell(under: StreamName.consumer.prefix(name)) { found[$0.array] = (ConsumerTimes($1), []) }
@@ -171,7 +171,7 @@ public struct GroupHandle {
         stream.read(StreamName.consumer.prefix(name, then: consumer))
     }
 
-    /// A consumer's times go to every region, so they are kept no finer than this.
+    /// The resolution of a consumer's times. It is coarse because every update is replicated.
     private static var timesMilliseconds: Int64 { 50 }
 
     /// Creates the consumer where there is none.
@@ -187,7 +187,7 @@ public struct GroupHandle {
         if known == nil { stream.cells.notify("xgroup-createconsumer") }
     }
 
-    /// Returns how many entries it had pending; nil where there was no such consumer.
+    /// Returns the consumer's number of pending entries; nil if there was no such consumer.
     public func remove(consumer: [UInt8]) -> Int? {
         guard let pending = consumers.first(where: { $0.name == consumer })?.pending else { return nil }
         for id in pending { acknowledge(id) }
@@ -210,14 +210,14 @@ extension StreamHandle {
         return groups
     }
 
-    /// CREATE and SETID: the group passes over the entries up to an id that this node has seen, and gets all others.
+    /// CREATE and SETID: the group skips the entries up to `id` that this node has seen, and receives all others.
     public func startGroup(_ name: ByteView, at id: StreamID, entriesRead: Int64) {
         var start = GroupStart(id, top: ledger.top, entriesRead: entriesRead)
         if let former = group(name) {
             start.epoch = max(former.start.epoch &+ 1, UInt64(clamping: cells.key.nowMilliseconds))
             removeCells(under: StreamName.progress.prefix(former.name))
         } else {
-            // What other regions wrote while a former group of the name was destroyed.
+            // Remove what other regions wrote concurrently with the destruction of an earlier group of this name.
             destroyGroup(name)
             start.epoch = ledger.nextEpoch
         }

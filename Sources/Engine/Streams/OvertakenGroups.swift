@@ -1,9 +1,9 @@
-/// DEL of a stream and XGROUP DESTROY beat what other regions do to the groups at the same time.
+/// DEL of a stream and XGROUP DESTROY win over concurrent group operations in other regions.
 ///
-/// A remove takes away only the cells that its author had seen. Reading a group writes cells, so a consumer elsewhere would keep a
-/// deleted stream in existence, and its progress would hide the entries of the next one. The node that has written such cells
-/// removes them when the remove reaches it. That is a write like any other, so nodes agree whether it happens or not: it
-/// does not where the remove comes as part of a state.
+/// A remove affects only the cells that its author had seen. Reading from a group writes cells, so a consumer elsewhere
+/// would keep a deleted stream alive, and its progress would hide the entries of the next one. The node that wrote such
+/// cells therefore removes them when the remove arrives. That is an ordinary write, so nodes converge even if it is
+/// skipped, as it is when the remove arrives by state transfer.
 import Base
 import CRDT
 
@@ -11,7 +11,7 @@ struct OvertakenGroups {
     let stream: DatabaseKey
     /// Nil for all groups.
     let group: [UInt8]?
-    /// What this node writes later has seen the remove. A log that is replayed finds the same stamp.
+    /// Later local writes have seen the remove. Log replay computes the same stamp.
     let upTo: Stamp
 
     func remove(from key: KeyHandle) {
@@ -37,7 +37,7 @@ extension Partition {
 
 extension StreamHandle {
     fileprivate func ownCells(of overtaken: OvertakenGroups) -> [[UInt8]] {
-        // Its author had destroyed the group itself, or has set it anew: two regions that both make a group again keep it.
+        // Its author had destroyed or reset the group itself. If two regions both recreate a group, it is kept.
         if let group = overtaken.group?.withView({ group($0) }), group.start.epoch >= ledger.nextEpoch { return [] }
         var kinds: [StreamName] = [.group, .progress, .consumer, .pending, .reclaimed]
         if overtaken.group == nil, length == 0 { kinds.append(.ledger) }
@@ -58,7 +58,7 @@ extension StreamHandle {
 }
 
 extension CellPlace {
-    /// Of the cell that makes a consumer group exist; nil for any other.
+    /// The group's name, if this is the cell that defines a consumer group.
     @inline(__always)
     var groupName: ByteView? {
         type.rules.hasStreamCells && !element.isEmpty && element[0] == StreamName.group.rawValue

@@ -1,6 +1,7 @@
-/// A command's grip on a stream. `CRDT/Streams/StreamCells` says what its cells are.
+/// A command's handle on a stream. `StreamName` lists the kinds of its cells.
 ///
-/// The cells stand in the order of their names, so each lane is one run of places, and a reader merges the lanes by id.
+/// The cells are ordered by name, so each lane (one replica's entries) is contiguous, and a reader merges the lanes by
+/// id.
 import Base
 import CRDT
 
@@ -27,7 +28,7 @@ public struct StreamHandle {
 
     func place(of name: [UInt8]) -> Int { name.withView { cells.countCells(before: $0) } }
 
-    /// Of the cells whose names begin so; the first byte is a `StreamName`.
+    /// The positions of the cells with this name prefix, whose first byte is a `StreamName`.
     func places(under prefix: [UInt8]) -> Range<Int> {
         var behind = prefix
         while behind.last == .max { behind.removeLast() }
@@ -35,7 +36,7 @@ public struct StreamHandle {
         return place(of: prefix)..<place(of: behind)
     }
 
-    /// Shows the rest of each name, and the value.
+    /// Visits each cell with the rest of its name and its value.
     func forEachCell(under prefix: [UInt8], _ body: (ByteView, ByteView) -> Void) {
         cells.visit(place(of: prefix)..<cells.count) { cell in
             guard cell.name.raw.starts(with: prefix) else { return false }
@@ -84,7 +85,7 @@ public struct StreamHandle {
         return StreamEntry(name: cell.name, value: bytes(cell.value))
     }
 
-    /// Shows the last entry and the places of each lane that has entries.
+    /// Visits each nonempty lane with its last entry and its positions.
     func forEachLane(_ body: (_ last: StreamEntry, _ places: Range<Int>) -> Void) {
         var end = cells.count
         while end > 0, StreamName.isOfEntry(cells.element(at: end - 1).name) {
@@ -99,7 +100,7 @@ public struct StreamHandle {
         StreamName.withEntry(id, lane: lane) { cells.countCells(before: $0) }
     }
 
-    /// The part of a lane's places that has these ids.
+    /// The positions within a lane that hold these ids.
     func narrow(_ places: Range<Int>, to ids: ClosedRange<StreamID>, _ last: StreamEntry) -> Range<Int> {
         if ids.lowerBound > last.id { return 0..<0 }
         let start = place(of: ids.lowerBound, lane: last.lane)
@@ -115,7 +116,7 @@ public struct StreamHandle {
         return count
     }
 
-    /// The first so many in the order of their ids, or the last so many backwards.
+    /// The first `limit` entries in id order, or the last `limit` in reverse.
     public func entries(
         _ ids: ClosedRange<StreamID> = StreamID.zero...StreamID.max, limit: Int = .max, reversed: Bool = false
     ) -> [StreamEntry] {
@@ -134,7 +135,7 @@ public struct StreamHandle {
         return found
     }
 
-    /// Of all writers, with the entries that are there.
+    /// The merged ledger of all writers, including the current entries.
     public var ledger: StreamLedger {
         var ledger = StreamLedger()
         cells.visit(0..<cells.count) { cell in
@@ -166,7 +167,7 @@ public struct StreamHandle {
         for entry in entries { StreamName.withEntry(entry.id, lane: entry.lane) { _ = removeCell($0) } }
     }
 
-    /// In the place of all that this node has seen.
+    /// Replaces all ledger cells that this node has seen.
     public func keep(_ ledger: StreamLedger) {
         removeCells(under: [StreamName.ledger.rawValue])
         write(ledger, as: [StreamName.ledger.rawValue] + StreamName.bytes(of: ownLane))

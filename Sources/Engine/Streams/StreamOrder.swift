@@ -1,11 +1,11 @@
 /// Reading a stream that several nodes write, without missing an entry.
 ///
-/// XREAD continues after the last id that it returned, so it would miss an entry with a lower id that arrives later. An ordered
-/// reader therefore sees an entry only when no other node can add one before it. Either of two things proves that of a node:
+/// XREAD continues after the last id that it returned, so it would miss an entry with a lower id that arrives later. An
+/// ordered reader therefore sees an entry only when no other node can add one before it. That holds for a node if:
 ///
-/// - One of its frames depends on the entry. It had the entry then, so its later ids are higher, and its earlier entries
-///   are here. A node that receives an entry answers with an empty frame, a *receipt*, so this takes one round trip.
-/// - Its fence has passed the entry's id. That takes until its next heartbeat, and needs no receipt.
+/// - One of its frames depends on the entry, so its later ids are higher and its earlier entries have arrived. A node
+///   acknowledges a received entry with an empty frame, a *receipt*, so this takes one round trip.
+/// - Or its fence has passed the entry's id. That takes until its next heartbeat, and needs no receipt.
 import Base
 import CRDT
 
@@ -17,8 +17,8 @@ extension StreamHandle {
         return nodes.contains { $0 != nodes.first }
     }
 
-    /// How many of `entries`, which ascend, an ordered reader may see. It does not wait for a node that has been silent for
-    /// `patienceMilliseconds`, nor for one that `isMember` denies.
+    /// How many of the ascending `entries` an ordered reader may see. It does not wait for a node that has been silent
+    /// for `patienceMilliseconds`, nor for a non-member.
     public func orderedCount(
         of entries: [StreamEntry], patienceMilliseconds: Int64, isMember: (_ node: UInt8) -> Bool
     ) -> Int {

@@ -7,14 +7,14 @@ import Base
 
 public struct Arena: ~Copyable {
     private let pages: PageSource
-    /// Per size class: the first free block, linked through its first word.
+    /// Per size class: the free list, linked through each block's first word.
     private let freeBlocks: UnsafeMutablePointer<UnsafeMutableRawPointer?>
     /// Per size class: the unused rest of its newest span.
     private let fresh: UnsafeMutablePointer<(next: UnsafeMutableRawPointer, end: UnsafeMutableRawPointer)?>
     private let classBytes: UnsafeMutablePointer<Int>
     private var spans: [(start: UnsafeMutableRawPointer, bytes: Int)] = []
 
-    /// Bytes handed out and not freed, rounded up to their classes.
+    /// Bytes allocated and not freed, rounded up to their size classes.
     public private(set) var liveBytes = 0
     /// Bytes taken from the page source.
     public private(set) var spanBytes = 0
@@ -105,7 +105,7 @@ public struct Arena: ~Copyable {
         freeBlocks[index] = block
     }
 
-    /// Forgets every block and gives all spans back. Blocks above `blockBytesMax` have been freed before.
+    /// Releases all spans at once. Blocks above `blockBytesMax` must have been freed already.
     mutating func removeAll() {
         liveBytes = 0
         for span in spans { pages.release(span.start, span.bytes) }

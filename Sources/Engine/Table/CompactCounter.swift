@@ -1,8 +1,8 @@
-/// A number whose increments have not settled, kept in its entry without a heap object.
+/// A counter with unsettled increments, stored inside its entry without a heap allocation.
 ///
-/// The same facts as a `KeyState` whose cell holds at most one base, an integer, and integer increments of a
-/// few replicas; `state` and `init(_: KeyState)` convert without loss. Whatever does not fit (other values,
-/// patches, many lifetime marks, sums past Int64) takes the general form.
+/// It is equivalent to a `KeyState` whose cell holds at most one integer base and the integer increments of a few
+/// replicas; `state` and `init(_: KeyState)` convert losslessly. Other values, patches, many lifetime marks and sums
+/// beyond Int64 need the general form.
 ///
 ///     value    shown(8) base's dot(8) base(8) settled sum(8) flags(1) parts(1), then parts of 24 bytes:
 ///     part     start(8, all ones for a reset) last(8) sum(8)
@@ -12,7 +12,7 @@ import CRDT
 
 struct CompactCounter {
     struct Part {
-        /// `Part.reset` for what a reset covers, else where the run began.
+        /// The run's first stamp, or `Part.reset` if this part is a reset.
         var start: Stamp
         var last: Stamp
         var sum: Int64
@@ -62,10 +62,10 @@ struct CompactCounter {
     /// As `KeyState.effectiveDeadline`.
     var deadline: Int64? { baseDeadline == nil && !marks.hasDeadlines || !exists ? nil : marks.firstEnd(of: winner) }
 
-    /// The base says everything: a plain integer.
+    /// There is only a base, so this is a plain integer.
     var isPlain: Bool { count == 0 && settledSum == nil && !baseDot.isZero && baseDot == modified && marks.isBlank }
 
-    /// What a reader sees; nil where it leaves Int64, on the way at least.
+    /// The visible value; nil if it or an intermediate sum overflows Int64.
     var shown: Int64? {
         var total = baseDot.isZero ? 0 : base
         var failed = false
@@ -143,7 +143,7 @@ struct CompactCounter {
         isBaseSettled = false
     }
 
-    /// False, as everywhere below: it does not fit, and what is left of this value is of no use.
+    /// This and the following methods return false if the result does not fit, and leave the value unusable.
     mutating func raise(_ dot: Stamp, sum: Int64) -> Bool {
         if let present = reset(of: dot.replica) {
             guard dot > parts[present].last else { return true }
@@ -153,7 +153,7 @@ struct CompactCounter {
         return append(Part(start: Part.reset, last: dot, sum: sum))
     }
 
-    /// Takes the run as its author has it now: the same start replaces, another start is another run.
+    /// Merges a run's latest state. It replaces an earlier state of the run with the same start.
     mutating func insert(start: Stamp, last: Stamp, sum: Int64) -> Bool {
         let replica = last.replica
         for index in 0..<count where !parts[index].isReset && parts[index].start == start {
@@ -186,7 +186,7 @@ struct CompactCounter {
         if let index = reset(of: dot.replica), parts[index].last == dot { remove(index) }
     }
 
-    /// Forgets what no frame can ask for any more.
+    /// Compacts causally stable history.
     mutating func settle(_ cut: Stamp) -> Bool {
         let deadline = deadline
         if let deadline, deadline <= cut.unixMilliseconds { return false }
@@ -308,7 +308,7 @@ extension CompactCounter {
             + (marks.isBlank ? 0 : marks.storedBytes + (baseDeadline == nil ? 0 : 8))
     }
 
-    /// Writes everything but stamp and deadline, which are the entry's.
+    /// Writes everything but the stamp and the deadline, which are in the entry's header.
     func write(to entry: Entry, shown: Int64) {
         let place = entry.valueAddress
         place.storeBytes(of: shown, as: Int64.self)
@@ -328,7 +328,7 @@ extension CompactCounter {
         }
     }
 
-    /// Returns their flags.
+    /// Returns the flags for the marks.
     private func writeMarks(to place: UnsafeMutableRawPointer) -> UInt8 {
         let tail = place + Self.headBytes + count * Self.partBytes
         if let baseDeadline { tail.storeBytes(of: baseDeadline, as: Int64.self) }
@@ -339,7 +339,7 @@ extension CompactCounter {
 }
 
 extension Entry {
-    /// The whole state of what has not settled, in whichever form; nil for a plain value.
+    /// The full state of an unsettled entry of any form; nil for a plain value.
     var unsettledState: KeyState? {
         switch kind {
         case .general: general.takeUnretainedValue().state
@@ -350,16 +350,16 @@ extension Entry {
     }
 }
 
-/// Only of kind `.counter`.
+/// Valid only for kind `.counter`.
 extension Entry {
-    /// What a reader sees.
+    /// The visible value.
     @inline(__always)
     var counterShown: Int64 {
         get { valueAddress.loadUnaligned(as: Int64.self) }
         nonmutating set { valueAddress.storeBytes(of: newValue, as: Int64.self) }
     }
 
-    /// Nothing but resets are left of a deleted counter.
+    /// False for a deleted counter, of which only resets are left.
     @inline(__always)
     var counterExists: Bool { valueAddress.load(fromByteOffset: 32, as: UInt8.self) & 4 != 0 }
 
@@ -386,7 +386,6 @@ extension Entry {
             sum: at.loadUnaligned(fromByteOffset: 16, as: Int64.self))
     }
 
-    /// A run goes on.
     @inline(__always)
     func extendCounterRun(_ index: Int, last: Stamp, sum: Int64) {
         let at = partAddress(index)

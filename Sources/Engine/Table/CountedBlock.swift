@@ -1,7 +1,7 @@
-/// A large value: one block, counted, so that a reply can send it without a copy while the key moves on.
+/// A large value in a reference-counted block, so that a reply can send it without a copy while the key changes.
 ///
-/// Layout: reference count, length, capacity, then the bytes. The entry holds one reference, every reply
-/// that still has to send it another. It is written only while the count is one.
+/// Layout: reference count, length, capacity, then the bytes. The entry holds one reference, and each unsent reply
+/// another. It is written only while the count is one.
 import Base
 import CIntrinsics
 import Synchronization
@@ -20,7 +20,7 @@ public struct CountedBlock {
         return block
     }
 
-    /// Nil where the system has no memory for it.
+    /// Nil if the system is out of memory.
     public static func allocateIfPossible(capacity: Int) -> CountedBlock? {
         guard let address = a2_memory_allocate(headerBytes + capacity) else { return nil }
         address.bindMemory(to: Atomic<Int>.self, capacity: 1).initialize(to: Atomic(1))
@@ -36,8 +36,8 @@ public struct CountedBlock {
         return block
     }
 
-    /// The same bytes with another capacity; this one is gone. Nil where the system has no memory for it: then this one
-    /// stays. To be called by its only owner.
+    /// Reallocates the block, which invalidates this reference. Returns nil, and leaves the block valid, if the system
+    /// is out of memory. The caller must be the only owner.
     public func resized(to capacity: Int) -> CountedBlock? {
         assert(isUnique && capacity >= count, "resizing a shared block, or below its \(count) bytes")
         guard let address = a2_memory_resize(address, Self.headerBytes + capacity) else { return nil }

@@ -1,16 +1,16 @@
 /// One key and its value in one allocation.
 ///
-///     0  stamp        u64   the latest write; of a plain string also its dot
+///     0  stamp        u64   the latest write; for a plain string also its dot
 ///     8  access       u32   LRU seconds or LFU counter and minutes
 ///    12  kind         u8
 ///    13  flags        u8
-///    14  key length   u16   65535: the real one stands in front of the key
+///    14  key length   u16   65535: the real length precedes the key
 ///    16  value length u32
 ///    20  [deadline i64] [key length u32] key, value
 ///
-/// A value is inline bytes, an inline integer, a counted block (large), a counter whose increments have not
-/// settled (see CompactCounter), a string whose EXPIRE has not (see MarkedValue), or the general state of a key whose history has not settled. Or it owns a collection. Guarded
-/// by its partition's lock.
+/// A value is inline bytes, an inline integer, a `CountedBlock` (large), a `CompactCounter` (unsettled increments), a
+/// `MarkedValue` (unsettled EXPIRE), a `GeneralState` (other unsettled history), or a collection that the entry owns.
+/// Guarded by the partition lock.
 import Base
 import CIntrinsics
 
@@ -63,14 +63,14 @@ public struct Entry {
     @inline(__always)
     public var hasDeadline: Bool { flags & Self.flagDeadline != 0 }
 
-    /// Written by APPEND, SETRANGE or SETBIT: what OBJECT ENCODING calls raw whatever its length.
+    /// Written by APPEND, SETRANGE or SETBIT, so OBJECT ENCODING reports raw at any length.
     @inline(__always)
     public var isRaw: Bool {
         get { flags & Self.flagRaw != 0 }
         nonmutating set { flags = newValue ? flags | Self.flagRaw : flags & ~Self.flagRaw }
     }
 
-    /// Stands in the partition's queue of what is to settle; plain values may still do.
+    /// The entry is in the partition's settle queue. It may have become plain since.
     @inline(__always)
     var waits: Bool {
         get { flags & Self.flagWaits != 0 }
@@ -90,29 +90,29 @@ public struct Entry {
         nonmutating set { stamp = Stamp(rawValue: UInt64(newValue)) }
     }
 
-    /// No reader sees a key here, and the table counts none: see GoneEntries.
+    /// The entry is invisible to readers and excluded from the key count.
     @inline(__always)
     var isGone: Bool {
         get { flags & Self.flagGone != 0 }
         nonmutating set { flags = newValue ? flags | Self.flagGone : flags & ~Self.flagGone }
     }
 
-    /// Stands in the order of its collection: see ElementOrder.
+    /// The entry is in its collection's `ElementOrder`.
     @inline(__always)
     var isOrdered: Bool {
         get { flags & Self.flagOrdered != 0 }
         nonmutating set { flags = newValue ? flags | Self.flagOrdered : flags & ~Self.flagOrdered }
     }
 
-    /// The value is still there for an undo. Of all others that are gone the state itself says so.
+    /// The value is kept for a rollback. For other gone entries, the state itself shows that they are gone.
     @inline(__always)
     var isDeletedByDraft: Bool { isDrafted && isGone }
 
-    /// Whether a reader has to look closer before it believes the entry.
+    /// Whether a reader must check the entry's visibility.
     @inline(__always)
     var mayBeHidden: Bool { flags & (Self.flagDeadline | Self.flagGone) != 0 || isUnsettled }
 
-    /// A history that has not settled, in any form.
+    /// The entry has unsettled history, in any form.
     @inline(__always)
     var isUnsettled: Bool { kind.rawValue >= Kind.general.rawValue }
 
@@ -170,7 +170,7 @@ public struct Entry {
         valueAddress.storeBytes(of: UnsafeRawPointer(state.toOpaque()), as: UnsafeRawPointer.self)
     }
 
-    /// Unix milliseconds at which the key ends; only where `hasDeadline`.
+    /// The deadline in Unix milliseconds. Valid only if `hasDeadline`.
     @inline(__always)
     public var deadlineMilliseconds: Int64 {
         get { address.loadUnaligned(fromByteOffset: Self.headerBytes, as: Int64.self) }
@@ -180,7 +180,7 @@ public struct Entry {
     @inline(__always)
     var allocatedBytes: Int { keyOffset + keyLength + valueLength }
 
-    /// What the entry and what it owns take in memory.
+    /// Memory used by the entry and everything that it owns.
     public var footprintBytes: Int {
         Arena.roundedUp(allocatedBytes) + (kind == .shared ? block.footprintBytes : 0)
             + (kind == .general ? general.takeUnretainedValue().footprintBytes : 0)

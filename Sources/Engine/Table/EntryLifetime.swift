@@ -1,4 +1,4 @@
-/// When an entry was first written and when it ends, whatever its form. Its latest write is `Entry.stamp`.
+/// An entry's earliest write and its expiry, in any form. Its latest write is `Entry.stamp`.
 import Base
 import CRDT
 
@@ -7,7 +7,7 @@ extension Entry {
     @inline(__always)
     var effectiveDeadline: Int64? { hasDeadline ? deadlineMilliseconds : nil }
 
-    /// The same, or the latest horizon that a time has passed: writes may have outlived the first deadline and expired later.
+    /// The deadline, or the latest horizon by the given time: writes may outlive the first deadline and expire later.
     func lastEnd(at unixMilliseconds: Int64) -> Int64? {
         guard let first = effectiveDeadline, first <= unixMilliseconds, first <= stamp.unixMilliseconds else {
             return effectiveDeadline
@@ -16,15 +16,15 @@ extension Entry {
         return max(first, unsettledState?.expiring(at: unixMilliseconds).horizon ?? 0)
     }
 
-    /// The oldest write that is still part of the entry, of a collection in any cell. Zero where settling has left no stamp,
-    /// and `distantFuture` where only resets are left.
+    /// The oldest write still in the entry, or in any cell of a collection. Zero if settling has left no stamp, and
+    /// `distantFuture` if only resets are left.
     var earliestStamp: Stamp {
         kind == .collection ? collection.earliestStamp : unsettledState?.earliestStamp ?? stamp
     }
 }
 
 extension UnsafeMutablePointer<Collection> {
-    /// Every sweep asks this of an expired collection that waits for a member, so the answer is kept until the next change.
+    /// Cached until the next change, because every sweep needs it for an expired collection that waits for a member.
     fileprivate var earliestStamp: Stamp {
         if !pointee.earliest.isZero, !pointee.isTouched { return pointee.earliest }
         var earliest = Stamp.distantFuture

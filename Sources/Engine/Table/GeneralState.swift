@@ -1,24 +1,24 @@
-/// A key whose history has not settled, as its entry holds it.
+/// The heap object that holds a key's unsettled history.
 ///
-/// What it takes counts as the partition's memory: while a member is away, histories may be most of the data.
+/// Its size counts as the partition's memory: while a member is unreachable, histories may be most of the data.
 import Base
 import CRDT
 
 final class GeneralState {
     private(set) var state: KeyState
     private(set) var stateBytes: Int
-    /// The value last shown, kept so that a view of it can be lent.
+    /// Caches the visible value, so that callers can borrow a view of it.
     private var shown: [UInt8]?
 
-    /// `shown` is the value at any time before this.
+    /// `shown` is valid before this time.
     private var shownUntilMilliseconds = Int64.min
     /// Nil until `PatchPacker` has counted the patches.
     var packing: PackingProgress?
 
-    /// Of an element: the flagged horizon of its collection (see `CollectionLifetime`).
+    /// For an element: the flagged horizon of its collection (see `CollectionLifetime`).
     fileprivate(set) var horizon: Int64 = 0 { didSet { shownUntilMilliseconds = .min } }
 
-    /// The state without what that horizon hides.
+    /// The state without the parts before that horizon.
     var unhidden: KeyState { state.hiding(before: horizon) }
 
     init(_ state: KeyState) {
@@ -89,8 +89,8 @@ struct InPlaceString {
         guard general.state.isWhole(at: key.nowMilliseconds) else { return nil }
     }
 
-    /// Merges a patch or an EXPIRE into a string with patches, without a copy of these or of the value. `merge` applies the
-    /// record to a state. False, and nothing changed, where the state has to be stored anew.
+    /// Merges a patch or an EXPIRE into a patched string without copying the patches or the value. `merge` applies the
+    /// record to a state. Returns false, and changes nothing, if the state must be stored again.
     func merge(_ delta: Delta, stamp: Stamp, _ merge: (inout KeyState) -> Void) -> Bool {
         guard stamp > key.partition.pointee.settleCut,
             general.state.mergesInPlace(delta)
@@ -116,7 +116,7 @@ struct InPlaceString {
         return true
     }
 
-    /// The same for a record with packs. It is no use of the key, and watchers hear of it only if the value has changed.
+    /// Like `mergeInPlace`, for a record with packs. Not an access; notifies watchers only if the value changes.
     func repack(_ merge: (inout KeyState) -> Void) {
         let before = general.stateBytes
         let isChange = general.repack(merge)
@@ -127,7 +127,7 @@ struct InPlaceString {
 }
 
 extension Partition {
-    /// Gives an entry of the general form its state.
+    /// Attaches a state to an entry in general form.
     mutating func give(_ state: KeyState, to entry: Entry) {
         let general = GeneralState(state)
         ownedBytes += general.stateBytes

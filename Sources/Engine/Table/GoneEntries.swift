@@ -1,33 +1,33 @@
-/// Entries in which no reader sees a key.
+/// Gone entries: those that occupy a slot but are invisible to readers.
 ///
-/// A draft leaves a key that it has deleted in its slot. What a deleted or expired key leaves to remember stays until every
-/// member has what removed the key: for days, while a member is away. The tables count both, so that DBSIZE, INFO and
-/// RANDOMKEY leave them out.
+/// A draft leaves a deleted key in its slot. The history of a deleted or expired key stays until every member has the
+/// remove, which can take days if one is unreachable. Tables count both, so that DBSIZE, INFO and RANDOMKEY exclude
+/// them.
 import Base
 import CRDT
 
 extension Partition {
-    /// Keys that readers see, and those whose deadline has just passed.
+    /// Visible keys, plus expired ones that have not been flagged yet.
     public func count(database: Int) -> Int {
         tables[database].count - tables[database].goneCount
             + (collections.touched.isEmpty ? 0 : collections.uncountedChange(database))
     }
 
-    /// Those of them that have a deadline.
+    /// The counted keys that have a deadline.
     public func volatileCount(database: Int) -> Int {
         tables[database].volatileCount - tables[database].goneVolatileCount
     }
 }
 
 extension Table {
-    /// Says of an entry in a slot of this table whether readers see a key in it.
+    /// Sets the gone flag of an entry in this table, and updates the counts.
     mutating func setGone(_ entry: Entry, _ isGone: Bool) {
         if entry.isGone == isGone { return }
         entry.isGone = isGone
         countGone(entry, isGone ? 1 : -1)
     }
 
-    /// An entry that is gone takes a slot, or leaves it as it is.
+    /// Updates the counts when an entry flagged as gone enters or leaves a slot.
     mutating func countGone(_ entry: Entry, _ change: Int) {
         goneCount += change
         if entry.hasDeadline { goneVolatileCount += change }
@@ -35,7 +35,7 @@ extension Table {
 }
 
 extension Entry {
-    /// Whether nothing is left of the key for readers: a history may outlive its deadline, or be that of a DEL.
+    /// Whether the key is invisible at that time. An entry with history may outlive its deadline, or record only a DEL.
     func isExpired(at unixMilliseconds: Int64) -> Bool {
         if isDeletedByDraft { return true }
         if kind == .collection { return collection.count == 0 || collection.isExpired(at: unixMilliseconds) }

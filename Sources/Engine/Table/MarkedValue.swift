@@ -1,6 +1,7 @@
-/// A string whose EXPIRE has not settled, or the lifetime marks of a collection, kept in an entry without a heap object.
+/// A string with an unsettled EXPIRE, or a collection's lifetime marks, stored inside an entry without a heap
+/// allocation.
 ///
-/// The same facts as a `KeyState` whose cell is one SET or nothing. The entry's own deadline is the one in force.
+/// It is equivalent to a `KeyState` whose cell is one SET or empty. The entry's own deadline is the one in force.
 ///
 ///     value = flags(1) where the text begins(1) [the SET's dot(8) [its deadline(8)]] marks text     marks: `CompactLifetime`
 import Base
@@ -12,7 +13,7 @@ struct MarkedValue {
     /// Nil for the marks of a collection.
     private(set) var winner: WinningSet?
     private(set) var isSetSettled = false
-    /// Belongs to the entry or state that this was read from.
+    /// Points into the entry or state that this was read from.
     private(set) var text = ByteView.empty
     var marks = CompactLifetime()
 
@@ -22,7 +23,7 @@ struct MarkedValue {
 
     init() {}
 
-    /// Of an entry of kind `.bytes`.
+    /// The entry must be of kind `.bytes`.
     init(plain entry: Entry, isSettled: Bool) {
         modified = entry.stamp
         winner = WinningSet(dot: entry.stamp, deadline: entry.hasDeadline ? entry.deadlineMilliseconds : nil)
@@ -30,7 +31,7 @@ struct MarkedValue {
         text = entry.inlineBytes
     }
 
-    /// Of an entry of kind `.marked`.
+    /// The entry must be of kind `.marked`.
     init(_ entry: Entry) {
         modified = entry.stamp
         text = entry.markedText
@@ -87,7 +88,7 @@ struct MarkedValue {
         (winner.map { isSetSettled || covers($0.dot) } ?? true) && !marks.contains { !covers($0.dot) }
     }
 
-    /// Makes this the state of a cell. The text may lie in the entry at `position`.
+    /// Stores this as a cell's state. `text` may point into the entry at `position`.
     func store(at position: SlotPosition?, for handle: KeyHandle) {
         let partition = handle.partition
         if winner == nil, marks.isBlank {
@@ -127,8 +128,8 @@ struct MarkedValue {
         marks.write(to: start + bytes - marks.storedBytes)
     }
 
-    /// Stores it as `KeyState.settle` or `settleMarks` would leave it. Returns false, with nothing changed, where the general
-    /// rules are needed.
+    /// Stores it as `KeyState.settle` or `settleMarks` would leave it. Returns false, and changes nothing, if the
+    /// general path is needed.
     mutating func settleAndStore(at position: SlotPosition?, for handle: KeyHandle) -> Bool {
         let isStandalone = handle.partition.pointee.isStandalone
         let cut = isStandalone ? modified : handle.partition.pointee.settleCut
@@ -150,7 +151,7 @@ struct MarkedValue {
 }
 
 extension Entry {
-    /// Only of kind `.marked`.
+    /// Valid only for kind `.marked`.
     @inline(__always)
     var markedText: ByteView { inlineBytes.dropFirst(Int(valueAddress.load(fromByteOffset: 1, as: UInt8.self))) }
 }

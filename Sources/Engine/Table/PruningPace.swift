@@ -1,15 +1,15 @@
-/// When to look through a queue of unsettled cells for those that no longer exist.
+/// Decides when to prune cells that no longer exist from a queue of unsettled cells.
 ///
-/// The settle cut empties these queues. While it stands still they would keep an item for every cell that was ever written.
-/// Pruning after each change by a third keeps them in proportion to the live cells, at a constant cost per write.
+/// The settle cut drains these queues. While it stalls they would keep an item for every cell ever written. Pruning
+/// after each growth by a third keeps them proportional to the live cells, at constant amortized cost per write.
 
 struct PruningPace {
     private var keptCount = 0
 
-    /// The settle cut of a healthy cluster is younger than this.
+    /// In a healthy cluster the settle cut lags by less than this.
     static let stallMilliseconds: Int64 = 5000
 
-    /// `liveMax`: no more cells than this can be waiting.
+    /// `liveMax` is an upper bound on the cells that can be waiting.
     mutating func isDue(count: Int, liveMax: Int) -> Bool {
         keptCount = min(keptCount, count, liveMax)
         return count > keptCount + keptCount / 3

@@ -1,10 +1,10 @@
-/// Keys that came back: gone here without a trace, and made anew by a write older than the one that removed them. And
-/// keys that a state left as they are, though its sender may have removed of them what never came here.
+/// Tracks keys whose stamps do not reveal a remove: those removed without a trace and then recreated by an older write,
+/// and those that a state join left unchanged although its sender may have removed writes that never arrived here.
 ///
-/// Such a key shows the older stamp alone. A peer that has applied that write, but not the remove, would be told that
-/// the key is as the peer knows it, and keep what was removed. So their stamps are remembered, as a range, for as long
-/// as a member may lack the remove, and what is in it goes out under the stamp of the remove. The range is of two
-/// spans, of which the older is dropped once every member has all removes it speaks of.
+/// Such a key carries only the older stamp. State transfer would omit it for a peer that has that write but not the
+/// remove, and the peer would keep the removed data. So these stamps are remembered as a range while a member may lack
+/// the remove, and keys in the range are exported as of the remove's stamp. The range has two spans; the older is
+/// dropped once every member has all its removes.
 import Base
 import CRDT
 
@@ -15,26 +15,26 @@ struct ResurrectedKeys {
         var removal = Stamp.zero
     }
 
-    /// Not before any remove that left nothing of its key.
+    /// An upper bound on the stamps of removes that left no trace of their key.
     private(set) var latestRemoval = Stamp.zero
     private var former = Span()
     private var present = Span()
 
-    /// The stamp that goes for all of them.
+    /// The stamp that applies to all such keys.
     var raised: Stamp { max(former.removal, present.removal) }
 
-    /// The write under way has left nothing of a key.
+    /// The current write has removed a key entirely.
     var hasRemoval = false
 
-    /// It has taken what was left of one whose last record has this stamp: an earlier remove, which left something, may
-    /// be the later of the two.
+    /// The current write has removed the last of a key whose latest record has this stamp. That record may be a partial
+    /// remove with a later stamp than the current write's.
     @inline(__always)
     mutating func noteVanishing(_ modified: Stamp) {
         latestRemoval = max(latestRemoval, modified)
         hasRemoval = true
     }
 
-    /// That write is done.
+    /// Call when the current write is complete.
     @inline(__always)
     mutating func noteWrite(_ stamp: Stamp) {
         if hasRemoval { noteRemoval(stamp) }
@@ -46,7 +46,7 @@ struct ResurrectedKeys {
         hasRemoval = false
     }
 
-    /// A key that was not there.
+    /// Call when inserting a key that was absent.
     @inline(__always)
     mutating func noteInsert(_ stamp: Stamp) {
         if stamp < latestRemoval { noteReturn(stamp) }
@@ -58,10 +58,10 @@ struct ResurrectedKeys {
         present.removal = latestRemoval
     }
 
-    /// Keys from this stamp on have been here, and the latest remove may have taken of them what never came here.
+    /// Keys with stamps from this one on were kept, but the latest remove may cover writes to them that never arrived.
     mutating func noteKept(from stamp: Stamp) { noteInsert(stamp) }
 
-    /// Whether a key with this stamp may be one of them.
+    /// Whether a key with this stamp may be such a key.
     @inline(__always)
     func mayContain(_ stamp: Stamp) -> Bool { stamp >= min(former.first, present.first) && stamp < raised }
 

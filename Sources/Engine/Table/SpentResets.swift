@@ -1,9 +1,9 @@
 /// Drops the resets of removed increments without waiting for the settle cut.
 ///
-/// An increment carries the whole sum of its run, so a reset has to stay for as long as that run may go on. Only its author
-/// can continue a run. A reset is spent when no part of its run is live. It goes once the author has applied everything that
-/// this node had applied to the cell: the author's next increment then begins a new run. Without this, every deleted, evicted
-/// or expired counter would keep its entry while any member is away.
+/// An increment carries its run's whole sum, so a reset must stay while that run can continue, and only the run's
+/// author can continue it. A reset is *spent* when no part of its run is live. It is dropped once the author has
+/// applied everything that this node had applied to the cell, since the author's next increment then starts a new run.
+/// Otherwise every deleted, evicted or expired counter would keep its entry while any member is unreachable.
 import Base
 import CRDT
 
@@ -13,21 +13,21 @@ struct SpentResets {
         let dot: Stamp
     }
 
-    /// By the author of the run and the cell's latest tick, so an absent author delays no other.
+    /// Keyed by the run's author and the cell's latest tick, so an unreachable author delays no other.
     private var queue = StampQueue<Reset>()
 
     var isEmpty: Bool { queue.count == 0 }
     var count: Int { queue.count }
     var footprintBytes: Int { queue.count * MemoryLayout<(Stamp, Reset)>.stride }
 
-    /// Resets of one partition that are looked at in one step.
+    /// The most resets of one partition examined in one step.
     static let sliceMax = 512
 
     fileprivate mutating func insert(_ dot: Stamp, of cell: WaitingCounters.Place) {
         queue.insert(Reset(cell: cell, dot: dot), awaiting: Stamp(tick: cell.tick, replica: dot.replica))
     }
 
-    /// To be called before a cell is stored. `former` is its entry until now, whose spent resets are in the queue already.
+    /// Call before storing a cell. `former` is its previous entry, whose spent resets are already queued.
     mutating func enqueue(_ spent: [Stamp], of handle: KeyHandle, modified: Stamp, former: Entry?) {
         if spent.isEmpty || handle.partition.pointee.isStandalone
             || handle.partition.pointee.faults.contains(.resetsWaitForAll)
@@ -79,7 +79,7 @@ extension SpentResets.Reset {
 }
 
 extension CausalState {
-    /// The spent reset that the frame being written may drop at once: this replica will not continue the run.
+    /// The spent reset that the current frame may drop at once, because this replica will not continue the run.
     func ownReset(among spent: [Stamp]) -> Stamp? {
         if draftStamp.isZero || faults.contains(.resetsWaitForAll) { return nil }
         return spent.first { $0.replica == replica && $0 <= latestOwnStamp }
@@ -89,10 +89,10 @@ extension CausalState {
         if cellTick <= settleCut.tick || faults.contains(.dropsResetsEarly) { return true }
         let author = dot.replica
         if author == replica { return hasOwnPast && dot <= latestOwnStamp }
-        // The increments that it removes may still be on their way.
+        // The increments that it removes may still be in flight.
         guard receiver.versions.covers(dot) else { return false }
-        // Heartbeats speak for an author that writes nothing here. Its frames also cover what an absent member wrote after
-        // its last fence.
+        // Heartbeats give the progress of an author that writes nothing here. Its frames also cover an unreachable
+        // member's writes after that member's last fence.
         let announced = members.applied(by: author)
         let told = dependencyChain.last(of: author).map { dependencyChain.origins[$0].versions } ?? VersionVector()
         func isApplied(upTo latest: Stamp) -> Bool {

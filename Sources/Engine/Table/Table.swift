@@ -1,11 +1,10 @@
 /// The hash table of one database in one partition, ordered by hash.
 ///
-/// A bucket is one cache line: seven tags and a control byte, then seven slots; a full bucket turns its last
-/// slot into a link to an overflow bucket. Bucket i of n holds exactly the hashes of the i-th n-th of the
-/// hash space, so buckets stand in hash order whatever n is, and that pays three times: tables grow by
-/// halves instead of doubling; while one moves to its new size a key is either before the boundary (new
-/// buckets) or behind it (old buckets), never looked up twice; and a SCAN cursor is a position in the hash
-/// space that stays true while the table grows and shrinks.
+/// A bucket is one cache line: seven tags and a control byte, then seven slots; a full bucket turns its last slot into
+/// a link to an overflow bucket. Bucket i of n holds exactly the i-th n-th of the hash space, so buckets are in hash
+/// order for any n. That has three benefits: tables need not grow by doubling; during an incremental resize a key is
+/// either before the boundary (new buckets) or after it (old buckets), so it needs one lookup; and a SCAN cursor is a
+/// position in the hash space that stays valid while the table grows and shrinks.
 import Base
 import CIntrinsics
 
@@ -79,7 +78,7 @@ struct Bucket {
     }
 }
 
-/// Where an entry's slot is.
+/// The location of an entry's slot.
 struct SlotPosition {
     let bucket: Bucket
     let slot: Int
@@ -89,7 +88,7 @@ struct SlotPosition {
         Entry(address: UnsafeMutableRawPointer(bitPattern: bucket[slot] & ~7).unsafelyUnwrapped)
     }
 
-    /// As the expiry sweep sees it.
+    /// Lets the expiry sweep test for a deadline without loading the entry.
     var hasDeadline: Bool { bucket[slot] & 1 == 1 }
 
     /// Points the slot at an entry; its lowest bit tells the expiry sweep that there is a deadline.
@@ -103,27 +102,27 @@ struct Table: ~Copyable {
     private(set) var buckets: UnsafeMutableRawPointer?
     private(set) var bucketCount = 0
     private(set) var count = 0
-    /// While the table moves: the former buckets, those before `movedCount` already empty.
+    /// During a resize: the old buckets, of which the first `movedCount` are already empty.
     private var oldBuckets: UnsafeMutableRawPointer?
     private var oldBucketCount = 0
     private var movedCount = 0
     /// Entries with a deadline.
     var volatileCount = 0
-    /// Entries in which no reader sees a key, and those of them with a deadline.
+    /// Entries flagged as gone, and how many of them have a deadline.
     var goneCount = 0
     var goneVolatileCount = 0
-    /// Of those, as far as has been looked at; 0 while unknown.
+    /// The sampled mean deadline of the entries; 0 while unknown.
     var meanDeadlineMilliseconds: Int64 = 0
-    /// Where in the hash space the looking goes on.
+    /// The sampling cursor in the hash space.
     var samplePosition: UInt64 = 0
 
-    private static let entriesPerBucketMax = 11  // halves: 5.5
-    private static let entriesPerBucketMin = 2  // halves: 1
+    private static let entriesPerBucketMax = 11  // In halves: 5.5 entries.
+    private static let entriesPerBucketMin = 2  // In halves: 1 entry.
 
     var isMoving: Bool { oldBuckets != nil }
 
-    /// Only so many upper bits of a hash place it, so that buckets of every size begin where a number of so many bits
-    /// can say: a SCAN cursor names its place exactly.
+    /// Only this many high bits of a hash select the bucket, so that a SCAN cursor of that width can represent every
+    /// bucket boundary exactly.
     static let positionBits = 40
     private static let unplacedBits: UInt64 = 1 << (64 - positionBits) - 1
 
@@ -154,7 +153,7 @@ struct Table: ~Copyable {
         if let bucket = bucket(for: hash) { a2_prefetch_read(bucket.address) }
     }
 
-    /// Prefetches the entries that the hash may mean; the bucket should be in cache by now.
+    /// Prefetches the candidate entry for the hash. The bucket should be in cache by now.
     @inline(__always)
     func prefetchEntry(_ hash: UInt64, secondLineOffset: Int) {
         guard let bucket = bucket(for: hash) else { return }
@@ -167,7 +166,7 @@ struct Table: ~Copyable {
         }
     }
 
-    /// The cell of this name. A collection may stand beside it, and is none.
+    /// Finds the cell of this name. Ignores a collection of the same name.
     @inline(__always)
     func find(_ key: ByteView, _ hash: UInt64) -> SlotPosition? {
         guard var bucket = bucket(for: hash) else { return nil }
@@ -184,7 +183,7 @@ struct Table: ~Copyable {
         }
     }
 
-    /// An entry that may have this hash and of which `accepts` holds.
+    /// Finds an entry whose tag matches this hash and that `accepts` approves.
     @inline(__always)
     func find(_ hash: UInt64, where accepts: (Entry) -> Bool) -> SlotPosition? {
         guard var bucket = bucket(for: hash) else { return nil }
@@ -301,11 +300,11 @@ struct Table: ~Copyable {
         movedCount = 0
         bucketCount = newCount
         buckets = Self.allocate(newCount, pages)
-        // A small table moves at once; a large one a few buckets with every write that follows.
+        // A small table is resized at once; a large one by a few buckets with each following write.
         if oldBucketCount <= 32 { move(bucketsMax: oldBucketCount, &arena, pages) }
     }
 
-    /// Shrinks when most buckets stand empty. Called after removals in bulk, and in idle time.
+    /// Shrinks the table if most buckets are empty. Called after bulk removals and when idle.
     mutating func shrinkIfSparse(_ arena: inout Arena, _ pages: PageSource) {
         guard !isMoving, bucketCount > 16, count * 2 < bucketCount * Self.entriesPerBucketMin else { return }
         var smaller = Self.size(below: bucketCount)
@@ -320,7 +319,7 @@ struct Table: ~Copyable {
         while left > 0, movedCount < oldBucketCount {
             var bucket = Bucket(old + movedCount * Bucket.bytes)
             let first = bucket
-            // An entry's new place follows from its name: the misses of a later bucket overlap with this one's work.
+            // Rehashing needs each entry's name, so prefetch those of a later bucket.
             if movedCount + 2 < oldBucketCount { Bucket(old + (movedCount + 2) * Bucket.bytes).prefetchNames() }
             while true {
                 for slot in 0..<(bucket.link == nil ? 7 : 6) where bucket.tag(slot) != 0 {
@@ -348,7 +347,7 @@ struct Table: ~Copyable {
 
     init(hashSeed: UInt64) { self.hashSeed = hashSeed }
 
-    /// Where a collection keeps its deadline, which has no name. An element may have an empty one; their tags differ always.
+    /// The hash of a collection's nameless marks cell. Its tag always differs from that of an empty-named element.
     var deadlineHash: UInt64 { ~keyHash(.empty, seed: hashSeed) }
 
     func isNameless(_ position: SlotPosition) -> Bool {
@@ -364,10 +363,10 @@ struct Table: ~Copyable {
 
     // MARK: Walking
 
-    /// Visits the entries from the hash `position` to the end of its bucket and returns where the next bucket's
-    /// hashes begin, or nil behind the last one. The body may remove only the entry it is shown.
+    /// Visits the entries from the hash `position` to the end of its bucket. Returns the next bucket's position, or nil
+    /// after the last. The body may remove only the entry that it is given.
     ///
-    /// A walk that goes on from what this returned sees no entry twice, though the table has changed its size since.
+    /// A scan that resumes from the result sees no entry twice, even if the table was resized in between.
     func visit(_ position: UInt64, _ body: (SlotPosition) -> Void) -> UInt64? {
         if position == start(ofBucketWith: position) { return visitBucket(with: position, body) }
         return visitBucket(with: position) { slot in
@@ -375,7 +374,7 @@ struct Table: ~Copyable {
         }
     }
 
-    /// The same for all entries of the bucket that holds `position`: for samples from random places.
+    /// Visits all entries of the bucket that holds `position`, for random sampling.
     func visitBucket(with position: UInt64, _ body: (SlotPosition) -> Void) -> UInt64? {
         guard let bucket = bucket(for: position) else { return nil }
         var at = bucket
@@ -396,7 +395,7 @@ struct Table: ~Copyable {
         return Self.start(of: Self.index(position, bucketCount), bucketCount)
     }
 
-    /// The first hash behind the bucket that holds `position`.
+    /// The first hash after the bucket that holds `position`.
     private func end(of position: UInt64) -> UInt64? {
         if oldBuckets != nil {
             let old = Self.index(position, oldBucketCount)
@@ -410,7 +409,7 @@ struct Table: ~Copyable {
         return Self.start(of: Self.index(position, bucketCount) + 1, bucketCount)
     }
 
-    /// The smallest hash that maps to bucket `index` of `count`, nil for the one behind the last.
+    /// The smallest hash that maps to bucket `index` of `count`; nil past the last bucket.
     private static func start(of index: Int, _ count: Int) -> UInt64? {
         if index >= count { return nil }
         let (quotient, remainder) = UInt64(count).dividingFullWidth((UInt64(index), 0))
@@ -418,17 +417,17 @@ struct Table: ~Copyable {
         return (smallest + unplacedBits) & ~unplacedBits
     }
 
-    /// Gives the arrays back when the partition ends; overflow buckets go with its arena.
+    /// Frees the arrays when the partition is destroyed. Overflow buckets are freed with its arena.
     func releaseArrays(_ pages: PageSource) {
         if let buckets { Self.release(buckets, bucketCount, pages) }
         if let oldBuckets { Self.release(oldBuckets, oldBucketCount, pages) }
     }
 
     #if DEBUG
-        /// Lookups and steps of walks by this thread, in all tables.
+        /// This thread's count of lookups and scan steps, in all tables.
         static var visits: Int { a2_visits().pointee }
 
-        /// What overflow buckets take in the arena.
+        /// The arena memory used by overflow buckets.
         var overflowBytes: Int {
             var bytes = 0
             for (array, length) in [(buckets, bucketCount), (oldBuckets, oldBucketCount)] {
@@ -445,7 +444,7 @@ struct Table: ~Copyable {
         }
     #endif
 
-    /// Forgets all buckets. The caller has freed the entries; overflow buckets go with the arena or here.
+    /// Frees all buckets. The caller has already freed the entries.
     mutating func removeBuckets(_ arena: inout Arena, _ pages: PageSource) {
         for (array, length) in [(buckets, bucketCount), (oldBuckets, oldBucketCount)] {
             guard let array else { continue }

@@ -1,19 +1,18 @@
-/// Compact counters and marked values on their way back to plain ones.
+/// The queue of compact counters and marked values that wait to settle into plain values.
 ///
-/// A counter is put in line once, with the increment that makes it one, by its hash alone; a bit in its entry
-/// says that it stands there. When the cut has passed what it was written with, it settles, or goes to the end
-/// if it was written since: a key that is always written is looked at once per round of the cut, not once per
-/// write.
+/// A counter is queued once, by hash, when an increment creates it; a flag in its entry records that. When the cut
+/// passes its queued stamp it settles, or is requeued if it was written since. A hot key is thus examined once per
+/// advance of the cut, not once per write.
 import Base
 import CRDT
 
 struct WaitingCounters {
     struct Place {
         let hash: UInt64
-        /// The tick of the counter's latest write when it came to wait.
+        /// The tick of the counter's latest write when it was queued.
         let tick: UInt64
         let database: UInt8
-        /// Of the collection that it stands in, and the hash of that one's key; `.string` for a key's own value.
+        /// The type and key hash of the containing collection; `.string` for a key's own value.
         let type: ValueType
         let keyHash: UInt64
 
@@ -22,8 +21,8 @@ struct WaitingCounters {
         }
     }
 
-    /// What a slice takes: a share of the line, so that a counter in use is mostly found settled by its next
-    /// write instead of being made plain for it, and never long.
+    /// The slice size: a bounded fraction of the queue, so that an active counter is usually settled by its next write
+    /// instead of being made plain first.
     var slice: Int { min(max(count / 16, Self.sliceMin), Self.sliceMax) }
 
     private static let sliceMin = 64
@@ -69,7 +68,7 @@ struct WaitingCounters {
         head = 0
     }
 
-    /// The first in line, if the cut has passed it.
+    /// Pops the first item if the cut has passed it.
     mutating func next(_ cut: Stamp) -> Place? {
         guard head < line.count, line[head].tick <= cut.tick else { return nil }
         let place = line[head]
@@ -81,7 +80,7 @@ struct WaitingCounters {
         return place
     }
 
-    /// Shows the first of the line, for prefetching.
+    /// Visits the first items, for prefetching.
     @inline(__always)
     func peek(_ countMax: Int, _ cut: Stamp, _ body: (Place) -> Void) {
         for place in line[head..<min(head + countMax, line.count)] where place.tick <= cut.tick { body(place) }
@@ -94,7 +93,7 @@ struct WaitingCounters {
 }
 
 extension KeyHandle {
-    /// Returns false, with nothing changed, where the general rules are needed.
+    /// Returns false, and changes nothing, if the general path is needed.
     fileprivate func settleCompactly(_ position: SlotPosition) -> Bool {
         guard position.entry.kind == .counter else {
             var value = MarkedValue(position.entry)
@@ -157,7 +156,7 @@ extension WaitingCounters.Place {
         _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ partition: inout Partition,
         _ context: inout ExecutionContext, _ body: (KeyHandle) -> Void
     ) {
-        // The name lies in the entry, which is about to be freed.
+        // Copy the name, because its entry is about to be freed.
         context.text.removeAll()
         context.text.append(position.entry.key)
         let name = context.text.view
@@ -239,7 +238,7 @@ extension CompactCounter {
         return true
     }
 
-    /// Gives a counter the general form, for callers that look at what a deadline has left of it.
+    /// Converts a counter to the general form, which can represent a partly expired value.
     static func generalize(_ position: SlotPosition, _ handle: KeyHandle) {
         let partition = handle.partition
         if let collection = handle.collection {

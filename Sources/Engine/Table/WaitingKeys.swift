@@ -1,4 +1,4 @@
-/// Keys in general form that the cut has not reached, each once, in the order in which they came to wait.
+/// A duplicate-free FIFO queue of keys in general form that wait for the cut.
 import Base
 import CRDT
 
@@ -6,7 +6,7 @@ struct WaitingKeys {
     private var order: [DatabaseKey] = []
     /// Looked up, never iterated.
     private var members: Set<DatabaseKey> = []
-    /// Where the cut stood when they were last looked through: before it moves there is nothing to do.
+    /// The cut at the last pass. There is nothing to do until it advances.
     private(set) var cut = Stamp.zero
     private var names = SharedKeyNames()
     private var pruning = PruningPace()

@@ -1,19 +1,19 @@
-/// Joining a large state while clients go on.
+/// Joins a large state incrementally, without blocking clients.
 ///
-/// The walk changes nothing that a reader sees. In slices it finds the cells that differ, and builds new collections aside.
-/// The last step joins those cells by the rule of `StateJoiner` and puts the collections in. So the join stays one step for
-/// readers and in the log, and that step costs what differs.
+/// The walk changes nothing visible. In slices it finds the cells that differ and stages new collections. The final
+/// step joins those cells with `StateJoiner` and installs the collections. The join is thus atomic for readers and in
+/// the log, and the final step's cost is proportional to the difference.
 ///
-/// A client's write between two slices spoils nothing: a state that adds nothing to a cell adds nothing to a later version of it.
+/// Client writes between slices are safe: a state that adds nothing to a cell adds nothing to a later version of it.
 import Base
 import CRDT
 
 public final class JoinWalk {
     private enum Phase {
         case beginning
-        /// Looks for cells here that the state lacks.
+        /// Looks for local cells that the state lacks.
         case ownCells(CellCursor)
-        /// Looks for cells of the state that are not here as they are.
+        /// Looks for cells of the state that are missing or different here.
         case theirCells(StatePlace)
         case done
     }
@@ -23,7 +23,7 @@ public final class JoinWalk {
     private let partition: UnsafeMutablePointer<Partition>
     /// Salted hashes of the sender's names. Looked up, never iterated.
     private let names: Set<UInt64>
-    /// How many cells the state has of its large collections. Looked up, never iterated.
+    /// The state's cell count for each of its large collections. Looked up, never iterated.
     private let sizes: [DatabaseKey: Int]
     private let largeCellsMin: Int
 
@@ -32,14 +32,14 @@ public final class JoinWalk {
     private var keptFrom = Stamp.distantFuture
     /// Clients' writes during the walk are later than this.
     private var start = Stamp.zero
-    /// Of strings and small collections.
+    /// For strings and small collections.
     private var differences = JoinDifferences()
     private var keyNames = SharedKeyNames()
     private var collections: [DatabaseKey: JoinedCollection] = [:]
-    /// The cells of a collection follow each other: this one was asked for last.
+    /// Caches the last lookup, because the cells of a collection are consecutive.
     private var recent: (key: DatabaseKey, collection: JoinedCollection?)?
 
-    /// Reads the state, for which the partition need not be lent. The bytes have to last. Nil where they are no state.
+    /// Parses the state, which needs no partition lock. The bytes must outlive the walk. Nil if they are malformed.
     public init?(_ state: ByteView, for partition: UnsafeMutablePointer<Partition>, largeCellsMin: Int) {
         guard let salt = (try? StateReader(state))?.head.salt else { return nil }
         var names: Set<UInt64> = []
@@ -73,7 +73,7 @@ public final class JoinWalk {
 
     public var latestStamp: Stamp { document.latestStamp }
 
-    /// One slice, with the partition lent. Returns whether only `finish` is left.
+    /// Runs one slice, with the partition locked. Returns whether only `finish` is left.
     public func step(cellsMax: Int, _ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
         switch phase {
         case .beginning:
@@ -104,7 +104,7 @@ public final class JoinWalk {
         collection.noteAbsent(entry, place, document.head.context)
     }
 
-    /// Returns where to go on.
+    /// Returns the position at which to resume.
     private func look(
         from start: StatePlace, _ cellsMax: Int, _ context: UnsafeMutablePointer<ExecutionContext>
     ) -> StatePlace {
@@ -129,7 +129,7 @@ public final class JoinWalk {
         return place
     }
 
-    /// Whether the join of the two is the sender's cell as it is.
+    /// Whether the join of the two is exactly the sender's cell.
     private func replaces(_ plain: PlainEntry, _ own: Entry?, _ slice: StateSlice) -> Bool {
         if known.covers(plain.stamp) { return false }
         guard let own else { return true }
@@ -150,7 +150,7 @@ public final class JoinWalk {
         return recent?.collection
     }
 
-    // MARK: the last step, with the partition lent
+    // MARK: the last step, with the partition locked
 
     /// How many cells `finish` would join one by one.
     public var cellsLeft: Int {
@@ -174,7 +174,7 @@ public final class JoinWalk {
     }
 
     private func joinDifferences(_ joiner: inout StateJoiner, _ context: UnsafeMutablePointer<ExecutionContext>) {
-        // What clients have written meanwhile is news to the sender.
+        // The sender lacks the client writes made during the walk.
         joiner.keptFrom = partition.pointee.latestOwnStamp > start ? min(keptFrom, start) : keptFrom
         let rules = document.slices.map { joiner.begin($0) }
         var left = [differences]
@@ -194,7 +194,7 @@ public final class JoinWalk {
         for differences in left { joiner.joinAbsent(differences.absent) }
     }
 
-    /// To be called once, whatever has become of the join.
+    /// Call exactly once, whatever the outcome of the join.
     public func discard() {
         for (_, collection) in collections.sorted(by: { $0.key < $1.key }) { collection.staged.discard() }
     }

@@ -1,7 +1,7 @@
-/// What a `JoinWalk` has found out about one large collection.
+/// The findings of a `JoinWalk` for one large collection.
 ///
-/// Where the state removes or overwrites every cell that is here, as after a COPY, a RENAME or a DEL, the staged cells take
-/// their place at once. Otherwise the join takes the differences one by one.
+/// If the state removes or overwrites every local cell, as after a COPY, a RENAME or a DEL, the staged cells replace
+/// them at once. Otherwise the differences are joined one by one.
 import Base
 import CRDT
 
@@ -9,20 +9,20 @@ import CRDT
 struct StatePlace {
     let slice: Int
     var offset: Int
-    /// The reader's at that offset: the entry may refer to an earlier one for its key.
+    /// The reader's bookmark at that offset: the entry may refer to an earlier one for its key.
     var bookmark = -1
 }
 
 struct JoinDifferences {
     var entries: [StatePlace] = []
-    /// Cells here that the state lacks.
+    /// Local cells that the state lacks.
     var absent: [DatabaseKey] = []
 
     var count: Int { entries.count + absent.count }
 }
 
 final class JoinedCollection {
-    /// Changes with every write to the collection here.
+    /// Changes with every write to the local collection.
     private struct Version: Equatable {
         let latest: Stamp
         let cellCount: Int
@@ -40,7 +40,7 @@ final class JoinedCollection {
     private let version: Version
     let staged: StagedCollection
     private(set) var differences = JoinDifferences()
-    /// Cells here of which the join leaves nothing.
+    /// Local cells that the join removes or replaces entirely.
     private var droppedCount = 0
     private var latestStaged = VersionVector()
     private var earliestStaged = Stamp.distantFuture
@@ -49,7 +49,7 @@ final class JoinedCollection {
         (self.key, self.partition) = (key, partition)
         version = Version(key, partition)
         staged = StagedCollection(key.type, database: key.database, in: partition)
-        // No slice is to copy a grown array.
+        // Reserve now, so that no slice has to copy a growing array.
         differences.entries.reserveCapacity(cellsExpected)
         differences.absent.reserveCapacity(version.cellCount)
     }
@@ -61,7 +61,7 @@ final class JoinedCollection {
         if entry.isSeen(by: sender) { droppedCount += 1 }
     }
 
-    /// Returns whether it has taken the cell.
+    /// Returns whether the cell was staged.
     func stage(
         _ plain: PlainEntry, at place: StatePlace, over own: Entry?, _ context: UnsafeMutablePointer<ExecutionContext>
     ) -> Bool {

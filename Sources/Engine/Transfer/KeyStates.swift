@@ -1,9 +1,9 @@
-/// The states of single keys, for nodes that differ although they have applied the same writes.
+/// The states of single keys, for anti-entropy between nodes that differ although they have applied the same writes.
 ///
 ///     states   = version(1) settleCut(8) entry …     entries as `StateExport` writes them
 ///
-/// Nothing can be told from versions here: of two states the one stays whose last record is later, and where that
-/// is the same, the one with the larger fingerprint. Both sides come to the same.
+/// Version vectors cannot decide here. The state with the later last record wins, and on a tie the one with the larger
+/// fingerprint, so both sides converge.
 import Base
 import CRDT
 
@@ -21,7 +21,7 @@ public struct KeyStates {
         settledUpTo = reader.stamp()
     }
 
-    /// Writes the states of keys. Those that are not here are left out: a peer that has them keeps them.
+    /// Writes the states of keys. Missing keys are omitted, so a peer that has them keeps them.
     public static func write(
         _ keys: [(database: Int, name: [UInt8])], of partition: borrowing Partition, into out: inout ByteBuffer
     ) {

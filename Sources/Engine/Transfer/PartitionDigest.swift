@@ -1,13 +1,13 @@
-/// Fingerprints of what a partition shows: partitions that have applied the same writes have the same ones.
+/// Anti-entropy digests of a partition's visible data. Partitions that have applied the same writes have equal digests.
 ///
-/// One sum for each of the partition's slots, over all databases, of the fingerprints of the keys that are still
-/// there at a time in the near future: a key about to expire would differ with every clock. The sums are worked out
-/// when they are asked for and kept while nothing was written, so that they cost a write nothing.
+/// Each hash slot has one sum, over all databases, of the fingerprints of the keys that still exist at a time in the
+/// near future; a key about to expire would make the result depend on the clock. The sums are computed on demand and
+/// cached until the next write, so they cost writes nothing.
 import Base
 import CRDT
 
 public struct PartitionDigest: Equatable, Sendable {
-    /// Names the versions the sums stand for; zero while nothing has been applied.
+    /// A hash of the version vector at which the sums were computed; zero if nothing has been applied.
     public var versions: UInt64 = 0
     public var sum: UInt128 = 0
     /// By slot within the partition.
@@ -38,9 +38,9 @@ struct DigestCache {
     var versions = VersionVector()
     var digest: PartitionDigest?
     var key: (UInt64, UInt64) = (0, 0)
-    /// No cell expires within these Unix milliseconds, so the sums are the same for all of them.
+    /// No cell expires in this range of Unix milliseconds, so the sums are valid throughout it.
     var times = Int64.min...Int64.max
-    /// Counts the changes of data that the versions do not show, so that a survey under way notices them.
+    /// Counts data changes that do not advance the version vector, so that a running survey notices them.
     private(set) var invalidations = 0
 
     func digest(of versions: VersionVector, before milliseconds: Int64, key: (UInt64, UInt64)) -> PartitionDigest? {
@@ -54,7 +54,7 @@ struct DigestCache {
 }
 
 extension Partition {
-    /// Spoils what a key shows, so that nodes differ although they have applied the same: for tests of repair.
+    /// Corrupts a key's visible value without changing the version vector, for tests of anti-entropy.
     public mutating func corrupt(database: Int, key: ByteView, _ context: inout ExecutionContext) -> Bool {
         var isDone = false
         var place = CellPlace(database: database, key: key)
@@ -67,7 +67,7 @@ extension Partition {
                 place.element = element.name
             }
         }
-        // The name lies in the entry, which the change frees.
+        // Copy the name, because the change frees its entry.
         withHandle(DatabaseKey(place), &context) { handle in
             var state = handle.state
             guard state.damage() else { return }
@@ -81,7 +81,7 @@ extension Partition {
 }
 
 extension Entry {
-    /// Of what `KeyHandle.fingerprint` would show at a time. Nil where the key is gone by then.
+    /// The cell's fingerprint at the given time, as in `KeyHandle.fingerprint`. Nil if it has expired by then.
     func fingerprint(_ place: CellPlace, at milliseconds: Int64, key clusterKey: (UInt64, UInt64)) -> UInt128? {
         if let state = unsettledState { return state.fingerprint(place, at: milliseconds, key: clusterKey) }
         let deadline = hasDeadline ? deadlineMilliseconds : nil
@@ -101,7 +101,7 @@ extension Entry {
 }
 
 extension StateEntry {
-    /// The same of a key as a state shows it. Nil also where its name alone is there.
+    /// The fingerprint of a cell in a state. Nil also if the state has only its name.
     func fingerprint(at milliseconds: Int64, key clusterKey: (UInt64, UInt64)) -> UInt128? {
         switch self {
         case .plain(let entry):

@@ -1,6 +1,6 @@
-/// Works out what two nodes compare of a partition, in slices between which clients get their turn.
+/// Computes the digests that two nodes compare for anti-entropy, in slices so that clients are not blocked.
 ///
-/// Only partitions with equal versions are compared. So a survey gives up when a write comes in between two slices.
+/// Only partitions with equal version vectors are compared, so a survey aborts if a write occurs between two slices.
 import Base
 import CRDT
 
@@ -15,7 +15,7 @@ public struct PartitionSurvey {
         case ranges(database: Int, key: [UInt8], count: Int, wanted: Set<Int>)
     }
 
-    /// Its versions are zero unless the survey has come to its end.
+    /// Its `versions` is zero unless the survey completed.
     public private(set) var digest = PartitionDigest()
     public private(set) var keys: [KeyDigest] = []
     public private(set) var ranges: [UInt32] = []
@@ -36,7 +36,7 @@ public struct PartitionSurvey {
     /// See `DigestCache.times`.
     private var times = Int64.min...Int64.max
 
-    /// Of the keys that are there at `before`, Unix milliseconds. `key` is the cluster's.
+    /// Surveys the keys that exist at `before`, in Unix milliseconds. `key` is the cluster's fingerprint key.
     public init(_ subject: Subject, before milliseconds: Int64, key: (UInt64, UInt64)) {
         self.subject = subject
         self.milliseconds = milliseconds
@@ -45,7 +45,7 @@ public struct PartitionSurvey {
         if case .ranges(_, _, let count, _) = subject { ranges = Array(repeating: 0, count: count) }
     }
 
-    /// Looks at about so many buckets and cells. Returns whether the survey is over.
+    /// Examines about `stepsMax` buckets and cells. Returns whether the survey has completed or aborted.
     public mutating func advance(_ partition: UnsafeMutablePointer<Partition>, stepsMax: Int) -> Bool {
         let present = partition.pointee.versions
         if let versions, versions != present || invalidations != partition.pointee.digestCache.invalidations {
@@ -137,7 +137,7 @@ public struct PartitionSurvey {
             partition.pointee.digestCache.times = times
         case .keys: break
         case .ranges:
-            // The head comes last: its settle cut has to cover what has settled during the walk.
+            // Write the header last: its settle cut must cover everything that settled during the scan.
             var head = ByteBuffer(capacity: 16)
             KeyStates.write([], of: partition.pointee, into: &head)
             states.insert(contentsOf: head.array, at: 0)

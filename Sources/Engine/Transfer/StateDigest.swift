@@ -7,17 +7,17 @@ import CRDT
 
 public struct StateDigest: Equatable, Sendable {
     public var sum: UInt128 { totals.sum }
-    /// Keys that are there at the time. A key that two regions have written as two types counts as both.
+    /// Keys that exist at the given time. A key that two regions have written as two types counts as both.
     public var keys: Int { totals.keys.values.reduce(0, +) }
     public var volatileKeys: Int { totals.volatileKeys }
     public func keys(of type: ValueType) -> Int { totals.keys[type] ?? 0 }
     /// Cells with a history: concurrent values, running counters, patches.
     public private(set) var unsettledKeys = 0
-    /// Entries that are stored and show nothing at the time.
+    /// Entries that are stored but invisible at that time.
     public private(set) var hiddenEntries = 0
     public private(set) var valueBytes = 0
 
-    /// Keys that expire up to here are not there. Unix milliseconds.
+    /// Keys that expire by this time, in Unix milliseconds, are excluded.
     public let beforeMilliseconds: Int64
     private let key0: UInt64
     private let key1: UInt64
@@ -53,7 +53,7 @@ public struct StateDigest: Equatable, Sendable {
     /// As A2.DIGEST prints it.
     public var text: String { Fingerprint.hexadecimal(sum) }
 
-    /// Adds a whole state; where it fails, the digest is worth nothing.
+    /// Adds a whole state. After a failure the digest is invalid.
     public mutating func add(state bytes: ByteView, databases: Int = Limits.storedDatabases) throws(StateFailure) {
         var reader = try StateReader(bytes, databases: databases)
         while let item = try reader.next() {
@@ -61,7 +61,7 @@ public struct StateDigest: Equatable, Sendable {
         }
     }
 
-    /// Adds what one call of `StateExport.writeSlice` has written, for a caller that never has the whole.
+    /// Adds the output of one `StateExport.writeSlice` call, for a caller that never holds the whole state.
     public mutating func add(slice bytes: ByteView, databases: Int = Limits.storedDatabases) throws(StateFailure) {
         var reader = ByteReader(bytes)
         guard reader.byte() == StateExport.Tag.slice else { throw .malformed }
@@ -104,7 +104,7 @@ public struct StateDigest: Equatable, Sendable {
     }
 }
 
-/// The cells of one key, added up as a walk shows them one behind the other.
+/// Sums the cells of one key, which a scan visits consecutively.
 struct KeySum: Equatable, Sendable {
     private(set) var database = 0
     private(set) var name: [UInt8] = []

@@ -1,4 +1,4 @@
-/// One partition's state as bytes, written in slices between which clients get their turn.
+/// Encodes one partition's state, for snapshots and state transfer, in slices so that clients are not blocked.
 ///
 ///     state    = head slice … end(2)
 ///     head     = version(1) salt(8) versions fences cut(8) settleCut(8) chains deferred clears flushes
@@ -10,9 +10,9 @@
 ///     entry    = 16 + (1 deadline · 2 integer · 4 raw), place stamp(8) [deadline(8)] value or integer(8)
 ///              | 32 place state | 48 hash(8): a cell at this place is here, and was left out
 ///
-/// Versions raise the receiver's only as far as the head's, which are older than every key. What a slice's keys lack is
-/// judged by the slice's own, as the partition stood then. The hash of a name is salted, so that no client can choose
-/// names that pass for each other.
+/// The receiver's version vector advances only to the head's, which is older than every key. A slice's keys are joined
+/// with the slice's own vector, taken when it was written. Name hashes are salted, so that clients cannot craft
+/// collisions.
 import Base
 import CRDT
 
@@ -33,13 +33,13 @@ public struct StateExport: Sendable {
 
     private let request: StateRequest
     private var salt: UInt64 = 0
-    /// Keys last written up to here are known where this goes.
+    /// The receiver already has the keys last written at or before this stamp.
     private var since = Stamp.zero
     private var cursor = CellCursor()
 
     public init(_ request: StateRequest) { self.request = request }
 
-    /// To be called once, before the first slice; the partition is lent for the length of each call.
+    /// Call once, before the first slice. Each call needs the partition locked.
     public mutating func writeHead(_ partition: UnsafeMutablePointer<Partition>, into out: inout ByteBuffer) {
         let versions = partition.pointee.versions
         if !request.isEmpty { since = firstNews(versions) }
@@ -56,7 +56,7 @@ public struct StateExport: Sendable {
         head.encode(to: &out)
     }
 
-    /// The lowest coverage among replicas of which this node has news.
+    /// The receiver's lowest coverage among the replicas for which this node has newer writes.
     private func firstNews(_ versions: VersionVector) -> Stamp {
         var lowest = Stamp.distantFuture
         for stamp in versions.stamps {
@@ -66,8 +66,7 @@ public struct StateExport: Sendable {
         return lowest
     }
 
-    /// Writes the keys of the next buckets, no more of them once there are `bytesWanted`. Returns whether that was the
-    /// last of the state.
+    /// Writes the keys of the next buckets, stopping after `bytesWanted`. Returns whether the state is complete.
     public mutating func writeSlice(
         _ partition: UnsafeMutablePointer<Partition>, bucketsMax: Int, bytesWanted: Int = .max,
         into out: inout ByteBuffer
@@ -79,7 +78,7 @@ public struct StateExport: Sendable {
         var left = bucketsMax
         var cursor = cursor
         while !cursor.isAtEnd(partition) {
-            // Each slice spells the name of its collection out. With a long name, it must be long too.
+            // Each slice repeats its collection's name, so a long name needs a long slice.
             let written = out.count - start
             if left <= 0 || written >= bytesWanted, written / 2 >= cursor.collectionNameBytes { break }
             left -= 1
@@ -136,7 +135,7 @@ public struct StateExport: Sendable {
 }
 
 extension Entry {
-    /// The cell whole; its stamp is the cell's last.
+    /// Exports the whole cell, with its latest stamp.
     func export(_ place: CellPlace, to out: inout ByteBuffer) {
         if let state = unsettledState { return export(state, place, to: &out) }
         out.reserve(key.count + 64)
@@ -155,7 +154,7 @@ extension Entry {
         }
     }
 
-    /// The same in general form.
+    /// Exports a cell in general form.
     func export(_ state: KeyState, _ place: CellPlace, to out: inout ByteBuffer) {
         out.append(StateExport.Tag.general)
         out.append(place)

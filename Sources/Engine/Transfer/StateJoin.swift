@@ -1,16 +1,16 @@
-/// Taking in a partition's state from a peer: what frames would have brought, all at once.
+/// Joins a peer's partition state, which has the same effect as applying the missing frames.
 ///
-/// Every key is joined under what both sides know, those the sender does not have included, and only then do the
-/// versions here rise: not one of them may ever be ahead of what has been applied.
+/// Every key is joined under both causal contexts, including keys that the sender lacks. Only then does the local
+/// version vector advance, because it must never be ahead of the applied data.
 import Base
 import CRDT
 
 public enum StateJoinOutcome: Equatable, Sendable {
     case joined(keysChanged: Int)
     case malformed
-    /// Written by a version that this build does not speak.
+    /// The format version is not supported by this build.
     case unknownVersion(UInt8)
-    /// There are stamps in it later than the caller accepts, this the latest of them; nothing has changed.
+    /// The state has stamps beyond the caller's limit; this is the latest. Nothing has changed.
     case ahead(Stamp)
 }
 
@@ -21,8 +21,8 @@ extension StateContext {
 }
 
 extension Partition {
-    /// Joins a state that `StateExport` wrote, head and all slices.
-    /// `limit`: stamps beyond it are not followed, because a clock that has seen one never goes back.
+    /// Joins a complete state from `StateExport`. A state with stamps beyond `limit` is rejected, because a clock that
+    /// has observed a stamp never goes back.
     public mutating func joinState(
         _ bytes: ByteView, limit: Stamp = .distantFuture, _ context: inout ExecutionContext
     ) -> StateJoinOutcome {

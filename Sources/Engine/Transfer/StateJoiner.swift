@@ -1,30 +1,30 @@
-/// One state on its way into a partition, key by key.
+/// Joins one state into a partition, key by key.
 import Base
 import CIntrinsics
 import CRDT
 
 struct StateJoiner {
     let head: StateHead
-    /// What was known here before.
+    /// The local causal context before the join.
     let known: StateContext
     private(set) var keysChanged = 0
     /// The highest cut that anything joined may have been settled at.
     private(set) var settledUpTo = Stamp.zero
-    /// The lowest stamp of a key that stays as it is here although the sender has it otherwise. What the sender removed
-    /// of it may never have come here, and nothing of the key tells of that.
+    /// The lowest stamp of a key that stays unchanged although the sender's differs. The sender may have removed writes
+    /// that never arrived here, and the key shows no trace of that.
     var keptFrom = Stamp.distantFuture
-    /// What the sender's keys show beyond its head's versions, of each replica the latest.
+    /// Per replica, the latest write in the sender's keys beyond its head's version vector.
     private(set) var seenAhead = VersionVector()
-    /// The sender's cuts hold here too, once this is done.
+    /// The sender's cuts also hold here after the join.
     private(set) var raisesCut = false
 
-    /// Salted hashes of the names the sender has; nothing is kept where nothing was here. Looked up, never iterated.
+    /// Salted hashes of the sender's names; not kept if the partition was empty. Looked up, never iterated.
     private var names: Set<UInt64> = []
     private let keepsNames: Bool
     private let partition: UnsafeMutablePointer<Partition>
     private let context: UnsafeMutablePointer<ExecutionContext>
     private let faults: Faults
-    /// Nothing has been removed ahead of its coming, on either side.
+    /// Neither side has pending removes.
     private let isUnhindered: Bool
 
     /// Joins a state as one step, with the partition locked throughout. `joinCells` is called unless the state is refused or
@@ -38,7 +38,7 @@ struct StateJoiner {
         // Written before the two had heard of each other: the cut here does not account for it.
         let meetsStrangers = document.earliestParts.contains { $0 <= known.settleCut && !known.knows($0.replica) }
         if document.latestStamp > limit { return .ahead(document.latestStamp) }
-        // Nothing is written here any more at or below the sender's cut.
+        // No later local write may be stamped at or below the sender's cut.
         partition.pointee.causal.clock.observe(document.latestWrite)
         if known.hasApplied(document.head.context) { return .joined(keysChanged: 0) }
         if meetsStrangers { partition.pointee.causal.postponeSettling() }
@@ -73,8 +73,8 @@ struct StateJoiner {
         isUnhindered = known.deferred.isEmpty && known.pendingClears.isEmpty
     }
 
-    /// Whether the sender's cuts are true here as well, once its state has been joined: not where there are writes
-    /// here up to them, or may be some on their way, of replicas that the sender has not heard of.
+    /// Whether the sender's cuts also hold here after the join. They do not if a replica unknown to the sender has
+    /// writes up to them, here or possibly in flight.
     private func mayRaiseCut(to head: StateHead, _ known: StateContext) -> Bool {
         let strangers = known.versions.stamps.filter { !head.context.knows($0.replica) }
         if strangers.isEmpty { return true }
@@ -112,7 +112,7 @@ struct StateJoiner {
         return StateJoin(here: here, there: there)
     }
 
-    // MARK: what the sender has
+    // MARK: keys that the sender has
 
     mutating func join(_ slice: StateSlice) {
         let rule = begin(slice)
@@ -145,7 +145,7 @@ struct StateJoiner {
         }
     }
 
-    /// Plain cells have come in as a whole collection. `stamps` has the latest of each replica.
+    /// Notes plain cells installed as a whole collection. `stamps` has the latest of each replica.
     mutating func noteReplaced(cells: Int, stamps: VersionVector) {
         keysChanged += cells
         for stamp in stamps.stamps where !head.context.versions.covers(stamp) { seenAhead.advance(to: stamp) }
@@ -155,7 +155,7 @@ struct StateJoiner {
         if keepsNames { names.insert(StateExport.nameHash(place, salt: head.salt)) }
     }
 
-    /// A plain key that is not here, or is here as it is there: nearly all of them.
+    /// The fast path for nearly all keys: a plain key that is absent or identical here.
     @inline(__always)
     private mutating func takesShortWay(_ entry: PlainEntry, _ handle: KeyHandle, _ rule: StateJoin) -> Bool {
         if let position = handle.slot {
@@ -163,7 +163,7 @@ struct StateJoiner {
         }
         if !rule.isDominated {
             guard isUnhindered else { return false }
-            // Seen, and gone: it was removed here.
+            // Seen but absent, so it was removed here.
             if known.covers(entry.stamp) { return true }
         }
         handle.insert(entry)
@@ -182,14 +182,14 @@ struct StateJoiner {
             return
         }
         if !mine.isBlank, joined.modified <= mine.modified {
-            // It changed by what is gone, and a peer that does not know that yet must not take it for known.
+            // Changed by a removal: raise its stamp, or state transfer would omit it for a peer lacking the removal.
             joined.raiseModified(to: rule.there.versions.stamps.max() ?? .zero)
         }
         handle.become(joined)
         keysChanged += 1
     }
 
-    // MARK: what the sender does not have
+    // MARK: keys that the sender lacks
 
     mutating func joinAbsent() {
         guard keepsNames, !faults.contains(.joinKeepsAbsent) else { return }
@@ -216,7 +216,7 @@ struct StateJoiner {
 }
 
 extension StateHead {
-    /// A plain cell that is news to the sender stays, whether the state names it or not.
+    /// A plain cell that the sender has not seen stays, whether or not the state lists it.
     func leavesAlone(_ entry: Entry) -> Bool {
         !entry.isUnsettled && !context.covers(entry.stamp) && context.deferred.isEmpty && context.pendingClears.isEmpty
     }
@@ -227,7 +227,7 @@ extension Entry {
 }
 
 extension KeyHandle {
-    /// Puts in a key that is known to be absent.
+    /// Inserts a key that is known to be absent.
     fileprivate func insert(_ plain: PlainEntry) {
         announce()
         let entry = plain.allocate(named: name, access: context.pointee.access.initialWord, in: &partition.pointee)

@@ -1,5 +1,5 @@
-/// Reading what `StateExport` wrote. Everything is looked at before anything is done, so that a state that is
-/// damaged changes nothing; whatever the bytes say, this ends and takes no more memory than they do.
+/// Decodes the output of `StateExport`. A state is fully validated before use, so a corrupt one changes nothing. For
+/// any input, decoding terminates and takes no more memory than the input.
 import Base
 import CRDT
 
@@ -10,16 +10,16 @@ public enum StateFailure: Error, Equatable {
 
 public struct StateHead: Sendable {
     public var salt: UInt64 = 0
-    /// What the sender knew before it wrote the first key.
+    /// The sender's causal context before it wrote the first key.
     public var context = StateContext(versions: VersionVector())
     public var cut = Stamp.zero
-    /// What the last frame of each origin depends on.
+    /// The dependency vector of each origin's last frame.
     public var chains: [(replica: Replica, versions: VersionVector)] = []
 
     public init() {}
 }
 
-/// Keys, and what the sender knew when it wrote them.
+/// Keys, and the sender's causal context when it wrote them.
 struct StateSlice {
     let context: StateContext
     let entries: ByteView
@@ -29,11 +29,11 @@ struct StateSlice {
 public enum StateEntry {
     case plain(PlainEntry)
     case general(CellPlace, KeyState)
-    /// Left out.
+    /// An omitted cell, identified by its name hash.
     case name(UInt64)
 }
 
-/// A string, or a number, that one write made what it is.
+/// A string or a number with a single write and no history.
 public struct PlainEntry {
     public var place = CellPlace(database: 0, key: .empty)
     public var stamp = Stamp.zero
@@ -41,7 +41,7 @@ public struct PlainEntry {
     /// Empty where it is a number.
     public var value = ByteView.empty
     public var integer: Int64?
-    /// Keeps its bytes as they are, whatever they spell: SETRANGE and the like made it.
+    /// Has the raw encoding, as after SETRANGE, even if its bytes form a number.
     public var isRaw = false
 
     public init() {}
@@ -55,11 +55,11 @@ public struct PlainEntry {
 struct StateDocument {
     let head: StateHead
     let slices: [StateSlice]
-    /// No stamp in it is later, whatever it names.
+    /// An upper bound on all stamps in the state.
     let latestStamp: Stamp
-    /// The latest of the sender's versions, its cut and the records of its cells.
+    /// The maximum of the sender's version vector, its cut and its cells' stamps.
     let latestWrite: Stamp
-    /// For each replica the earliest stamp that a part of a cell goes by.
+    /// Per replica, the earliest stamp of any part of a cell.
     let earliestParts: [Stamp]
 
     init(_ bytes: ByteView, databases: Int, visit: (StateEntry) -> Void = { _ in }) throws(StateFailure) {
@@ -113,10 +113,10 @@ struct StateDocument {
     }
 }
 
-/// A state read from front to back, for tools that look at one without joining it.
+/// A sequential reader of a state, for tools that inspect one without joining it.
 public struct StateReader {
     public enum Item {
-        /// What the sender knew when it wrote the keys that follow; `deferred` and clears are the head's.
+        /// The sender's causal context for the keys that follow. The pending removes are the head's.
         case slice(StateContext)
         case entry(StateEntry)
         case endOfSlice
@@ -138,7 +138,7 @@ public struct StateReader {
         self.head = head
     }
 
-    /// Nil behind the last.
+    /// Nil after the last item.
     public mutating func next() throws(StateFailure) -> Item? {
         if isDone { return nil }
         if isInSlice {
@@ -166,7 +166,7 @@ public struct StateReader {
 }
 
 extension ByteReader {
-    /// The next key of a slice; nil at its end, and where there is none: the reader has then failed.
+    /// The next entry of a slice. Nil at the slice's end, or on malformed input, which fails the reader.
     @inline(__always)
     mutating func stateEntry(databases: Int) -> StateEntry? {
         let tag = byte()
@@ -221,7 +221,7 @@ extension ByteReader {
         return nil
     }
 
-    /// Of a cell, or of all of a collection.
+    /// The place of a cell or of a whole collection.
     @inline(__always)
     private mutating func anyPlace(databases: Int) -> CellPlace? {
         let place = cellPlace()

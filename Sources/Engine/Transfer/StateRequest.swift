@@ -1,4 +1,4 @@
-/// What a replica says when it asks for a partition's state: what it has, so that it need not be sent.
+/// A request for a partition's state. It lists what the requester already has, so that this can be omitted.
 ///
 ///     request  = version(1) flags(1: 1 empty) versions fences     versions = count, then 8 bytes each
 import Base
@@ -6,9 +6,9 @@ import CRDT
 
 public struct StateRequest: Equatable, Sendable {
     public var versions: VersionVector
-    /// For each replica a stamp up to which everything of it has been applied.
+    /// Per replica, a stamp up to which all its frames have been applied.
     public var fences: VersionVector
-    /// There is no key here, so nothing can have been deleted either.
+    /// The requester has no keys, so it needs no names to detect deletions.
     public var isEmpty: Bool
 
     public init(versions: VersionVector, fences: VersionVector, isEmpty: Bool) {
@@ -17,7 +17,7 @@ public struct StateRequest: Equatable, Sendable {
         self.isEmpty = isEmpty
     }
 
-    /// Of a node that has nothing.
+    /// The request of an empty node.
     public static let everything = StateRequest(versions: VersionVector(), fences: VersionVector(), isEmpty: true)
 
     public func encode(to out: inout ByteBuffer) {
@@ -27,7 +27,7 @@ public struct StateRequest: Equatable, Sendable {
         out.append(fences)
     }
 
-    /// Nil where the bytes are none.
+    /// Nil for malformed input.
     public static func decode(_ bytes: ByteView) -> StateRequest? {
         var reader = ByteReader(bytes)
         guard reader.byte() == StateExport.version else { return nil }
@@ -42,7 +42,7 @@ public struct StateRequest: Equatable, Sendable {
 }
 
 extension Partition {
-    /// What this replica has here.
+    /// A request that describes this partition's contents.
     public func stateRequest() -> StateRequest {
         StateRequest(versions: versions, fences: causal.fences, isEmpty: keyCount == 0)
     }

@@ -55,7 +55,7 @@ enum BashCompletion {
             """
     }
 
-    /// What completes a command whose name has been read.
+    /// The completion code for one command.
     private static func body(_ command: CompletedCommand) -> String {
         var text = command.stopsAtOperand ? skipOperands(command) : ""
         let valued = command.flags.filter { $0.value != nil }
@@ -90,7 +90,7 @@ enum BashCompletion {
         "compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen \(kind) -- \"$current\")"
     }
 
-    /// After an operand nothing is a flag any more.
+    /// Flags are not recognized after an operand.
     private static func skipOperands(_ command: CompletedCommand) -> String {
         let valued = command.flags.filter { $0.value != nil }.flatMap(\.spellings)
         return """

@@ -2,7 +2,7 @@
 import Options
 
 public enum Completions {
-    /// Nil for a shell without one.
+    /// Nil for an unsupported shell.
     public static func script(for shell: String) -> String? {
         switch shell {
         case "bash": BashCompletion.script(commands)
@@ -17,14 +17,14 @@ public enum Completions {
     private static var commands: [CompletedCommand] { Subcommand.visible.map(CompletedCommand.init) }
 }
 
-/// What can follow a flag, or stand as an operand.
+/// The completions for a flag value or an operand.
 enum CompletedValue: Equatable {
     case anything
     case words([String])
     case file
     case directory
 
-    /// By what help shows for it.
+    /// Inferred from its placeholder in the help.
     init(_ placeholder: String, words: [String] = []) {
         let parts = placeholder.split { !$0.isLetter }
         if !words.isEmpty {
@@ -37,14 +37,14 @@ enum CompletedValue: Equatable {
     }
 }
 
-/// A flag of whichever table.
+/// A command flag or a server option.
 struct CompletedFlag {
     let name: String
     let letter: Character?
     /// Nil for a switch.
     let value: CompletedValue?
     let placeholder: String
-    /// A yes-or-no option, which may stand alone.
+    /// A yes-or-no option, whose value may be omitted.
     let isValueOptional: Bool
     let isRepeatable: Bool
     let summary: String
@@ -95,7 +95,7 @@ struct CompletedCommand {
         flags =
             command.allFlags.map { CompletedFlag($0) }
             + (command.takesOptions ? OptionTable.rows.map(CompletedFlag.init) : [])
-        // The table of subcommands cannot name its own words.
+        // The subcommand table cannot refer to itself.
         let words = command.name == "help" ? Subcommand.visible.map(\.name) : command.operandWords
         operand = command.operandsMax == 0 ? nil : CompletedValue(command.operands, words: words)
         stopsAtOperand = command.stopsAtOperand

@@ -1,4 +1,4 @@
-/// Completion for fish: lines that hold while the words so far name a subcommand and a verb.
+/// Completion for fish: rules conditional on the subcommand and verb typed so far.
 
 enum FishCompletion {
     static func script(_ commands: [CompletedCommand]) -> String {
@@ -13,7 +13,7 @@ enum FishCompletion {
             for verb in command.verbs {
                 text += "complete -c a2 -n '__a2_is \(command.name)' -a \(verb.name) -d \(quoted(verb.summary))\n"
             }
-            // A flag in the place of the verb is one of the default verb.
+            // A flag in place of the verb belongs to the default verb.
             if command.defaultVerb == nil { text += lines(command, "complete -c a2 -n '__a2_is \(command.name)'") }
             for verb in command.verbs {
                 let names =
@@ -32,8 +32,8 @@ enum FishCompletion {
         return text
     }
 
-    /// `__a2_is bench run` holds behind `a2 bench run`, `__a2_is bench` behind `a2 bench`, `__a2_is` behind `a2`;
-    /// `__a2_is bench -` where a flag stands in the place of the verb.
+    /// `__a2_is bench run` is true after `a2 bench run`, `__a2_is bench` after `a2 bench`, `__a2_is` after `a2`, and
+    /// `__a2_is bench -` when a flag takes the place of the verb.
     private static func path(_ commands: [CompletedCommand]) -> String {
         var text = "function __a2_is\n    set -l words (commandline -opc)\n    set -l path $words[2]\n"
         text += "    switch \"$words[2] $words[3]\"\n"

@@ -1,4 +1,4 @@
-/// What `a2 generate` writes for Docker, Compose and Kubernetes.
+/// The output of `a2 generate` for Docker, Compose and Kubernetes.
 import Options
 
 public enum ContainerFiles {

@@ -1,4 +1,4 @@
-/// What `a2 generate` writes for Prometheus and Grafana.
+/// The output of `a2 generate` for Prometheus and Grafana.
 
 public enum MonitoringFiles {
     private static let rules: [(name: String, condition: String, minutes: Int, severity: String, summary: String)] = [
@@ -60,7 +60,7 @@ public enum MonitoringFiles {
             + texts.joined()
     }
 
-    /// `@` stands for the chosen instances.
+    /// `@` is a placeholder for the selected instances.
     private static let panels: [(title: String, unit: String, query: String, legend: String)] = [
         ("Replication lag", "s", "a2_replication_lag_seconds@", "{{instance}} behind {{peer}}"),
         ("Links", "bool_on_off", "a2_peer_up@", "{{instance}} with {{peer}}"),

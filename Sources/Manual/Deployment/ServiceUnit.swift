@@ -1,10 +1,10 @@
-/// What `a2 serve --generate-unit` prints: a unit of systemd that runs a2 with the flags beside it.
+/// The output of `a2 serve --generate-unit`: a systemd unit that runs a2 with the other flags given.
 ///
-/// For systemd 252 and later. What it forbids, a2 does not need.
+/// Requires systemd 252. Its sandbox forbids only features that a2 does not need.
 import Options
 
 public enum ServiceUnit {
-    /// Nothing a unit should say, because every user may read it, or cannot, because it starts in another directory.
+    /// Rejects secrets, since units are world-readable, and relative paths, since the working directory differs.
     public static func text(executable: String, flags: [FlagValue]) throws(UsageError) -> String {
         var command = [executable, "serve"]
         for flag in flags {
@@ -22,7 +22,7 @@ public enum ServiceUnit {
         return head + "ExecStart=" + command.map(quoted).joined(separator: " ") + "\n" + rest
     }
 
-    /// A word of ExecStart. A '%' that begins a specifier of systemd, as %d or %S, is meant.
+    /// Quotes a word of ExecStart. Specifiers such as %d and %S are preserved.
     private static func quoted(_ word: String) -> String {
         var (text, needsQuotes) = ("", word.isEmpty)
         for character in word {

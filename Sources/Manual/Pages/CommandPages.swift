@@ -3,7 +3,7 @@ import Commands
 import NodeState
 
 enum CommandPages {
-    /// Groups in the order in which the table has them, each with its commands in that order.
+    /// Groups and their commands, in table order.
     private static var groups: [(title: String, commands: [CommandSpec])] {
         var groups: [(title: String, commands: [CommandSpec])] = []
         for command in CommandTable.shared.commands {
@@ -33,7 +33,7 @@ enum CommandPages {
         }
     }
 
-    /// Commands that look at every partition in turn and not at one moment.
+    /// Commands that scan the partitions one at a time, not atomically.
     private static var walks: [String] {
         CommandTable.shared.commands.flatMap { row in
             ([row] + row.subcommands).filter { $0.flags.contains(.walks) }.map {

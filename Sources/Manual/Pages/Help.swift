@@ -2,7 +2,7 @@
 import Options
 
 public enum Help {
-    /// What `a2` alone and `a2 help` print.
+    /// The output of `a2` and `a2 help`.
     public static var overview: String {
         let commands = Subcommand.visible
         return """
@@ -51,7 +51,7 @@ public enum Help {
         return text
     }
 
-    /// What `a2 help WORDS` prints.
+    /// The output of `a2 help WORDS`.
     public static func text(forWords words: [String]) throws(UsageError) -> String {
         guard let name = words.first else { return overview }
         guard let subcommand = Subcommand.named(name) else {
@@ -75,7 +75,7 @@ public enum Help {
         return words.joined(separator: " ")
     }
 
-    /// Two columns; what does not fit the first stands on a line of its own.
+    /// Two columns; an overlong left entry gets its own line.
     private static func columns(_ rows: [(left: String, right: String)]) -> String {
         let width = min(rows.map(\.left.count).max() ?? 0, 34)
         return rows.map { row in

@@ -1,7 +1,7 @@
-/// mdoc(7), the language of manual pages: how text and arguments are protected, and how a page begins.
+/// Helpers for mdoc(7) manual pages: escaping and page headers.
 
 enum Mdoc {
-    /// Changed with the text, so that the pages do not depend on the day they are made.
+    /// Updated by hand with the text, so that the pages are reproducible.
     private static let date = "October 1, 2026"
 
     static func head(_ name: String, _ section: String, _ summary: String) -> String {
@@ -17,10 +17,10 @@ enum Mdoc {
         """
     }
 
-    /// A line of text: what mdoc would take for a request or an escape is protected.
+    /// A text line, with anything that looks like an mdoc request or escape escaped.
     static func text(_ text: String) -> String {
         let escaped = text.map { $0 == "\\" ? "\\e" : $0 == "-" ? "\\-" : String($0) }.joined()
-        // A sentence ends its line, so that it is spaced as one.
+        // mdoc needs a new line after each sentence for correct spacing.
         return escaped.split(separator: " ").reduce(into: "") { lines, word in
             let endsSentence = lines.hasSuffix(".")
             lines += lines.isEmpty ? "" : endsSentence ? "\n" : " "

@@ -49,7 +49,7 @@ enum ToolPages {
             + (command.operands.isEmpty ? "" : ".Ar \(Mdoc.argument(command.operands))\n")
     }
 
-    /// What several verbs have in common, word for word.
+    /// Flags that are identical in several verbs.
     private static func sharedFlags(_ verbs: [Subcommand]) -> [CommandFlag] {
         let flags = verbs.flatMap { $0.allFlags.filter { $0.name != "help" } }
         var shared: [CommandFlag] = []

@@ -1,4 +1,4 @@
-/// What was refused: ACL LOG, the counts of INFO, and the brake on guessing passwords.
+/// Denied requests: ACL LOG, the INFO counters, and the rate limit on password guesses.
 import Base
 import RESP
 
@@ -38,7 +38,7 @@ public struct AccessLog: Sendable {
     private var nextNumber = 0
     var lengthMax = 128 { didSet { trim() } }
     public var counts: [Reason: Int] = [:]
-    /// Wrong passwords by host, in one second.
+    /// Failed password attempts per host in the current second.
     private var guesses: (second: Int64, counts: [ArraySlice<UInt8>: Int]) = (0, [:])
 
     public static let textBytesMax = 1024
@@ -58,7 +58,7 @@ public struct AccessLog: Sendable {
         if similar == nil { nextNumber += 1 }
         entry.count += 1
         entry.updatedMilliseconds = now
-        // Clients parse it as a line of CLIENT LIST, and want the fields that only the loop knows.
+        // Clients parse this as a CLIENT LIST line, so fields that only the event loop knows get placeholders.
         entry.client =
             "id=\(session.id) addr=\(session.address.text) name=\(session.name.text) age=0 idle=0 db=\(session.database) "
             + "sub=0 psub=0 multi=\(session.transaction?.queue.count ?? -1) qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 "
@@ -67,7 +67,7 @@ public struct AccessLog: Sendable {
         trim()
     }
 
-    /// Whether the client's next try has to wait for the next second: a right password too, or its speed would give it away.
+    /// Whether the next attempt must wait for the next second. Correct passwords wait too, or timing would reveal them.
     public func hasGuessedEnough(_ session: borrowing Session, nowMilliseconds: Int64) -> Bool {
         if session.isLocal || guesses.second != nowMilliseconds / 1000 { return false }
         return guesses.counts[session.host, default: 0] >= Self.guessesPerSecond

@@ -18,7 +18,7 @@ public enum CommandCategory: String, CaseIterable, Sendable {
 }
 
 extension CommandSpec {
-    /// What holds subcommands and is nothing by itself belongs to no group.
+    /// A pure container belongs to no group category.
     private var onlyContains: Bool { !subcommands.isEmpty && arity == -2 }
 
     private var groupCategory: CommandCategory? {
@@ -38,7 +38,7 @@ extension CommandSpec {
             CommandCategory(rawValue: String($0.drop { $0 == "@" }))
         }
         found += named
-        // A row that names its data types itself does not belong to its group's: SORT, WAIT.
+        // A row that names its own data type categories does not get its group's: SORT, WAIT.
         if !onlyContains, !named.contains(where: { $0 != .dangerous && $0 != .admin }), let groupCategory {
             found.append(groupCategory)
         }

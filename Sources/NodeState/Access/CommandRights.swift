@@ -1,17 +1,17 @@
-/// Which commands a selector allows: the rules as they were given, and what they come to for each row.
+/// The commands that an ACL selector allows: the rules as given, and the resulting permission per command.
 import Base
 
 public struct CommandRights: Equatable, Sendable {
     let table: CommandTable
     private var beginsWithAll = false
-    /// In lower case, without those that a later rule has made void.
+    /// Lowercased; rules overridden by a later rule are dropped.
     private var rules: [String] = []
     /// By `CommandSpec.index`.
     private(set) var rows: [Bool]
-    /// For rows that are allowed only with one of these first arguments: +select|0.
+    /// Commands that are allowed only with one of these first arguments, as in +select|0.
     private var firstArguments: [Int: Set<String>] = [:]
 
-    /// Rules that were written for Redis name these.
+    /// Unimplemented commands that ACL rules written for Redis may name.
     private static let commandsOfRedis: Set = [
         "asking", "failover", "migrate", "pfdebug", "pfselftest", "psync", "replconf",
         "replicaof",
@@ -28,7 +28,7 @@ public struct CommandRights: Equatable, Sendable {
                 && firstArguments[command.pointee.index]?.contains(arguments[1].string.lowercased()) == true
     }
 
-    /// A rule that begins with + or -, in lower case.
+    /// Applies a lowercase rule that starts with + or -.
     mutating func apply(_ rule: String) throws(RuleFailure) {
         let (allows, name) = (rule.hasPrefix("+"), String(rule.dropFirst()))
         if name == "@all" {
@@ -70,10 +70,10 @@ public struct CommandRights: Equatable, Sendable {
         firstArguments[index] = nil
     }
 
-    /// What both allow, as further rules behind these.
+    /// The commands that both allow, expressed by appending rules to these.
     func intersection(_ other: CommandRights) -> CommandRights {
         var common = self
-        // A container stands before its subcommands, whose rules mend what its own has done to them.
+        // A container precedes its subcommands, so their rules override the effect of its rule.
         for row in table.allRows {
             let (index, name) = (row.pointee.index, row.pointee.fullName)
             let allows = rows[index] && other.rows[index]
@@ -88,7 +88,7 @@ public struct CommandRights: Equatable, Sendable {
     }
 }
 
-/// Why a rule is refused, in Redis' words.
+/// Why a rule is invalid, with Redis' error text.
 enum RuleFailure: String, Error {
     case syntax = "Syntax error"
     case unknownCommand = "Unknown command or category name in ACL"

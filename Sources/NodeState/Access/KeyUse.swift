@@ -1,4 +1,4 @@
-/// What a call does with a key, as %R~ and %W~ tell it apart. EXISTS does neither.
+/// How a call uses a key, as distinguished by %R~ and %W~. EXISTS neither reads nor writes.
 import Base
 
 public struct KeyUse: OptionSet, Sendable {
@@ -12,7 +12,7 @@ public struct KeyUse: OptionSet, Sendable {
 }
 
 extension KeyUse {
-    /// Of a key spec's flags; nil where it depends on the call.
+    /// Derives the use from a key spec's flags; nil if it depends on the arguments.
     init?(flags: StaticString) {
         let words = Set(flags.description.split(separator: " "))
         if words.contains("VARIABLE_FLAGS") { return nil }
@@ -28,7 +28,7 @@ extension CommandSpec {
         return (3..<max(arguments.count, 3)).contains { arguments.isWord($0, "get") } ? .both : .write
     }
 
-    /// Whether a BITFIELD is made of GETs. One that makes no sense counts as a write.
+    /// Whether a BITFIELD call has only GET operations. A malformed call counts as a write.
     private func onlyReadsBits(_ arguments: Arguments) -> Bool {
         var index = 2
         while index < arguments.count {

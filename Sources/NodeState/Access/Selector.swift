@@ -1,4 +1,4 @@
-/// Commands, keys and channels that are allowed together. A call is allowed where one selector allows all of it.
+/// An ACL selector: commands, keys and channels allowed together. One selector must allow the whole call.
 import Base
 
 public struct Selector: Equatable, Sendable {
@@ -100,7 +100,7 @@ public struct Selector: Equatable, Sendable {
         keys.contains { $0.use.isSuperset(of: use) && Self.matches($0.pattern, key) }
     }
 
-    /// A pattern has to be one of the rules to the letter.
+    /// A pattern subscription must match a rule literally.
     func allows(channel: ByteView, isPattern: Bool) -> Bool {
         channels.contains {
             isPattern ? $0 == Self.everything || $0.withView { $0 == channel } : Self.matches($0, channel)
@@ -118,7 +118,7 @@ extension [UInt8] {
 
     public var text: String { String(decoding: self, as: UTF8.self) }
 
-    /// It can stand in a line of an ACL file.
+    /// Whether it can be written as one word in an ACL file.
     public var isOneWord: Bool { !contains(where: Self.separates) }
 
     public var words: [[UInt8]] { split(whereSeparator: Self.separates).map(Array.init) }

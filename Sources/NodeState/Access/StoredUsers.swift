@@ -1,7 +1,8 @@
-/// The cluster's users: one set in a system database, whose members are facts such as "shop 0 key %R~cart:*".
+/// The cluster's ACL users, stored as one replicated set in a system database. Each member is a fact such as "shop 0
+/// key %R~cart:*", so logging, repair and snapshots need no special case.
 ///
-/// An edit removes the facts that it replaces and adds its own. So concurrent values of one field stay side by side until
-/// a later edit has seen both, and log, repair and snapshots need nothing new. Such values allow only what each of them allows.
+/// An edit removes the facts it replaces and adds its own. Concurrent values of a field coexist until a later edit has
+/// seen both; meanwhile the user gets the intersection of what they allow.
 import Base
 import CRDT
 import Engine
@@ -14,23 +15,23 @@ public enum StoredUsers {
 
 public struct UserFact: Hashable, Sendable {
     public enum Field: String, Sendable {
-        /// One value each.
+        /// Single-valued fields.
         case state, commands, selectors
-        /// A value for each password and pattern.
+        /// One fact per password or pattern.
         case password, key, channel
     }
 
-    /// How often the user has been deleted. Only the facts of its last life count: a concurrent edit of the former user gives the
-    /// new one nothing.
+    /// How often the user has been deleted. Only facts of the latest incarnation count, so a concurrent edit of the
+    /// deleted user grants the new one nothing.
     public var life: UInt64 = 0
     public let field: Field
     /// Rules, as ACL SETUSER takes them.
     let value: [UInt8]
 
-    /// An observed remove would not do: a concurrent SETUSER would survive it.
+    /// An explicit tombstone: a concurrent SETUSER would survive an observed remove.
     public static let deleted = UserFact(.state, "deleted".utf8)
 
-    /// They stand wherever ~* and &* do not, and win against those. The first edit of the default user writes its ~* down.
+    /// Stored whenever ~* or &* is absent, and win over those. The default user's first edit stores its ~*.
     fileprivate static let someKeys = UserFact(.key, "resetkeys".utf8)
     fileprivate static let someChannels = UserFact(.channel, "resetchannels".utf8)
 
@@ -46,8 +47,8 @@ public struct UserFact: Hashable, Sendable {
         [user, Array("\(life) \(field.rawValue)".utf8), value].spaced
     }
 
-    /// The fields that a rule speaks of. It writes them even where nothing changes: `off` has to win against a
-    /// concurrent `on`, also where the user was off.
+    /// The fields that a rule affects. They are rewritten even if unchanged: `off` must win over a concurrent `on` even
+    /// if the user was already off.
     public static func fields(namedBy rule: [UInt8]) -> [Field] {
         switch rule.folded {
         case "on", "off": [.state]
@@ -65,7 +66,7 @@ public struct UserFact: Hashable, Sendable {
 extension Set<UserFact> {
     public var life: UInt64 { map(\.life).max() ?? 0 }
 
-    /// Those of the last life, without its number.
+    /// The facts of the latest incarnation, with `life` reset to 0.
     public var current: Set<UserFact> {
         let life = life
         return Set(filter { $0.life == life }.map { $0.inLife(0) })
@@ -80,7 +81,7 @@ extension UserRules {
         ]
         facts += passwords.map { UserFact(.password, "#".utf8 + $0) }
         if passwords.isEmpty { facts.append(UserFact(.password, (takesEveryPassword ? "nopass" : "resetpass").utf8)) }
-        // Reading and writing apart: a grant of one must not bring the other back.
+        // Read and write are separate facts, so that granting one cannot restore the other.
         let keys =
             root.hasAllKeys
             ? root.keys
@@ -92,7 +93,7 @@ extension UserRules {
         return facts + keys.map { UserFact(.key, $0.text) } + root.channelRules.map { UserFact(.channel, $0) }
     }
 
-    /// A field without a value allows nothing, and neither does a rule of a later version.
+    /// A field without a value allows nothing, nor does an unknown rule from a newer version.
     init(_ table: CommandTable, facts: Set<UserFact>) {
         self.init(table, allChannels: false)
         var facts = facts.current

@@ -1,12 +1,12 @@
-/// A user as sessions hold it. It never changes: an edit makes a new one, and each loop gives that to its sessions.
+/// An immutable ACL user. An edit creates a new instance, which each event loop assigns to its sessions.
 import Base
 
 public final class User: Sendable {
     public let name: [UInt8]
     public let rules: UserRules
-    /// A user that is deleted and made again has another.
+    /// The incarnation: it changes when the user is deleted and recreated.
     private let life: UInt64
-    /// Nil where the user may do everything.
+    /// Nil if the user is unrestricted.
     public let access: Access?
 
     public static let standardName = Array("default".utf8)
@@ -20,10 +20,10 @@ public final class User: Sendable {
 
     public var isOn: Bool { rules.isOn }
 
-    /// Of the default user: a new connection needs no AUTH.
+    /// For the default user: whether a new connection needs no AUTH.
     public var admitsAll: Bool { rules.isOn && rules.takesEveryPassword }
 
-    /// Whether the clients of `former` are this user's.
+    /// Whether clients authenticated as `former` carry over to this user.
     public func continues(_ former: User) -> Bool {
         life == former.life
     }
@@ -33,7 +33,7 @@ public final class User: Sendable {
 
 public final class Access: Sendable {
     private let selectors: [Selector]
-    /// The first selector's commands and its rules of the form ~prefix*: most calls need no more.
+    /// The first selector's commands and its ~prefix* rules, which decide most calls.
     private let rows: [Bool]
     private let prefixes: [[UInt8]]
 
@@ -44,7 +44,7 @@ public final class Access: Sendable {
             .map { Array($0.pattern.dropLast()) }.filter { !$0.contains(where: "*?[\\".utf8.contains) }
     }
 
-    /// The one check: for the short path, the queue, EXEC, scripts and blocked clients. The call has the row's arity.
+    /// The ACL check for the fast path, MULTI, EXEC, scripts and blocked clients. The arity is already checked.
     @inline(never)
     public func denial(_ command: CommandSpec.Reference, _ arguments: Arguments) -> Denial? {
         if command.pointee.hasSingleKey, rows[command.pointee.index] {
@@ -86,13 +86,13 @@ public struct ListableKeys: Sendable {
     public func contains(_ key: ByteView) -> Bool { selectors.contains { $0.allows(key: key, []) } }
 }
 
-/// With the place of the argument that is not allowed.
+/// Why a call is denied, with the index of the offending argument.
 public enum Denial: Comparable {
     case command
-    /// The row `readsAllKeys`, and the user may not.
+    /// The command is flagged `readsAllKeys`, and the user may not read all keys.
     case allKeys
     case key(Int)
-    /// Of SORT.
+    /// A BY or GET pattern of SORT.
     case pattern(Int)
     case channel(Int)
 
@@ -113,7 +113,7 @@ public enum Denial: Comparable {
         }
     }
 
-    /// As ACL DRYRUN says it.
+    /// The text that ACL DRYRUN reports.
     public func explanation(_ user: User, _ command: CommandSpec.Reference, _ arguments: Arguments) -> String {
         "User \(user.name.text) has no permissions to \(self == .command ? "run" : "access") the "
             + "'\(object(command, arguments).text)' \(reason)"

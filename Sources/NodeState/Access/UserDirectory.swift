@@ -1,4 +1,4 @@
-/// The users that this node knows, from the cluster or from its `aclfile`. All threads share it.
+/// The node's ACL users, from the cluster or from its `aclfile`. Shared by all threads.
 import Base
 import Options
 import Synchronization
@@ -29,7 +29,7 @@ public final class UserDirectory: Sendable {
         observer = User(Array("(observer)".utf8), rules)
     }
 
-    /// While it stays the same, the sessions' users are those of the directory.
+    /// Changes with every edit, so that event loops know when to refresh their sessions' users.
     @inline(__always)
     public var generation: UInt64 { changes.load(ordering: .acquiring) }
 
@@ -42,30 +42,30 @@ public final class UserDirectory: Sendable {
 
     public var all: [User] { state.withLock { $0.users.values }.sorted { $0.name.lexicographicallyPrecedes($1.name) } }
 
-    /// Nil where the users belong to the cluster.
+    /// The ACL file; nil if users are replicated across the cluster.
     public var file: String? { state.withLock { $0.file } }
 
     public func facts(of name: [UInt8]) -> Set<UserFact> { state.withLock { $0.facts[name] ?? [] } }
 
-    /// The life that an edit belongs to.
+    /// The incarnation that the next edit belongs to.
     public func nextLife(of name: [UInt8]) -> UInt64 {
         let facts = facts(of: name)
         return facts.life &+ (facts.current.contains(.deleted) ? 1 : 0)
     }
 
-    /// Without `requirepass`.
+    /// The user's rules, excluding `requirepass`.
     func storedRules(of name: [UInt8]) -> UserRules? { rules(name, facts(of: name)) }
 
     /// Nil for a wrong name or password.
     public func user(_ name: ByteView, password: ByteView) -> User? {
         let (hash, mapsCertificates) = (UserRules.hash(password), state.withLock { $0.mapsCertificates })
         guard let user = self[name.array], user.isOn else { return nil }
-        // A user without a password is meant for certificates there, also where another node has made it.
+        // With certificate mapping, passwordless users are for certificates only, even if created on another node.
         if user.rules.takesEveryPassword { return mapsCertificates && user.name != User.standardName ? nil : user }
         return user.rules.passwords.contains { HMAC.areEqual($0, hash) } ? user : nil
     }
 
-    /// What ACL SETUSER makes of a user.
+    /// The rules that result from ACL SETUSER with these words.
     public func edited(_ name: [UInt8], by words: [[UInt8]]) throws(CommandError) -> UserRules {
         let known = state.withLock { $0 }
         if name == User.standardName, let own = known.ownPassword {
@@ -105,7 +105,7 @@ public final class UserDirectory: Sendable {
         }
     }
 
-    /// These are all users. Returns a line for the log about each new conflict.
+    /// Replaces all users. Returns a log line for each new conflict.
     public func adopt(_ facts: [[UInt8]: Set<UserFact>]) -> [String] {
         state.withLock { state in
             let former = exchange(&state.facts, with: facts)
@@ -136,7 +136,7 @@ public final class UserDirectory: Sendable {
 
     // MARK: the file
 
-    /// All of an ACL file or nothing. Clients of a user that is still there stay connected.
+    /// Loads an ACL file atomically. Clients of users that still exist stay connected.
     public func load(_ contents: [UInt8], named path: String) throws(ValueError) {
         let allChannels = state.withLock { $0.allChannels }
         var loaded: [[UInt8]: Set<UserFact>] = [:]
@@ -168,7 +168,7 @@ public final class UserDirectory: Sendable {
 }
 
 extension Node {
-    /// Why the session's user may not run this call, noted in ACL LOG; nil where it may.
+    /// Returns the error for a denied call and records it in ACL LOG; nil if the call is allowed.
     public func refusal(
         of command: CommandSpec.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
         in place: AccessLog.Place, nowMilliseconds: Int64

@@ -10,10 +10,10 @@ public struct UserRules: Equatable, Sendable {
     public var root: Selector
     public var selectors: [Selector] = []
 
-    /// `allChannels` is what acl-pubsub-default says, here and below.
+    /// Here and below, `allChannels` is the value of acl-pubsub-default.
     init(_ table: CommandTable, allChannels: Bool) { root = Selector(table, allChannels: allChannels) }
 
-    /// Of the default user, until it is edited.
+    /// The default user's rules until it is edited.
     static func unrestricted(_ table: CommandTable) -> UserRules {
         var rules = UserRules(table, allChannels: true)
         for rule in Array("on nopass ~* +@all".utf8).words { try? rules.apply(rule, allChannels: true) }
@@ -60,7 +60,7 @@ public struct UserRules: Equatable, Sendable {
         case (_, "nopass"), (_, "resetpass"): (takesEveryPassword, passwords) = (rule.folded == "nopass", [])
         case (_, "reset"): self = UserRules(root.commands.table, allChannels: allChannels)
         case (_, "clearselectors"): selectors = []
-        // RESTORE checks every payload whole.
+        // RESTORE always validates the whole payload.
         case (nil, _), (_, "sanitize-payload"), (_, "skip-sanitize-payload"): break
         case (">", _): add(password: operand.withView(Self.hash))
         case ("#", _): add(password: try Self.checked(operand))

@@ -1,4 +1,4 @@
-/// How many clients of each loop listen to a channel or a pattern. Which clients they are, only their loop knows.
+/// The number of subscribers per event loop for each channel and pattern. Only a loop knows its own subscribers.
 import Base
 import Replication
 
@@ -7,7 +7,7 @@ public final class ChannelTable: Sendable {
         var channels: [Topic: [Int]] = [:]
         var patterns: [Topic: [Int]] = [:]
 
-        /// Of each loop; empty where no client listens.
+        /// The subscriber count per loop; empty if there are no subscribers.
         func receivers(of channel: Topic) -> [Int] {
             var counts = channels[channel] ?? []
             for (pattern, more) in patterns where pattern.matches(channel) {
@@ -37,13 +37,13 @@ public final class ChannelTable: Sendable {
         if change > 0 { interest.begin(topic) } else { interest.end(topic) }
     }
 
-    /// To the subscribers of this node.
+    /// Delivers a message to this node's subscribers.
     public func deliver(_ publication: Publication) {
         let counts = state.withLock { $0.receivers(of: publication.channel) }
         for loop in counts.indices where counts[loop] > 0 { clientEvents.post(.message(publication), to: loop) }
     }
 
-    /// With those of patterns.
+    /// Includes pattern subscribers.
     public func receiverCount(of channel: Topic) -> Int { state.withLock { $0.receivers(of: channel).reduce(0, +) } }
 
     public func subscriberCount(of channel: Topic) -> Int { state.withLock { $0.channels[channel]?.reduce(0, +) ?? 0 } }

@@ -6,7 +6,7 @@ import Base
 import Replication
 import Synchronization
 
-/// Names a connection of a loop for as long as it lives; a reused slot has another client id.
+/// Identifies a connection on an event loop. The client id distinguishes reuses of the slot.
 public struct ClientAddress: Hashable, Sendable {
     public let loop: Int
     public let slot: Int
@@ -22,7 +22,7 @@ public struct ClientAddress: Hashable, Sendable {
 public struct Publication: Sendable {
     public let channel: Topic
     public let payload: [UInt8]
-    /// Where this node's backlog ended when it was published.
+    /// The end of this node's backlog at the time of publishing.
     public let position: UInt64
 
     public init(_ channel: Topic, _ payload: [UInt8], position: UInt64) {
@@ -37,14 +37,14 @@ public struct Publication: Sendable {
 public enum ClientEvent: Sendable {
     /// The command of a blocked client has run.
     case served(Waiter, reply: [UInt8])
-    /// The key may have something for its waiting clients: serve them, with these partitions held as well.
+    /// The key may be ready: serve its blocked clients, also locking these partitions.
     case look(WaitedKey, PartitionSet)
     case message(Publication)
-    /// A key that the client has cached has changed; `prefix` is nil but for BCAST.
+    /// A tracked key has changed. `prefix` is set only for BCAST.
     case invalidate(ClientAddress, key: [UInt8], prefix: [UInt8]?)
     /// To all tracking clients of the loop.
     case invalidateAll
-    /// For the connection that another one redirects to. Nil means all keys.
+    /// An invalidation for the target of a REDIRECT. Nil means all keys.
     case redirected(ClientAddress, keys: [[UInt8]]?)
 }
 

@@ -1,4 +1,4 @@
-/// The clients that wait for keys of one partition, or have cached them. The partition's lock guards all of it.
+/// The clients that are blocked on or tracking the keys of one partition. Guarded by the partition's lock.
 import Base
 import CRDT
 import Engine
@@ -6,12 +6,12 @@ import Replication
 
 /// The clients blocked on one key, the oldest first.
 public final class WaitQueue {
-    /// With those that no longer wait, until they are at the front or the majority.
+    /// Includes finished waiters, which are removed once they reach the front or form the majority.
     public fileprivate(set) var waiters: ArraySlice<Waiter> = []
     fileprivate var waitingCount = 0
-    /// A loop has been asked to look at the key, and has not yet.
+    /// A message asking a loop to check the key is pending.
     public var isLookPending = false
-    /// Readers of a stream take nothing from each other, and those of a group have to hear that the key is gone.
+    /// Stream readers do not compete for entries, and group readers must be notified if the key is deleted.
     public fileprivate(set) var hasReaders = false
 
     public var first: Waiter? {
@@ -23,15 +23,15 @@ public final class WaitQueue {
 public final class PartitionListeners: @unchecked Sendable {
     let partition: UnsafeMutablePointer<Partition>
     public private(set) var queues: [WaitedKey: WaitQueue] = [:]
-    /// Keys that may have something for their waiters later, without another write: the tick has them looked at.
+    /// Keys that may become ready for their waiters without another write. The tick rechecks them.
     public var stalled: Set<WaitedKey> = []
-    /// What peers know this node to hand out.
+    /// The queues that this node has announced to its peers as consuming.
     private var handedOut: [Topic: (key: WaitedKey, usedMilliseconds: Int64)] = [:]
     private var reviewedMilliseconds: Int64 = 0
-    /// By name, whatever the database, as in Redis.
+    /// Keyed by name regardless of database, as in Redis.
     var trackers: [[UInt8]: Set<Tracker>] = [:]
 
-    /// For so long after its last blocking pop a node keeps its turns: its workers are busy, not gone.
+    /// How long a node keeps its turns after its last blocking pop, since its workers may only be busy.
     private static let lingerMilliseconds: Int64 = 10_000
 
     init(_ partition: UnsafeMutablePointer<Partition>) { self.partition = partition }
@@ -45,7 +45,7 @@ public final class PartitionListeners: @unchecked Sendable {
         partition.pointee.hasWaiters = true
     }
 
-    /// One of the key's waiters has been claimed.
+    /// Called when one of the key's waiters has been claimed.
     public func removeWaiter(from key: WaitedKey) {
         guard let queue = queues[key] else { preconditionFailure("a waiter leaves a queue that is not there") }
         queue.waitingCount -= 1
@@ -58,7 +58,7 @@ public final class PartitionListeners: @unchecked Sendable {
         }
     }
 
-    /// Asks the loop of the key's first waiter to serve it. Only a loop knows whether clients may write now.
+    /// Asks the first waiter's event loop to serve the key. Only a loop knows whether client writes are allowed now.
     public func askToLook(at key: WaitedKey, again: Bool = false, _ clientEvents: ClientEvents) {
         guard let queue = queues[key], again || !queue.isLookPending, let first = queue.first else { return }
         queue.isLookPending = true
@@ -67,7 +67,7 @@ public final class PartitionListeners: @unchecked Sendable {
             .look(key, first.destination.map { PartitionSet($0.partition) } ?? PartitionSet()), to: first.client.loop)
     }
 
-    /// Any frame of a peer may be the one that an ordered reader of a stream waits for.
+    /// Any remote frame may be the one that an ordered stream reader is waiting for.
     public func wakeStalledReaders(_ clientEvents: ClientEvents) {
         if stalled.isEmpty { return }
         let streams = stalled.filter { queues[$0].map { $0.hasReaders && !$0.isLookPending } == true }

@@ -1,6 +1,6 @@
-/// What this node's clients listen to and wait for, what its peers' clients do, and the messages on their way to peers.
+/// The channels and queues that local and remote clients are waiting on, and messages queued for peers.
 ///
-/// Loops write the own side and the peer thread the other; the peer thread takes the news and sends it.
+/// Event loops update the local side. The peer thread updates the remote side and sends the pending changes.
 import Base
 import Engine
 import Replication
@@ -17,16 +17,16 @@ public final class PeerInterest: Sendable {
         let node: UInt8
         var topics: Set<Topic> = []
         var patterns: Set<Topic> = []
-        /// How long a pop there may take to be known here, with the difference of the clocks.
+        /// How long a pop on that peer may take to become visible here, including clock skew.
         var delayMilliseconds: Int64 = 0
     }
 
     private struct State {
-        /// With the time when this node or a peer last began or ceased to share it.
+        /// Local topics, each with the last time that this node or a peer started or stopped sharing it.
         var own: [Topic: (uses: Int, changedMilliseconds: Int64)] = [:]
         var peers: [Peer] = []
         var news = News()
-        /// A link has been told of `own`, so changes have to follow.
+        /// `own` has been sent on a link, so later changes must be sent too.
         var isFollowed = false
 
         mutating func place(of node: UInt8) -> Int {
@@ -44,16 +44,16 @@ public final class PeerInterest: Sendable {
 
     private let state = Guarded(State())
     private let isNew = Atomic<Bool>(false)
-    /// Messages that a full or a cut link has lost.
+    /// Messages dropped because a link was full or down.
     public let dropped = Atomic<Int>(0)
     let turnMilliseconds = Atomic<Int64>(0)
 
-    /// Of the messages that wait in one place: here, for a link, or for data that comes before them.
+    /// The limit for each message buffer: this one, a link's, and the one for messages that wait for earlier writes.
     public static let messageBytesMax = 32 << 20
-    /// For the time between a loop's look at its clock and its frame's leaving.
+    /// Allows for the time between a loop reading its clock and its frame being sent.
     private static let marginMilliseconds: Int64 = 30
 
-    // MARK: the loops' side
+    // MARK: event loop side
 
     func begin(_ topic: Topic, nowMilliseconds: Int64 = 0) { count(topic.abridged, 1, nowMilliseconds) }
 
@@ -93,7 +93,7 @@ public final class PeerInterest: Sendable {
         private var pauses: Bool { true }
     #endif
 
-    /// Nil where no peer hands the queue out.
+    /// Nil if no peer consumes the queue.
     public func turns(of queue: Topic, own: UInt8) -> Turns? {
         let (turn, queue) = (turnMilliseconds.load(ordering: .relaxed), queue.abridged)
         return state.withLock { state in
@@ -106,7 +106,7 @@ public final class PeerInterest: Sendable {
         }
     }
 
-    // MARK: the peer thread's side
+    // MARK: peer thread side
 
     @inline(__always)
     public var hasNews: Bool { isNew.load(ordering: .sequentiallyConsistent) }
@@ -118,7 +118,7 @@ public final class PeerInterest: Sendable {
         }
     }
 
-    /// For a new link.
+    /// All local topics, to be sent on a new link.
     public func everything() -> [InterestChange] {
         state.withLock { state in
             state.isFollowed = true
@@ -141,7 +141,7 @@ public final class PeerInterest: Sendable {
         }
     }
 
-    /// A long delay counts at once, and is forgotten slowly.
+    /// The estimate rises immediately and decays slowly.
     public func note(delayMilliseconds delay: Int64, of node: UInt8) {
         state.withLock { state in
             let place = state.place(of: node)
@@ -149,6 +149,6 @@ public final class PeerInterest: Sendable {
         }
     }
 
-    /// The link from the node has ended: it gets no messages, and has no turns.
+    /// Called when the link from the node closes: it gets no more messages or turns.
     public func forget(_ node: UInt8) { state.withLock { $0.peers.removeAll { $0.node == node } } }
 }

@@ -1,9 +1,9 @@
-/// Client-side caching: what a client has asked for, and which clients have to hear of a key.
+/// Client-side caching: each client's tracking options, and the clients to notify when a key changes.
 import Base
 import Engine
 import Synchronization
 
-/// What CLIENT TRACKING has set.
+/// The options of CLIENT TRACKING.
 public struct Tracking {
     public enum Mode {
         case everyRead, optIn, optOut, broadcast
@@ -15,12 +15,12 @@ public struct Tracking {
     /// NOLOOP.
     public var skipsOwnWrites = false
     public var prefixes: [[UInt8]] = []
-    /// CLIENT CACHING has made an exception of the next command, or transaction.
+    /// CLIENT CACHING applies to the next command or transaction.
     public var hasException = false
 
     public init() {}
 
-    /// Whether the keys that the client reads now are to be remembered.
+    /// Whether the keys that the client reads now are tracked.
     public var remembersReads: Bool { mode != .broadcast && (mode == .optIn) == hasException }
 }
 
@@ -32,13 +32,13 @@ public struct Tracker: Hashable, Sendable {
 }
 
 extension Session {
-    /// As CLIENT GETREDIR tells it.
+    /// The reply of CLIENT GETREDIR.
     public var redirection: Int64 { tracking.map { Int64($0.redirect ?? 0) } ?? -1 }
 
     public var tracker: Tracker { Tracker(address: place, skipsOwnWrites: tracking?.skipsOwnWrites ?? false) }
 }
 
-/// What holds for all partitions. The readers of single keys stand in `PartitionListeners`.
+/// Node-wide tracking state. The readers of individual keys are in `PartitionListeners`.
 public final class TrackingTable: Sendable {
     private struct State {
         var clients: Set<UInt64> = []
@@ -67,7 +67,7 @@ public final class TrackingTable: Sendable {
         state.withLock { state in trackers.filter { state.clients.contains($0.address.client) } }
     }
 
-    /// Nil turns it off.
+    /// Nil turns tracking off.
     public func set(_ tracking: Tracking?, of session: UnsafeMutablePointer<Session>) {
         let (former, client) = (session.pointee.tracking?.prefixes ?? [], session.pointee.id)
         session.pointee.tracking = tracking
@@ -96,12 +96,12 @@ public final class TrackingTable: Sendable {
 }
 
 extension PartitionListeners {
-    /// In the same hold of the partition as the read: a write in between would never be told.
+    /// Must run under the same lock acquisition as the read, or a write in between would not invalidate the key.
     public func remember(_ key: ByteView, readBy tracker: Tracker, _ node: Node) {
         let name = key.array
         var readers = trackers.removeValue(forKey: name) ?? []
         let before = readers.count
-        // A key that is never written would keep every client that has ever read it.
+        // Prune, or a key that is never written would retain every client that ever read it.
         if before >= 64, before == readers.capacity, !readers.contains(tracker) {
             readers = node.listeners.tracking.stillTracking(readers)
         }
@@ -113,7 +113,7 @@ extension PartitionListeners {
         trimTrackers(node, sparing: name)
     }
 
-    /// Tells the key's readers, and forgets them. A writer that is not told stays: it may have read after its write.
+    /// Notifies and removes the key's readers. A NOLOOP writer stays, because it may have read after its write.
     public func invalidate(_ key: [UInt8], writtenBy client: UInt64?, _ node: Node) {
         guard let readers = trackers.removeValue(forKey: key) else { return }
         for reader in readers {
@@ -128,7 +128,7 @@ extension PartitionListeners {
         partition.pointee.hasTrackers = !trackers.isEmpty
     }
 
-    /// Beyond `tracking-table-max-keys`.
+    /// Invalidates keys while the table exceeds `tracking-table-max-keys`.
     public func trimTrackers(_ node: Node, sparing spared: [UInt8]? = nil) {
         for _ in 0..<64 {
             guard node.listeners.tracking.isOverLimit, let key = trackers.keys.first(where: { $0 != spared }) else {
@@ -138,7 +138,7 @@ extension PartitionListeners {
         }
     }
 
-    /// The caller tells all tracking clients, where there are any.
+    /// The caller notifies all tracking clients.
     public func forgetTrackers(_ node: Node) {
         node.listeners.tracking.keyCount.subtract(trackers.count, ordering: .relaxed)
         node.listeners.tracking.itemCount.subtract(trackers.values.reduce(0) { $0 + $1.count }, ordering: .relaxed)

@@ -1,4 +1,4 @@
-/// A blocked client, with all that another thread needs to run its command: the session and the reply belong to its loop.
+/// A blocked client, with all that another thread needs to run its command. Its loop still owns the session and reply.
 import Base
 import CRDT
 import Engine
@@ -21,14 +21,14 @@ public final class Waiter: @unchecked Sendable {
     public let database: Int
     public let protocolVersion: UInt8
     public let command: Transaction
-    /// Each once.
+    /// Without duplicates.
     public let keys: [WaitedKey]
     public let type: ValueType
-    /// 0: never.
+    /// 0 means no timeout.
     public let timeoutMilliseconds: Int64
-    /// Where BLMOVE pushes to.
+    /// The destination of BLMOVE.
     public let destination: WaitedKey?
-    /// The command that puts back what was popped for it. The thread that has claimed the waiter writes it.
+    /// The command that restores what was popped for this client. Written by the thread that claimed the waiter.
     public var restitution: [[UInt8]] = []
     private let claimed = Atomic<Bool>(false)
 
@@ -49,7 +49,7 @@ public final class Waiter: @unchecked Sendable {
         self.protocolVersion = protocolVersion
     }
 
-    /// Serving, the timeout, CLIENT UNBLOCK and the end of the connection compete for a waiter. True for the first.
+    /// Serving, the timeout, CLIENT UNBLOCK and disconnection race to claim a waiter. Returns true for the winner.
     public func claim() -> Bool { !claimed.exchange(true, ordering: .acquiringAndReleasing) }
 
     public var isClaimed: Bool { claimed.load(ordering: .acquiring) }

@@ -1,4 +1,4 @@
-/// What the replication of a node last said of itself: read by INFO, ROLE and A2.PEERS on any loop.
+/// The replicator's latest status report, which INFO, ROLE and A2.PEERS read from any event loop.
 import Base
 import Replication
 
@@ -8,7 +8,7 @@ public struct ClusterReport: Sendable {
         public var name = ""
         public var region = ""
         public var address = ""
-        /// Where clients reach it; empty where it has not said.
+        /// Its client address; empty if it has announced none.
         public var clientAddress = ""
         /// Nil while there is no link from it.
         public var entrance: Entrance?
@@ -16,18 +16,18 @@ public struct ClusterReport: Sendable {
         public var membership = ""
         /// "alive", "unreachable from here", "suspect" or "dead".
         public var health = ""
-        /// The links, ours to it and its to us: "up", "connecting", "syncing", "down".
+        /// The state of each link: "up", "connecting", "syncing" or "down".
         public var outgoing = "down"
         public var incoming = "down"
         /// Why this node has no link to it; nil while there is one, and until the first attempt has failed.
         public var reason: String?
-        /// How old what comes from it is, by heartbeats; nil where that is unknown: before the first heartbeat, and while
-        /// the link from it is not up.
+        /// Replication lag from this peer, measured by heartbeats. Nil before the first heartbeat and while the
+        /// incoming link is not up.
         public var lagMilliseconds: Int64?
         public var roundTripMilliseconds: Int64?
-        /// Since anything came from it; nil where nothing ever has.
+        /// Time since anything was received from it; nil if nothing ever was.
         public var silentMilliseconds: Int64?
-        /// Of our backlog, what it has not acknowledged.
+        /// The part of our backlog that it has not acknowledged.
         public var pendingBytes: UInt64 = 0
         public var pendingFrames: UInt64 = 0
         public var framesSent: UInt64 = 0
@@ -35,15 +35,15 @@ public struct ClusterReport: Sendable {
         public var bytesSent: UInt64 = 0
         public var bytesReceived: UInt64 = 0
         public var keysRepaired: UInt64 = 0
-        /// Partitions whose state is still to come from it.
+        /// Partitions whose state is still to be received from it.
         public var partitionsMissing = 0
 
         public init(replica: Replica) { self.replica = replica }
 
-        /// Neither gone nor replaced: a name whose writes are to come.
+        /// Neither departed nor superseded: a replica that may still write.
         public var isPresent: Bool { membership == "member" || membership == "joining" }
 
-        /// Both links: what is written on either side reaches the other.
+        /// Both links are up.
         public var isLinked: Bool { outgoing == "up" && incoming == "up" }
     }
 
@@ -51,21 +51,21 @@ public struct ClusterReport: Sendable {
     public var name = ""
     /// Nil while the node waits for a cluster.
     public var clusterID: ClusterID?
-    /// The node has its cluster's data. Otherwise `obstacle` says what it waits for.
+    /// Whether the node has its cluster's data. If not, `obstacle` says what it is waiting for.
     public var isMember = true
     public var obstacle = ""
     /// It knows of a member through which it can join.
     public var reachesMember = false
-    /// Meetings with nodes of another cluster id.
+    /// Handshakes with nodes that have another cluster id.
     public var clusterConflicts: UInt64 = 0
-    /// In order of replica.
+    /// Sorted by replica id.
     public var peers: [Peer] = []
-    /// This node's own; nil where it links with no other.
+    /// This node's client endpoint; nil if it has no peers.
     public var entrance: Entrance?
-    /// Replicas the cut waits for, this node among them.
+    /// The replicas that the stable cut waits for, including this one.
     public var counted: [Replica] = []
     public var stableUnixMilliseconds: Int64 = 0
-    /// The member that holds the cut back.
+    /// The member that holds the stable cut back.
     public var slowest: Replica?
     public var framesReceived: UInt64 = 0
     public var framesApplied: UInt64 = 0
@@ -76,7 +76,7 @@ public struct ClusterReport: Sendable {
     public var framesAhead: UInt64 = 0
     public var statesJoined: UInt64 = 0
     public var statesServed: UInt64 = 0
-    /// Peers that are behind the backlog now and get what they lack from the log, and what all such have got.
+    /// Peers that have fallen out of the backlog and are catching up from the log, and the totals served that way.
     public var peersOnLog = 0
     public var framesServedFromLog: UInt64 = 0
     public var bytesServedFromLog: UInt64 = 0
@@ -84,7 +84,7 @@ public struct ClusterReport: Sendable {
     public var divergedKeys: UInt64 = 0
     public var digestRounds: UInt64 = 0
     public var refusals: UInt64 = 0
-    /// Why the evictions of this node are to be looked at; empty where there is no reason.
+    /// A warning about this node's evictions; empty if there is none.
     public var evictionWarning = ""
 
     public init() {}

@@ -1,11 +1,9 @@
-/// How far each peer has taken in this node's backlog: what WAIT and WAITAOF wait for.
-///
-/// Written by the thread that talks with the peers, read by every loop. A position is that of the backlog: a peer that
-/// acknowledges it has everything before it.
+/// The backlog position that each peer has acknowledged, for WAIT and WAITAOF. A peer that acknowledges a position has
+/// everything before it. Written by the peer thread, read by all event loops.
 import Synchronization
 
 public final class PeerAcknowledgements: Sendable {
-    /// Positions plus one; 0 is a peer never heard of.
+    /// Positions plus one; 0 means no acknowledgement yet.
     private final class Mark: Sendable {
         let applied = Atomic<UInt64>(0)
         let durable = Atomic<UInt64>(0)
@@ -19,18 +17,18 @@ public final class PeerAcknowledgements: Sendable {
     }
 
     private let marks = (0..<256).map { _ in Mark() }
-    /// Grows with every note: the peer thread compares it before it wakes waiting clients.
+    /// Counts updates. The peer thread checks it for changes before it wakes waiting clients.
     private let notes = Atomic<UInt64>(0)
 
     public init() {}
 
-    /// The node has everything before this position. A later note replaces an earlier one, also a higher one: a peer
-    /// that has lost its memory has less than before.
+    /// Records that the node has everything before `position`. This may lower the position, because a restarted peer
+    /// can have lost data.
     public func note(_ kind: Kind, node: UInt8, upTo position: UInt64) {
         mark(kind, node, position &+ 1)
     }
 
-    /// Nothing is known of this node any more.
+    /// Clears the node's acknowledgements.
     public func forget(node: UInt8) {
         mark(.applied, node, 0)
         mark(.durable, node, 0)
@@ -42,11 +40,11 @@ public final class PeerAcknowledgements: Sendable {
         case .applied: mark.applied.store(value, ordering: .relaxed)
         case .durable: mark.durable.store(value, ordering: .relaxed)
         }
-        // Sequentially consistent, as is the count of waiting clients: one of the two sees the other.
+        // Sequentially consistent, like the count of waiting clients, so at least one side sees the other's update.
         notes.add(1, ordering: .sequentiallyConsistent)
     }
 
-    /// Before which position the node has everything; nil for one that has never told.
+    /// The node's acknowledged position; nil if it has never sent one.
     public func position(_ kind: Kind, node: UInt8) -> UInt64? {
         let mark = marks[Int(node)]
         let value = kind == .applied ? mark.applied.load(ordering: .relaxed) : mark.durable.load(ordering: .relaxed)

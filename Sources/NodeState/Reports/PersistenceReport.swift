@@ -1,10 +1,10 @@
-/// What the log and the snapshots have last said of themselves, for INFO and LASTSAVE.
+/// The latest status of the write-ahead log and the snapshots, for INFO and LASTSAVE.
 
 public struct PersistenceReport: Sendable {
     /// Whether there is a log at all.
     public var isDurable = false
     public var fsync = "no"
-    /// Positions in the log: bytes of entries since it began.
+    /// Log positions, in bytes of entries since the log was created.
     public var logStart: UInt64 = 0
     public var logEnd: UInt64 = 0
     public var logDurable: UInt64 = 0
@@ -19,7 +19,7 @@ public struct PersistenceReport: Sendable {
     public var isSaving = false
     public var saveStartMilliseconds: Int64 = 0
     public var lastSaveUnixSeconds: Int64 = 0
-    /// Of the last attempt, -1 before the first.
+    /// The duration of the last attempt; -1 before the first.
     public var lastSaveSeconds: Int64 = -1
     public var lastSaveFailed = false
     public var saves: UInt64 = 0
@@ -28,11 +28,11 @@ public struct PersistenceReport: Sendable {
     public var snapshotCount = 0
     /// An undo can restore every moment after this one.
     public var undoReachUnixMilliseconds: Int64?
-    /// Where the log stood when the last snapshot began.
+    /// The log position at which the last snapshot began.
     public var snapshotStart: UInt64 = 0
     public var framesAtSave: UInt64 = 0
 
-    /// Of the start.
+    /// Startup recovery statistics.
     public var keysLoaded = 0
     public var framesReplayed = 0
     public var loadMilliseconds: Int64 = 0
@@ -43,7 +43,7 @@ public struct PersistenceReport: Sendable {
 
 public struct DurationHistogram: Sendable {
     public static let boundsMicroseconds: [Int64] = [250, 1000, 4000, 16_000, 64_000, 256_000, 1_024_000, .max]
-    /// Each counts the shorter durations too.
+    /// Cumulative counts.
     public private(set) var counts = boundsMicroseconds.map { _ in 0 }
     public private(set) var sumMicroseconds: Int64 = 0
 

@@ -35,7 +35,7 @@ public struct Arguments {
         return blocks[Int(range.block)].view
     }
 
-    /// The argument as a value to store: a large one brings its own block, whose reference passes along.
+    /// The argument as a value to store. A large argument already has its own block, which is shared.
     @inlinable @inline(__always)
     public func value(_ index: Int) -> NewValue {
         let range = ranges[index]
@@ -58,7 +58,7 @@ public struct Arguments {
     /// A copy that outlives the call.
     public var words: [[UInt8]] { (0..<count).map { self[$0].array } }
 
-    /// The first half of what stands behind STREAMS: what is locked, and what is read.
+    /// The keys, which are the first half of the arguments after STREAMS. Used for both locking and reading.
     public var streamKeys: Range<Int> {
         var index = 1
         while index < count, !isWord(index, "streams") {
@@ -75,13 +75,13 @@ public struct Arguments {
         return value
     }
 
-    /// Whether the argument is this word, given in lower case.
+    /// Compares the argument with a lowercase word, ignoring case.
     @inlinable @inline(__always)
     public func isWord(_ index: Int, _ word: StaticString) -> Bool {
         self[index].equalsIgnoringCase(word)
     }
 
-    /// A partition or bucket number below `bound`, if the argument is a number at all.
+    /// Parses a partition or bucket number below `bound`; nil if the argument is not a number.
     public func number(_ index: Int, below bound: Int, _ error: StaticString) throws(CommandError) -> Int? {
         guard index < count, let number = self[index].canonicalInteger else { return nil }
         guard 0..<Int64(bound) ~= number else { throw .fixed(error) }

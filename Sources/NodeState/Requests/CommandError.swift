@@ -1,11 +1,11 @@
-/// What a handler throws: the error reply, in Redis' words where Redis has some.
+/// An error reply thrown by a handler. The text matches Redis' where Redis has the same error.
 import Base
 import Engine
 
 public enum CommandError: Error {
     case fixed(StaticString)
     case built(String)
-    /// With words of the client's, which need not be text.
+    /// Includes client input, which need not be valid UTF-8.
     case bytes([UInt8])
 
     public static let syntax = CommandError.fixed("ERR syntax error")
@@ -71,12 +71,12 @@ public enum CommandError: Error {
             Array("ERR unknown subcommand '".utf8) + shown(arguments[1], 128) + Array("'. Try \(name) HELP.".utf8))
     }
 
-    /// An error that repeats an argument.
+    /// An error that quotes an argument.
     public static func quoting(_ before: String, _ argument: ByteView, _ after: String = "'") -> CommandError {
         .bytes(Array(before.utf8) + shown(argument, 128) + Array(after.utf8))
     }
 
-    /// A client's word as C prints it: up to a length or a NUL.
+    /// Truncates a client's argument as C's printf does: at a maximum length or a NUL.
     public static func shown(_ word: ByteView, _ countMax: Int) -> [UInt8] {
         Array(word.raw.prefix(max(countMax, 0)).prefix { $0 != 0 })
     }

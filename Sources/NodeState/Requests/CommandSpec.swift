@@ -32,24 +32,24 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let allowBusy = CommandFlags(rawValue: 1 << 16)
     public static let mayReplicate = CommandFlags(rawValue: 1 << 17)
     public static let sentinelOnly = CommandFlags(rawValue: 1 << 18)
-    /// Its keys cannot be told from fixed positions alone.
+    /// Its keys are not at fixed positions.
     public static let movableKeys = CommandFlags(rawValue: 1 << 19)
-    /// Only where enable-debug-command allows it.
+    /// Available only if enable-debug-command allows it.
     public static let protected = CommandFlags(rawValue: 1 << 21)
-    /// Looks at every partition, one after the other.
+    /// Scans all partitions, one at a time.
     public static let walks = CommandFlags(rawValue: 1 << 20)
-    /// EVAL and its kin, which the executor runs: their commands may need partitions that no argument names.
+    /// EVAL and its variants, which the executor runs because they may need partitions that no argument names.
     public static let runsScript = CommandFlags(rawValue: 1 << 22)
     public static let noMandatoryKeys = CommandFlags(rawValue: 1 << 23)
-    /// SCRIPT and FUNCTION: the handler has the thread's Lua, and the partition of the stored texts.
+    /// SCRIPT and FUNCTION: the handler gets the thread's Lua state and the partition of the stored scripts.
     public static let managesScripts = CommandFlags(rawValue: 1 << 24)
-    /// SUBSCRIBE, UNSUBSCRIBE and their kin: they answer with pushes.
+    /// The SUBSCRIBE and UNSUBSCRIBE families, which reply with pushes.
     public static let subscribes = CommandFlags(rawValue: 1 << 25)
-    /// ACL SETUSER and DELUSER: the handler has the partition of the stored users.
+    /// ACL SETUSER and DELUSER: the handler gets the partition of the stored users.
     public static let managesUsers = CommandFlags(rawValue: 1 << 26)
-    /// Writes the elements of the keys that it reads under another name. With large keys the script thread runs it.
+    /// Copies elements from its source keys to another key. Runs on the script thread if the keys are large.
     public static let copiesElements = CommandFlags(rawValue: 1 << 27)
-    /// The reply tells of keys that the call does not name, so the user must be allowed to read all keys.
+    /// The reply reveals keys that the call does not name, so the user must be allowed to read all keys.
     public static let readsAllKeys = CommandFlags(rawValue: 1 << 30)
 
     /// EXEC: it is admitted with the flags and keys of the queued commands.
@@ -73,23 +73,23 @@ public struct CommandFlags: OptionSet, Sendable {
     /// Subcommands have these flags if their command has them.
     static let inherited: CommandFlags = [.managesClients, .managesFunctions]
 
-    /// Whether a frame may come of it.
+    /// Whether the command may produce a frame.
     public var mayWrite: Bool { !isDisjoint(with: [.write, .mayReplicate]) }
 }
 
-/// Where keys stand among the arguments, and what is done with them: as COMMAND INFO tells it.
+/// The positions of a command's keys and how they are accessed, as COMMAND INFO reports them.
 public struct KeySpec: Sendable {
     /// How the keys of a call are found.
     public enum Search: Sendable {
-        /// From one argument to another.
+        /// A fixed range of arguments.
         case range
-        /// Behind their number, which stands in front of `first`.
+        /// After a key count, which is the argument before `first`.
         case number
-        /// The key behind this word, which is looked for from `first` on; of several the last counts.
+        /// The key after this keyword, searched from `first`. The last occurrence counts.
         case word(StaticString)
-        /// Behind BY and GET: patterns that only the values fill in, so that any partition may have the keys.
+        /// The patterns after BY and GET. They expand at run time, so the keys may be in any partition.
         case patterns
-        /// The first half of what stands behind STREAMS.
+        /// The first half of the arguments after STREAMS.
         case streams
     }
 
@@ -101,7 +101,7 @@ public struct KeySpec: Sendable {
     public let step: Int
     /// Redis' flags, such as "RW ACCESS UPDATE".
     public let flags: StaticString
-    /// Nil where it depends on the call.
+    /// Nil if it depends on the arguments.
     public let use: KeyUse?
 
     private init(by search: Search, _ first: Int, _ last: Int, step: Int = 1, _ flags: StaticString) {
@@ -113,21 +113,20 @@ public struct KeySpec: Sendable {
         self.init(by: .range, first, last, step: step, flags)
     }
 
-    /// Keys behind their number, which stands at `index`.
+    /// Keys that follow a key count at `index`.
     public init(countedAt index: Int, _ flags: StaticString) { self.init(by: .number, index + 1, 0, flags) }
 
-    /// The key behind a word.
+    /// The key that follows a keyword.
     public init(behind word: StaticString, from index: Int, _ flags: StaticString) {
         self.init(by: .word(word), index, 0, flags)
     }
 
     public init(streamsFrom index: Int, _ flags: StaticString) { self.init(by: .streams, index, -1, flags) }
 
-    /// Keys of patterns, from an argument on.
+    /// Key patterns, searched from `index`.
     public init(patternsFrom index: Int, _ flags: StaticString) { self.init(by: .patterns, index, 0, flags) }
 
-    /// Where the keys of a call stand. Where their number is none, or more than there are, no argument is a key: the handler
-    /// refuses the call.
+    /// The positions of a call's keys. Empty if the key count is invalid or too large; the handler rejects such a call.
     @inline(__always)
     func places(in arguments: Arguments) -> Range<Int> {
         if case .range = search {
@@ -188,17 +187,17 @@ public struct CommandSpec: Sendable {
     public let arity: Int
     public internal(set) var flags: CommandFlags
     public let hasKeys: Bool
-    /// One key, at one place: the common case, executed without any bookkeeping. Stored, because another module copies
-    /// the whole row to call a getter.
+    /// Exactly one key at a fixed position: the common case, executed without bookkeeping. Stored, because calling a
+    /// getter from another module copies the whole row.
     public let hasSingleKey: Bool
-    /// The keys as one range, over all specs; 0 where only a call can tell.
+    /// The key range over all specs; 0 if it depends on the arguments.
     public let firstKey: Int
     public let lastKey: Int
     public let keyStep: Int
     /// Position in the flat list of all rows, subcommands included; indexes statistics.
     public internal(set) var index = 0
 
-    /// In capitals; a subcommand's without its parent's.
+    /// Uppercase. For a subcommand, without the parent's name.
     public let name: StaticString
     public let keys: [KeySpec]
     /// Redis' notation: `key value [NX | XX] [EX seconds | KEEPTTL]`.
@@ -207,14 +206,14 @@ public struct CommandSpec: Sendable {
     public let since: StaticString
     public let group: StaticString
     public let complexity: StaticString
-    /// How concurrent uses in two regions come out.
+    /// How concurrent uses in two regions are resolved.
     public let conflict: StaticString
     /// ACL categories beyond those that follow from flags and group, such as "@dangerous".
     public let categories: StaticString
     /// Redis' hints for clients, such as "nondeterministic_output".
     public let tips: StaticString
     public internal(set) var subcommands: [CommandSpec]
-    /// The same rows where they can be pointed at; set when the table is made.
+    /// The subcommands at stable addresses; set when the table is built.
     private var settledSubcommands = SubcommandRows()
     /// The name of the command this is a subcommand of.
     public internal(set) var parent: StaticString?
@@ -283,10 +282,10 @@ public struct CommandSpec: Sendable {
         (0..<arguments.count).contains { hides($0, of: arguments) }
     }
 
-    /// Called through its subcommands.
+    /// Whether the command has subcommands.
     public var isContainer: Bool { !subcommands.isEmpty }
 
-    /// Shows where the keys of a call stand among its arguments, in order: what is locked, what COMMAND GETKEYS tells.
+    /// Visits the positions of a call's keys in order. Used for locking and for COMMAND GETKEYS.
     @inline(__always)
     public func forEachKey(_ arguments: Arguments, _ body: (Int, KeySpec) -> Void) {
         for spec in keys {
@@ -299,12 +298,12 @@ public struct CommandSpec: Sendable {
         }
     }
 
-    /// Where a call has a pattern that values fill in, so that it may read every key.
+    /// The index of the first key pattern. A call that has one may read any key.
     func firstPattern(in arguments: Arguments) -> Int? {
         flags.contains(.movableKeys) ? keys.lazy.compactMap { $0.firstPattern(in: arguments) }.first : nil
     }
 
-    /// The partitions that a call looks at.
+    /// The partitions that a call accesses.
     public func partitions(of arguments: Arguments) -> PartitionSet {
         if !flags.isDisjoint(with: [.managesScripts, .managesUsers]) { return PartitionSet(StoredCode.partition) }
         if firstPattern(in: arguments) != nil { return .all }

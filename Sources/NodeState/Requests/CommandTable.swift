@@ -65,7 +65,7 @@ public struct CommandTable: Equatable, @unchecked Sendable {
         return Int(truncatingIfNeeded: (word &* 0x9E37_79B9_7F4A_7C15) >> 53)
     }
 
-    /// The row of a command, whatever the case of its name.
+    /// Looks up a command, ignoring case.
     @inline(__always)
     public func find(_ name: ByteView) -> CommandSpec.Reference? {
         var slot = Self.slot(name)

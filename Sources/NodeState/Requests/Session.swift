@@ -1,4 +1,4 @@
-/// What the server remembers of one client between two commands.
+/// Per-client state that persists between commands.
 import Base
 import Engine
 
@@ -6,9 +6,9 @@ public struct Session: ~Copyable {
     public let id: UInt64
     /// Where events reach the client.
     public var place: ClientAddress
-    /// Where the client connects from: "127.0.0.1:50123".
+    /// The remote address, such as "127.0.0.1:50123".
     public var address: [UInt8] = []
-    /// What it has connected to, in the same form.
+    /// The local address, in the same form.
     public var localAddress = ""
     public var isEncrypted = false
     public var database = 0
@@ -17,16 +17,16 @@ public struct Session: ~Copyable {
     }
     public private(set) var hasNeverAuthenticated: Bool
     public var user = User.unrestricted { didSet { access = user.access } }
-    /// That of the user, where the short path finds it with one load.
+    /// A copy of the user's `access`, so that the fast path needs only one load.
     public private(set) var access: Access?
-    /// It came in without a password while the node had not heard of the cluster's users yet.
+    /// The client was admitted without a password before the node had loaded the cluster's users.
     public var isOnProbation = false
     public var name: [UInt8] = []
     public var libraryName: [UInt8] = []
     public var libraryVersion: [UInt8] = []
     /// Commands since MULTI; nil outside a transaction.
     public var transaction: Transaction?
-    /// The last one, to be used again.
+    /// The previous transaction object, kept for reuse.
     private var formerTransaction: Transaction?
     /// Partitions in which this client watches a key.
     public var watchedPartitions = PartitionSet()
@@ -36,7 +36,7 @@ public struct Session: ~Copyable {
     public var tracking: Tracking?
     public var isNoEvict = false
     public var isNoTouch = false
-    /// Commands must take the long way: a transaction, a reply mode, a missing AUTH, a monitor somewhere.
+    /// Commands must take the slow path, for example because of MULTI, a reply mode, a missing AUTH or MONITOR.
     public var needsSlowPath: Bool
 
     public enum ReplyMode: Sendable {
@@ -55,7 +55,7 @@ public struct Session: ~Copyable {
 
     /// For a new connection, and after RESET.
     public mutating func begin(on node: Node) {
-        // Before the user: a node that no longer loads has the cluster's.
+        // Read before the user: once loading has finished, the directory has the cluster's users.
         let isLoading = node.isLoading
         user = node.users.standard
         isAuthenticated = user.admitsAll
@@ -73,7 +73,7 @@ public struct Session: ~Copyable {
     /// The address without its port.
     var host: ArraySlice<UInt8> { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? 0)] }
 
-    /// To be called after any change of the fields it reads.
+    /// Must be called after any change to the fields it reads.
     public mutating func refreshNeedsSlowPath() {
         needsSlowPath =
             !isAuthenticated || transaction != nil || replyMode != .on || isMonitor || isNoTouch || isNoEvict
@@ -82,14 +82,14 @@ public struct Session: ~Copyable {
 
     public mutating func beginTransaction() {
         var former = formerTransaction.take()
-        // Monitors may still be shown what the last one ran.
+        // Monitors may still hold a reference to the previous transaction.
         if !isKnownUniquelyReferenced(&former) { former = nil }
         former?.startOver()
         transaction = former ?? Transaction()
         refreshNeedsSlowPath()
     }
 
-    /// Ends the transaction, and returns what is to run.
+    /// Ends MULTI and returns the queued transaction.
     public mutating func endTransaction() -> Transaction? {
         let ended = transaction.take()
         if let ended, ended.isWorthKeeping { formerTransaction = ended }

@@ -13,9 +13,9 @@ public final class Transaction {
     public private(set) var queue: [Queued] = []
     /// A command was refused while queueing: EXEC will abort.
     public private(set) var isBroken = false
-    /// Of all commands queued.
+    /// The union of the queued commands' flags.
     public private(set) var flags: CommandFlags = []
-    /// Partitions of every key named so far; all of them once a queued command walks.
+    /// The partitions of all queued keys; all partitions if a queued command scans.
     public private(set) var partitions = PartitionSet()
     private var ranges: [ArgumentRange] = []
     private var bytes = ByteBuffer(capacity: 256)
@@ -24,13 +24,13 @@ public final class Transaction {
 
     public init() {}
 
-    /// One command that outlives its request.
+    /// Copies one command so that it outlives its request.
     public convenience init(keeping command: CommandSpec.Reference, _ arguments: Arguments) {
         self.init()
         append(command, arguments)
     }
 
-    /// One command that the node spells itself.
+    /// Builds one command that the node issues itself.
     public convenience init(_ command: CommandSpec.Reference, words: [[UInt8]]) {
         self.init()
         for word in words { word.withView { keep($0) } }
@@ -47,7 +47,7 @@ public final class Transaction {
         blockBytes = 0
     }
 
-    /// What is queued will never run, and what comes is not kept.
+    /// Marks the transaction as failed and frees its queue. Later commands are not stored.
     public func breakOff() {
         isBroken = true
         queue = []
@@ -71,7 +71,7 @@ public final class Transaction {
         partitions.formUnion(command.pointee.partitions(of: arguments))
     }
 
-    /// Makes it as new, for the next MULTI of the same client.
+    /// Resets it for the client's next MULTI.
     func startOver() {
         queue.removeAll(keepingCapacity: true)
         ranges.removeAll(keepingCapacity: true)
@@ -82,7 +82,7 @@ public final class Transaction {
         partitions = PartitionSet()
     }
 
-    /// Few clients should keep much for a MULTI that may never come.
+    /// Only small buffers are retained, since the client may never send another MULTI.
     var isWorthKeeping: Bool { bytes.capacity <= 1024 && queue.capacity <= 32 && blocks.isEmpty }
 
     @inline(__always)
@@ -102,7 +102,7 @@ public final class Transaction {
 
     public var queuedBytes: Int { bytes.count + blockBytes + ranges.count * 16 + queue.count * 32 }
 
-    /// Lends the arguments of each queued command in turn.
+    /// Visits each queued command. The arguments are valid only during the call.
     public func forEach(_ body: (CommandSpec.Reference, Arguments) -> Void) {
         ranges.withUnsafeBufferPointer { ranges in
             blocks.withUnsafeBufferPointer { blocks in

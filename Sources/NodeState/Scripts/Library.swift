@@ -1,4 +1,4 @@
-/// Libraries of functions: their texts, and the functions that a text registers.
+/// Function libraries: their source texts and the functions they register.
 import Base
 import Engine
 import RDB
@@ -7,10 +7,10 @@ import RDB
 public struct LibraryText: Sendable {
     public let name: String
     public let text: [UInt8]
-    /// The end of the first line, so that lines keep their numbers.
+    /// The offset of the first line's end, so that line numbers are preserved.
     public let codeStart: Int
 
-    /// In RDB files and the payload of FUNCTION DUMP it stands before each text.
+    /// The opcode before each library in RDB files and FUNCTION DUMP payloads.
     public static let rdbCode: UInt8 = 0xF5
     public static let badName: StaticString =
         "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long"
@@ -46,7 +46,7 @@ public struct LibraryText: Sendable {
         !name.isEmpty && name.raw.allSatisfy { 97...122 ~= asciiLowercased($0) || 48...57 ~= $0 || $0 == 95 }
     }
 
-    /// The texts in a payload of FUNCTION DUMP. `admit` may refuse the total of their expanded lengths so far.
+    /// Parses a FUNCTION DUMP payload. `admit` may reject the running total of uncompressed lengths.
     public static func all(
         inPayload payload: ByteView, admit: (_ expandedBytes: Int) throws(CommandError) -> Void = { _ in }
     ) throws(CommandError) -> [LibraryText] {
@@ -78,7 +78,7 @@ public struct LibraryFunction: Sendable {
         (self.name, self.foldedName, self.description, self.rules) = (name, foldedName, description, rules)
     }
 
-    /// The memory that a node needs to know a function: two copies of the name, the description, entries in tables.
+    /// The catalog memory for one function: two copies of the name, the description, and table entries.
     public static func bytes(nameBytes: Int, descriptionBytes: Int) -> Int { 512 + 2 * nameBytes + descriptionBytes }
 
     public static func fold(_ name: ByteView) -> String {
@@ -97,7 +97,7 @@ public struct Library: Sendable {
         case failed(CommandError)
     }
 
-    /// Unique on this node. Threads keep the functions that they have loaded under it.
+    /// Unique on this node. Threads key their loaded functions by it.
     public let id: Int
     public let source: LibraryText
     var stamp = Stamp.zero

@@ -1,8 +1,8 @@
 /// The stored libraries and the functions that each registers, shared by all threads of a node.
 ///
-/// Only running a library's text tells which functions it has, and that can take half a second. So a node examines each text once,
-/// without holding a partition for it where possible, and a thread loads a library only when it calls one of its functions.
-/// A library that fails on this node stays stored and replicated, and affects only its own functions.
+/// A library's functions are known only after running it, which can take half a second. So a node examines each library
+/// once, without a partition lock if possible, and a thread loads it only to call one of its functions. A library that
+/// fails on this node stays stored and replicated, and affects only its own functions.
 import Base
 import Engine
 import Synchronization
@@ -12,7 +12,7 @@ public final class LibraryCatalog: Sendable {
         case found(Library, ScriptRules)
         /// This library has to be examined first, because it may have the function.
         case unexamined(Library)
-        /// The catalog is of another generation than the caller has seen, possibly of an uncommitted transaction.
+        /// The catalog's generation differs from the caller's, possibly because of an uncommitted transaction.
         case outdated
         case missing(CommandError)
     }
@@ -22,7 +22,7 @@ public final class LibraryCatalog: Sendable {
         public var functions = 0
         public var loadedScripts = 0
         public var textBytes = 0
-        /// Libraries that do not load, and functions that a later library hides.
+        /// Libraries that do not load, and functions shadowed by a later library.
         public var troubles = 0
     }
 
@@ -30,7 +30,7 @@ public final class LibraryCatalog: Sendable {
     private let lastID = Atomic<Int>(0)
 
     public var census: Census { contents.withLock { $0.census } }
-    /// Of `ScriptStore`, when the stored texts were last read.
+    /// The `ScriptStore` generation at which the stored texts were last read.
     public var generation: UInt64 { contents.withLock { $0.generation } }
     public var hasUnexamined: Bool { nextUnexamined != nil }
     public var nextUnexamined: Library? { contents.withLock { $0.nextUnexamined() } }
@@ -70,13 +70,13 @@ public final class LibraryCatalog: Sendable {
         }
     }
 
-    /// Nil if the function is missing, or libraries have to be examined first.
+    /// Nil if the function is missing, or if libraries must be examined first.
     public func rules(ofFunction name: ByteView, generation: UInt64) -> ScriptRules? {
         guard case .found(_, let rules) = lookUp(LibraryFunction.fold(name), generation: generation) else { return nil }
         return rules
     }
 
-    /// Follows the stored texts, whose partition the caller holds. Runs none of them; `examined` has those just stored.
+    /// Syncs with the stored texts without running them. The caller locks their partition; `examined` were just stored.
     public func update(from stored: CollectionHandle?, examined: [Library], loadedScripts: Int, generation: UInt64) {
         let examined = Dictionary(examined.map { ($0.source.field, $0) }) { _, last in last }
         var (present, changed) = (Set<String>(), [Library]())
@@ -102,7 +102,7 @@ public final class LibraryCatalog: Sendable {
         }
     }
 
-    /// Stores the result of an examination, unless the library has gone or another thread was first. Returns warnings for the log.
+    /// Records an examination, unless the library was removed or another thread was first. Returns warnings to log.
     public func record(_ examined: Library, memoryBytesMax: Int) -> [String] {
         contents.withLock { contents in
             guard var library = contents.libraries[examined.source.field], library.id == examined.id else { return [] }
@@ -147,7 +147,7 @@ public final class LibraryCatalog: Sendable {
     }
 }
 
-/// A load can fail for reasons that pass: a stalled machine, a memory limit, memory taken by other libraries.
+/// Schedules retries of loads that may have failed transiently: a stalled machine, a memory limit, other libraries.
 private struct RetrySchedule {
     var memoryBytesMax = 0
     var lastMilliseconds: Int64 = 0
@@ -164,7 +164,7 @@ private struct CatalogContents {
     private(set) var owners: [String: [(field: String, rules: ScriptRules)]] = [:]
     private(set) var failed: Set<String> = []
     private(set) var registeredBytes = 0
-    /// Oldest first. This and `retried` may still name libraries that have gone or have been examined.
+    /// Oldest first. This and `retried` may still name libraries that were removed or already examined.
     private var unexamined: ArraySlice<String> = []
     var retried: ArraySlice<String> = []
     var retries = RetrySchedule()
@@ -188,7 +188,7 @@ private struct CatalogContents {
         return nil
     }
 
-    /// If two regions have given one name to functions of two libraries, the later library has it.
+    /// If two regions concurrently gave the same function name to different libraries, the later library wins.
     func owner(of foldedName: String) -> (library: Library, rules: ScriptRules)? {
         owners[foldedName]?.compactMap { owner in libraries[owner.field].map { (library: $0, rules: owner.rules) } }
             .max { $0.library.precedes($1.library) }

@@ -1,4 +1,4 @@
-/// A script as clients have sent it, and the hash that they call it by.
+/// A script's source text and its SHA-1 hash.
 import Base
 
 /// SHA-1 of the text.
@@ -9,7 +9,7 @@ public struct ScriptHash: Hashable, Sendable {
         withUnsafeMutablePointer(to: &bytes) { SHA1.digest(text, into: $0) }
     }
 
-    /// Nil for what are not 40 hexadecimal digits.
+    /// Nil unless the input is 40 hexadecimal digits.
     public init?(digits: ByteView) {
         guard digits.count == 40 else { return nil }
         var wrong: UInt8 = 0
@@ -44,7 +44,7 @@ public struct ScriptRules: OptionSet, Sendable {
 
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// The text says what it does: it begins with `#!lua`.
+    /// The script declares its flags in a `#!lua` line.
     public static let isDeclared = ScriptRules(rawValue: 1)
     public static let noWrites = ScriptRules(rawValue: 2)
     public static let allowOutOfMemory = ScriptRules(rawValue: 4)
@@ -64,7 +64,7 @@ public final class Script: Sendable {
     public let hash: ScriptHash
     public let text: [UInt8]
     public let rules: ScriptRules
-    /// Where the code begins: at the end of the first line, if that says what the script does, so that lines keep their numbers.
+    /// The offset of the code: the end of the `#!lua` line if there is one, so that line numbers are preserved.
     public let codeStart: Int
 
     public init(_ text: ByteView, _ hash: ScriptHash) throws(CommandError) {
@@ -79,7 +79,7 @@ public final class Script: Sendable {
         codeStart = end
     }
 
-    /// The line is parsed outside any time limit, for a library on every node, so its length is limited.
+    /// The length is limited because the line is parsed outside any time limit, and for a library on every node.
     static func endOfFirstLine(_ text: ByteView) -> Int? { text.slice(0, min(text.count, 4096)).firstIndex(of: 10) }
 
     private static func rules(_ line: String) throws(CommandError) -> ScriptRules {

@@ -1,11 +1,11 @@
-/// What all threads of a node share of scripts: the texts that EVAL has brought, and the script that runs for long.
+/// Script state shared by all threads of a node: the texts cached by EVAL, and the current long-running script.
 import Base
 import Engine
 import Options
 import Synchronization
 
-/// Where SCRIPT LOAD and FUNCTION LOAD keep their texts: two hashes in a system database, in one partition. So log,
-/// snapshots, peers and repair treat them as any hash: of two texts under one name the later stays.
+/// The storage for SCRIPT LOAD and FUNCTION LOAD: two hashes in one partition of a system database. Logging, snapshots,
+/// replication and repair treat them like any hash, so the last writer of a name wins.
 public enum StoredCode {
     /// SHA-1 → text.
     case scripts
@@ -21,7 +21,7 @@ public enum StoredCode {
 public enum ScriptKind: Sendable {
     case script, function
 
-    /// For a client that waits too long for one.
+    /// The error for a client that has waited too long for a running script.
     public var busy: CommandError {
         self == .script
             ? .fixed("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
@@ -54,12 +54,12 @@ public final class ScriptStore: Sendable {
     private let texts = Guarded(Texts())
     private let changes = Atomic<UInt64>(1)
     public let libraries = LibraryCatalog()
-    /// Of the Lua states of all threads.
+    /// The total of all threads' Lua states.
     public let memoryBytes = Atomic<Int>(0)
     public let long = Guarded<LongScript?>(nil)
     /// SCRIPT KILL sets it, and the script thread clears it before its next script.
     public let isKilled = Atomic<Bool>(false)
-    /// The process ends, and no script is to hold it up.
+    /// The process is shutting down, and no script may delay it.
     public let isClosed = Atomic<Bool>(false)
     /// The keys that the script thread copies in parts. A loop reads them when that thread reserves partitions.
     public let copiedKeys = Guarded<Set<[UInt8]>>([])
@@ -84,7 +84,7 @@ public final class ScriptStore: Sendable {
         return bytes > 0 ? bytes : nil
     }
 
-    /// While it stays the same, a thread may run what it has compiled without a look at the stored texts.
+    /// While this is unchanged, a thread may run its compiled code without checking the stored texts.
     public var generation: UInt64 { changes.load(ordering: .relaxed) }
 
     /// After a change of the stored texts, the caller must still hold `StoredCode.partition`.
@@ -94,7 +94,7 @@ public final class ScriptStore: Sendable {
 
     public var evaluated: (count: Int, bytes: Int) { texts.withLock { ($0.scripts.count, $0.bytes) } }
 
-    /// Of EVAL: so that EVALSHA finds it for some time.
+    /// Caches a script from EVAL, so that EVALSHA finds it until it is evicted.
     public func remember(_ script: Script) {
         texts.withLock { texts in
             guard texts.scripts.updateValue(script, forKey: script.hash) == nil else { return }

@@ -1,16 +1,16 @@
-/// The last hour of a node's figures, one sample every ten seconds: a console that is opened after an alarm shows them.
+/// The node's metrics of the last hour, sampled every ten seconds, so that a console opened after an alarm has history.
 import Base
 
 public final class FigureHistory: Sendable {
     public struct Sample: Sendable {
-        /// When its period ended.
+        /// The end of the sample's period.
         public var unixMilliseconds: Int64 = 0
         public var lengthMilliseconds: Int64 = 0
         public var commands: UInt64 = 0
         public var peerFrames: UInt64 = 0
         public var usedBytes = 0
         public var clients = 0
-        /// By peer, the worst of the period: its lag, or its silence while there was no link.
+        /// Per peer, the maximum lag in the period, or the time without contact while its link was down.
         public var behind: [(node: UInt8, milliseconds: Int32)] = []
     }
 
@@ -25,10 +25,10 @@ public final class FigureHistory: Sendable {
     private static let periodMilliseconds: Int64 = 10_000
     private static let samplesMax = 360
 
-    /// The first loop writes it.
+    /// Written by the first event loop.
     private let state = Guarded(State())
 
-    /// Ten times a second. `commands` counts from the start of the node.
+    /// Called ten times a second. `commands` is the total since startup.
     func tick(
         _ cluster: borrowing ClusterStatus, _ process: ProcessInterface, commands: UInt64, usedBytes: Int,
         nowMilliseconds now: Int64
@@ -40,10 +40,10 @@ public final class FigureHistory: Sendable {
             if let start, 0..<Self.periodMilliseconds ~= now - start.milliseconds { return nil }
             var sample = state.open
             (state.start, state.open) = ((now, commands, frames), Sample())
-            // A period in which the clock stepped back has no length.
+            // Skip a period in which the clock stepped backwards.
             guard let start, now > start.milliseconds else { return nil }
             (sample.unixMilliseconds, sample.lengthMilliseconds) = (now, now - start.milliseconds)
-            // CONFIG RESETSTAT lets the count begin again.
+            // CONFIG RESETSTAT resets the counter.
             sample.commands = commands >= start.commands ? commands - start.commands : commands
             sample.peerFrames = frames - min(start.peerFrames, frames)
             return sample

@@ -1,16 +1,15 @@
-/// The keys that commands have named most in the last seconds, estimated from samples. No eviction policy is involved.
+/// Estimates the most used keys of the last seconds by sampling, independently of the eviction policy.
 import Base
 import Engine
 
-/// Chooses the commands of one thread that are sampled: all of them while there are few, and about a thousand a second
-/// however many there are.
+/// Selects which commands of a thread are sampled: all at low load, and about a thousand a second at any higher load.
 public struct SamplePace {
     private var commandsLeft = 1
-    /// How many commands the next sample stands for.
+    /// The number of commands that the next sample represents.
     private var weight = 1
     private var gapMax = 1
     private var samplesInTick = 0
-    /// Gaps are random, because a fixed one would always meet the same command of a client that repeats itself.
+    /// Gaps are random, because a fixed gap would always hit the same command of a periodic workload.
     private var random = SeededRandom(seed: 1)
 
     fileprivate static let samplesPerTickMax = 128
@@ -23,7 +22,7 @@ public struct SamplePace {
         return commandsLeft == 0
     }
 
-    /// The weight of the sample that is due, and a number to choose among its keys.
+    /// Returns the weight of the sample that is due, and a random number for choosing one of its keys.
     fileprivate mutating func take() -> (weight: Int, lot: Int) {
         samplesInTick += 1
         if samplesInTick.isMultiple(of: Self.samplesPerTickMax) { gapMax = min(gapMax * 2, 1 << 14) }
@@ -31,7 +30,7 @@ public struct SamplePace {
         return (weight, Int(random.next() >> 1))
     }
 
-    /// Ten times a second.
+    /// Called ten times a second.
     public mutating func tick() {
         if samplesInTick < Self.samplesPerTickMax / 4, gapMax > 1 {
             gapMax /= 2
@@ -49,7 +48,7 @@ public struct SamplePace {
 public final class HotKeys: Sendable {
     public struct Key {
         public let database: Int
-        /// At most `nameBytesMax` of it.
+        /// Truncated to `nameBytesMax`.
         public let name: [UInt8]
         public var uses: Int
         public var writes: Int
@@ -63,11 +62,11 @@ public final class HotKeys: Sendable {
         var uses = 0
         var writes = 0
         var samples = 1
-        /// Uses, less those of other keys that wanted the slot. The key leaves at zero.
+        /// This key's uses minus those of competing keys. The key loses the slot at zero.
         var lead = 0
     }
 
-    /// The samples of one period. It has a fixed size, so that a sample allocates nothing.
+    /// The samples of one period. Its size is fixed, so sampling does not allocate.
     private struct Tally {
         var slots = [Slot](repeating: Slot(), count: slotCount)
         var names = [UInt8](repeating: 0, count: slotCount * nameBytesMax)
@@ -96,13 +95,13 @@ public final class HotKeys: Sendable {
     }
 
     private static let slotCount = 256
-    /// One sample can stand for thousands of commands. Of a key with fewer samples than this, the rate is chance.
+    /// One sample can represent thousands of commands, so a rate from fewer samples than this is noise.
     private static let samplesMin = 3
     private static let choices = 4
     private static let nameBytesMax = 200
     private static let periodMilliseconds: Int64 = 5000
 
-    /// Every loop adds to the current one; the first loop exchanges them.
+    /// All event loops add to the current tally; the first loop rotates them.
     private let tallies = Guarded<(current: Tally, former: Tally)>((Tally(), Tally()))
 
     @inline(never)
@@ -111,7 +110,7 @@ public final class HotKeys: Sendable {
         _ pace: inout SamplePace
     ) {
         let (weight, lot) = pace.take()
-        // MEMORY USAGE, OBJECT and A2.META only look at a key, and a script's commands are sampled themselves.
+        // MEMORY USAGE, OBJECT and A2.META only inspect a key, and a script's commands are sampled individually.
         guard command.pointee.parent == nil, command.pointee.flags.isDisjoint(with: [.admin, .runsScript]) else {
             return
         }
@@ -130,7 +129,7 @@ public final class HotKeys: Sendable {
         tallies.withLock { $0.current.add(name, sample) }
     }
 
-    /// Forgets what is older than two periods.
+    /// Discards samples older than two periods.
     func tick(nowMilliseconds now: Int64) {
         tallies.withLock { tallies in
             if let start = tallies.current.startMilliseconds {
@@ -143,7 +142,7 @@ public final class HotKeys: Sendable {
         }
     }
 
-    /// The most used first, the uses of all keys, and the time in which they were counted.
+    /// Returns the keys by descending use, the total uses of all keys, and the length of the interval.
     public func hottest(nowMilliseconds now: Int64) -> (keys: [Key], uses: Int, milliseconds: Int64) {
         let (current, former) = tallies.withLock { $0 }
         var keys: [UInt64: Key] = [:]
@@ -159,7 +158,7 @@ public final class HotKeys: Sendable {
         }
         let start = former.startMilliseconds ?? current.startMilliseconds ?? now
         let uses = current.uses + former.uses
-        // A quiet node samples every command.
+        // At low load every command is sampled, so no minimum applies.
         if uses > SamplePace.samplesPerTickMax { keys = keys.filter { $0.value.samples >= Self.samplesMin } }
         let sorted = keys.sorted { ($0.value.uses, $0.key) > ($1.value.uses, $1.key) }
         return (sorted.map(\.value), uses, max(now - start, 1))

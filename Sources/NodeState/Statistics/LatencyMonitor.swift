@@ -1,4 +1,4 @@
-/// LATENCY's memory: for each kind of event the latest spikes above the threshold, at most one a second.
+/// The data of LATENCY: per event, the latest spikes above the threshold, at most one per second.
 import Base
 
 public final class LatencyMonitor: Sendable {
@@ -46,7 +46,7 @@ public final class LatencyMonitor: Sendable {
 
     public subscript(event: Event) -> Series { series.withLock { $0[event.rawValue] } }
 
-    /// Returns whether there was anything to forget.
+    /// Returns whether there were any samples.
     public func reset(_ event: Event) -> Bool {
         series.withLock { series in
             let had = !series[event.rawValue].samples.isEmpty

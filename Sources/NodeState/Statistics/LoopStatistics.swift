@@ -1,5 +1,5 @@
-/// What one loop counts. Written by its own thread only, read by the loop that answers INFO: each number is a relaxed
-/// atomic that its owner loads and stores, which costs what a plain one costs.
+/// One event loop's statistics. Written only by its thread and read by the loop that answers INFO. Each counter is a
+/// relaxed atomic updated by load and store, which is as cheap as a plain variable.
 import Base
 import Synchronization
 
@@ -10,9 +10,9 @@ public final class LoopStatistics: Sendable {
     /// Error replies by code ("ERR", "WRONGTYPE" …); rare, so a lock-free list is not worth it.
     private let errors = Guarded<[(code: [UInt8], count: UInt64)]>([])
 
-    /// What the loop has counted in its execution context, published once a turn.
+    /// The counters of the loop's execution context, published once per iteration.
     private let published = LoopCounts()
-    /// What they were at the last reset.
+    /// Their values at the last reset.
     private let baseline = LoopCounts()
 
     public static let histogramBuckets = 44
@@ -54,12 +54,12 @@ public final class LoopStatistics: Sendable {
                 errors[index].count += 1
                 return
             }
-            // A client can make up codes through no command of ours; the bound is for peace of mind.
+            // A defensive bound on the number of distinct codes.
             if errors.count < 128 { errors.append((code.array, 1)) }
         }
     }
 
-    /// Every command this loop has run.
+    /// The number of commands that this loop has run.
     public var commandCount: UInt64 {
         var sum: UInt64 = 0
         for row in 0..<rowCount { sum &+= rows[row * Self.wordsPerRow].load(ordering: .relaxed) }
@@ -76,7 +76,7 @@ public final class LoopStatistics: Sendable {
         public var ticks: UInt64 = 0
         public var rejected: UInt64 = 0
         public var failed: UInt64 = 0
-        /// Bucket b counts durations below 2^b ticks and not below half of that.
+        /// Bucket b counts durations from 2^(b-1) up to, but excluding, 2^b ticks.
         public var histogram = [UInt64](repeating: 0, count: LoopStatistics.histogramBuckets)
     }
 
@@ -94,7 +94,7 @@ public final class LoopStatistics: Sendable {
 
     public var errorCounts: [(code: [UInt8], count: UInt64)] { errors.withLock { $0 } }
 
-    /// CONFIG RESETSTAT. A count that its owner is just adding to may survive the reset.
+    /// CONFIG RESETSTAT. A counter that its owner is updating concurrently may survive the reset.
     public func reset() {
         for index in 0..<rowCount * Self.wordsPerRow { rows[index].store(0, ordering: .relaxed) }
         errors.withLock { $0.removeAll() }
@@ -102,7 +102,7 @@ public final class LoopStatistics: Sendable {
     }
 }
 
-/// Counters of a loop's execution context, where others can read them.
+/// The counters of a loop's execution context, readable from other threads.
 public final class LoopCounts: Sendable {
     public struct Values: Sendable {
         public var keyspaceHits: UInt64 = 0

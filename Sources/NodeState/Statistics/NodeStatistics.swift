@@ -66,7 +66,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
         history.tick(cluster, process, commands: commands, usedBytes: usedBytes, nowMilliseconds: now)
     }
 
-    /// A command that took at least `slowTicks`.
+    /// Records a command that took at least `slowTicks`.
     public func noteSlow(
         _ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session, ticks: UInt64,
         nowMilliseconds: Int64
@@ -85,7 +85,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
         }
     }
 
-    /// Something of the server's own that kept clients waiting.
+    /// Records internal work that delayed clients.
     public func noteEvent(_ event: LatencyMonitor.Event, ticks: UInt64, nowMilliseconds: Int64) {
         if ticks > latencyTicks.load(ordering: .relaxed) {
             latency.add(
@@ -105,7 +105,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
         return sum
     }
 
-    /// The histogram of a row in buckets of powers of two of microseconds, cumulated; empty ones left out.
+    /// A command's cumulative latency histogram in power-of-two microsecond buckets. Empty buckets are omitted.
     public func microsecondBuckets(_ sum: LoopStatistics.Row) -> [(upTo: Int64, cumulated: UInt64)] {
         var buckets: [(upTo: Int64, cumulated: UInt64)] = []
         var cumulated: UInt64 = 0
@@ -129,7 +129,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
         var cumulated = 0.0
         for (index, count) in sum.histogram.enumerated() where count > 0 {
             cumulated += Double(count)
-            // The bucket's upper bound, as a histogram reports its own.
+            // Report the bucket's upper bound.
             let limit = Double(UInt64(1) << UInt64(index)) * tickRate.nanosecondsPerTick / 1000
             if cumulated >= wanted { return limit }
         }

@@ -1,4 +1,4 @@
-/// INFO's instantaneous rates: the mean over the last sixteen tenths of a second.
+/// INFO's instantaneous rates, averaged over the last 1.6 seconds.
 import Base
 
 public final class RateMeter: Sendable {
@@ -20,7 +20,7 @@ public final class RateMeter: Sendable {
 
     func sample(nowMilliseconds: Int64, commands: UInt64, inputBytes: UInt64, outputBytes: UInt64) {
         readings.withLock { readings in
-            // The clock stepped back: what was measured before says nothing about now.
+            // The clock stepped backwards, so discard the earlier readings.
             if let last = readings.last, last.milliseconds >= nowMilliseconds { readings.removeAll() }
             readings.append(
                 Reading(

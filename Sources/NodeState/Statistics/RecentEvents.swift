@@ -1,4 +1,4 @@
-/// The last thousand notices, warnings and errors of the log, for an operator who has a connection and no shell.
+/// The last thousand notices, warnings and errors in the log, for operators who have a connection but no shell.
 import Base
 
 public final class RecentEvents: Sendable {
@@ -10,10 +10,10 @@ public final class RecentEvents: Sendable {
     }
 
     private static let eventsMax = 1000
-    /// A script can log texts of every length.
+    /// Scripts can log text of any length.
     private static let textBytesMax = 512
 
-    /// Every thread that logs writes it.
+    /// Written by every thread that logs.
     private let events = Guarded<[Event]>([])
 
     public init() {}

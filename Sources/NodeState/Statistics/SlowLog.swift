@@ -1,4 +1,4 @@
-/// SLOWLOG's memory: the latest commands that took longer than the threshold.
+/// The data of SLOWLOG: the latest commands that exceeded the threshold.
 import Base
 import Options
 
@@ -19,7 +19,7 @@ public final class SlowLog: Sendable {
         var entriesMax = 128
     }
 
-    /// As many arguments, and as many bytes of each, as Redis keeps.
+    /// The same limits as in Redis.
     private static let argumentsMax = 32
     private static let argumentBytesMax = 128
 
@@ -62,7 +62,7 @@ public final class SlowLog: Sendable {
         return result
     }
 
-    /// Forgets the oldest entries above `count`, now and from now on.
+    /// Sets the maximum length and drops the oldest entries beyond it.
     func trim(to count: Int) {
         state.withLock { state in
             state.entriesMax = count
@@ -81,7 +81,7 @@ public final class SlowLog: Sendable {
 }
 
 extension CommandSpec {
-    /// Whether an argument may be a password, which neither a log nor a monitor shows.
+    /// Whether an argument may be a password, which logs and monitors must not show.
     public func hides(_ index: Int, of arguments: Arguments) -> Bool {
         switch name.description {
         case "AUTH": return index > 0

@@ -1,4 +1,4 @@
-/// `a2 inspect digest`: the fingerprints of one node, or where those of several differ: partition, slot, key.
+/// `a2 inspect digest`: one node's digests, or where those of several differ, by partition, slot and key.
 import Base
 import Client
 import Options
@@ -62,7 +62,7 @@ enum DigestVerb {
     }
 }
 
-/// Digests asked for where they differ.
+/// Descends the digest tree where nodes differ.
 private struct DigestTree {
     struct Key: Hashable, Comparable {
         let database: Int
@@ -108,13 +108,13 @@ private struct DigestTree {
         }
     }
 
-    /// By part what each node says of it; where a node sends fewer parts, the rest are not there.
+    /// For each part, every node's digest; parts that a node omits are empty.
     private func parts(_ count: Int, of replies: [ReplyValue]) -> [[String]] {
         let lists = replies.map { ($0.elements ?? []).map { $0.text ?? "" } }
         return (0..<count).map { index in lists.map { index < $0.count ? $0[index] : "" } }
     }
 
-    /// One node alone shows what it has; of several, what differs.
+    /// For one node, non-empty parts; for several, parts that differ.
     private func isWorthShowing(_ digests: [String]) -> Bool {
         nodes.count > 1 ? Set(digests).count > 1 : digests.first != Self.empty
     }

@@ -1,4 +1,4 @@
-/// `a2 inspect doctor`: what will become a problem, of nodes and of the machine they run on.
+/// `a2 inspect doctor`: checks nodes and their machine for likely problems.
 import Base
 import Client
 import OS
@@ -84,7 +84,7 @@ private enum DiskCheck {
         } catch { findings.add(.failure, "identity", error.description) }
     }
 
-    /// The mean of some, in a file that goes away.
+    /// The mean of several syncs of a temporary file.
     private static func syncMilliseconds(_ path: String) throws -> Double {
         let probe = path + "/doctor.tmp"
         defer { _ = RawFile.remove(probe) }

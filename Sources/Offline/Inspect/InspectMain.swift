@@ -1,4 +1,4 @@
-/// Where `a2 inspect` begins.
+/// The entry point of `a2 inspect`.
 import Options
 
 public enum InspectMain {

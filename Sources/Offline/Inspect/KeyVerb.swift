@@ -1,4 +1,4 @@
-/// `a2 inspect key` and `snapshot`: all that is known of a key, on disk or on a node, or of all keys of a snapshot.
+/// `a2 inspect key` and `snapshot`: the full state of a key on disk or on a node, or of all keys in a snapshot.
 import Base
 import CRDT
 import Client

@@ -1,10 +1,10 @@
-/// What the entries of a log say, for people and as JSON.
+/// Formats log entries as text and as JSON.
 import Base
 import CRDT
 import Engine
 import Replication
 
-/// Which entries are wanted.
+/// Selects log entries.
 struct LogFilter {
     var from = Stamp.zero
     var to = Stamp.distantFuture
@@ -13,7 +13,7 @@ struct LogFilter {
     var partition: Int?
     var type: String?
 
-    /// Whether only frames can be meant.
+    /// Whether only frames can match.
     var isForFrames: Bool { key != nil || replica != nil || type != nil || !from.isZero || to != .distantFuture }
 
     func wants(_ header: borrowing FrameHeader) -> Bool {
@@ -30,7 +30,7 @@ struct LogFilter {
     }
 }
 
-/// Where an entry stands.
+/// An entry's position.
 struct LogPlace {
     let segment: UInt64
     let offset: Int
@@ -39,7 +39,7 @@ struct LogPlace {
 }
 
 extension Record {
-    /// In the words of --type.
+    /// The names that --type uses.
     var types: [String] {
         guard case .key(_, let delta) = self else { return ["flush"] }
         var types: [String] = []
@@ -172,7 +172,7 @@ enum LogText {
     }
 }
 
-/// Adds up what a log has.
+/// Totals over a log.
 struct LogStatistics {
     private(set) var batches = 0
     private(set) var bytes = 0

@@ -1,4 +1,4 @@
-/// `a2 inspect log`: every entry of the log, as far as it can be read; `--fix` cuts off an incomplete end.
+/// `a2 inspect log`: prints every readable log entry; `--fix` truncates a torn tail.
 import Base
 import CRDT
 import Engine
@@ -53,7 +53,7 @@ enum LogVerb {
             })
     }
 
-    /// A log that a node writes: what is there, and with --follow what comes.
+    /// Reads a running node's log and, with --follow, waits for new entries.
     private static func watch(_ tool: Tool, _ wanted: Set<UInt64>?, _ printer: inout LogPrinter) throws {
         let directory = try DataDirectory(tool.dataDirectory, on: SystemDisk(), for: .watching)
         let manifest = try Manifest.read(from: directory)
@@ -72,7 +72,7 @@ enum LogVerb {
 struct LogReading {
     let files: LogFiles
     let scans: [LogSegmentScan]
-    /// Why not all of it can be trusted; nil where an incomplete end is all that is wrong.
+    /// The corruption found; nil if there is at most a torn tail.
     let problem: StorageError?
     let tornBytes: Int
 
@@ -258,10 +258,10 @@ extension JSONWriter {
     }
 }
 
-/// Cutting off what a crash has left at the end of a log.
+/// Truncates the torn tail that a crash left in a log.
 private enum LogFix {
     static func run(_ tool: Tool) throws -> Int32 {
-        // Alone: a node that serves from it would write on behind the cut.
+        // Lock exclusively: a running node would keep writing after the truncation point.
         let directory = try DataDirectory(
             tool.dataDirectory, on: SystemDisk(), for: .serving(processIdentifier: Int(ProcessFacts.id)))
         let reading = try LogReading(directory)

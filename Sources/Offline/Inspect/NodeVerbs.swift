@@ -1,4 +1,4 @@
-/// `a2 inspect versions`, `peers` and `node`: what running nodes say of each other and of themselves.
+/// `a2 inspect versions`, `peers` and `node`: the state that running nodes report.
 import Base
 import Client
 import Options
@@ -106,7 +106,7 @@ enum PeersVerb {
 }
 
 extension JSONWriter {
-    /// A map, also where RESP2 brings it as a flat array.
+    /// A map, or its flat RESP2 form.
     mutating func pairs(_ reply: ReplyValue) {
         object { json in
             for pair in reply.entries ?? [] {
@@ -117,7 +117,7 @@ extension JSONWriter {
     }
 }
 
-/// One page of health.
+/// A one-page health summary.
 enum NodeVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         if !tool.arguments.operands.isEmpty, tool.value("node") != nil {
@@ -156,7 +156,7 @@ enum NodeVerb {
     }
 }
 
-/// What an operator looks at first, and what should not be so.
+/// A node's key figures and alarms.
 struct NodePage {
     let info: InfoText
     private let peers: [ReplyValue]
@@ -201,7 +201,7 @@ struct NodePage {
         peers.filter { ["member", "joining"].contains($0["membership"]?.text) }
     }
 
-    /// Of a peer that this node does not hear, no lag is known: it is named, so that the others' lag does not stand for it.
+    /// A silent peer's lag is unknown. It is named, so that the maximum does not seem to include it.
     private var lag: String {
         let unknown = presentPeers.filter { $0["lag-ms"]?.integer == nil }
         let most = presentPeers.compactMap { $0["lag-ms"]?.integer }.max()

@@ -1,4 +1,4 @@
-/// Stamps, versions and amounts as people read them, and back.
+/// Formats and parses stamps, version vectors and amounts.
 import Base
 import CRDT
 
@@ -25,7 +25,7 @@ enum StampText {
         return Replica(rawValue: UInt16(generation) << 8 | UInt16(node))
     }
 
-    /// A stamp, or a time as Unix milliseconds: what --from and --to take.
+    /// Parses a value of --from or --to: a stamp or Unix milliseconds.
     static func bound(_ text: String, isUpper: Bool) -> Stamp? {
         if let milliseconds = Int64(text) {
             let since = milliseconds - Stamp.epochMilliseconds
@@ -39,7 +39,7 @@ enum StampText {
     static func amount(_ amount: Amount) -> String {
         let text = amount.text
         if text.withView({ Amount(decimal: $0) }) == amount { return String(decoding: text, as: UTF8.self) }
-        // At the very ends of the range a decimal is not read back.
+        // At the extremes of the range, a decimal does not round-trip.
         return "units:\(amount.units)"
     }
 

@@ -8,7 +8,7 @@ struct JSONInput {
     private var isFirst = true
     private(set) var count = 0
 
-    /// A value takes no more: the largest string there may be, each byte written in six.
+    /// The size limit of a value: the largest string plus encoding overhead.
     private static let valueBytesMax = Limits.bulkBytesMax / 4 * 7
 
     init(_ source: ByteSource) { self.source = source }
@@ -65,7 +65,7 @@ struct JSONInput {
         }
     }
 
-    /// From a brace to the one that closes it; strings are passed over.
+    /// Copies up to the matching brace, ignoring braces in strings.
     private func takeObject(into text: inout ByteBuffer) throws(ToolFailure) {
         var depth = 0
         var isInString = false
@@ -104,7 +104,7 @@ struct JSONInput {
     }
 }
 
-/// One object, asked for its members; what is missing or of the wrong kind is said with its place.
+/// Typed access to an object's members. Errors for missing or mistyped members give the location.
 struct JSONObject {
     private let members: JSONValue
     let place: String

@@ -1,15 +1,14 @@
-/// Reading back what `StateJSON` wrote. The bytes made are read once more by `StateReader`, so nothing comes out of
-/// here that a node would refuse.
+/// Parses the output of `StateJSON`. `StateReader` validates the result, so a node will accept it.
 import Base
 import CRDT
 import Engine
 
-/// Objects of one partition, put together.
+/// Assembles a partition's state from its objects.
 final class StateFromJSON {
     let partition: Int
     /// Lengths of the pieces the state was written in.
     private let givenPieces: [Int]
-    /// One of everything, where none are given: after a change by hand.
+    /// A single piece if none are given, as after a manual edit.
     var pieces: [Int] { givenPieces.isEmpty ? [bytes.count] : givenPieces }
     var bytes = ByteBuffer(capacity: 64 * 1024)
     private var isInSlice = false
@@ -70,7 +69,7 @@ final class StateFromJSON {
         return false
     }
 
-    /// To be called at the end: a node will read these bytes.
+    /// Validates the result. Call it at the end.
     func check() throws(ToolFailure) {
         var sum = 0
         for piece in pieces {
@@ -88,7 +87,7 @@ final class StateFromJSON {
         } catch { throw .state(error, partition: partition) }
     }
 
-    /// A key has its place, and is found nowhere else.
+    /// A key must be in its own partition, or it cannot be found.
     private func place(_ object: JSONObject) throws(ToolFailure) -> DatabaseKey {
         let place = try object.cellPlace()
         let home = place.key.withView { Slots.partition(of: $0) }

@@ -1,5 +1,5 @@
-/// The state of a partition as JSON objects, one for its head, one for each slice and key, and back: byte by byte the
-/// same state.
+/// A partition's state as JSON objects: one for its head and one per slice and key. Converting back gives identical
+/// bytes.
 import Base
 import CRDT
 import Engine
@@ -100,7 +100,7 @@ extension JSONWriter {
         }
     }
 
-    /// Of a key's own value, or of a part of a collection.
+    /// The place of a string key or of a part of a collection.
     mutating func place(_ key: DatabaseKey) {
         field("db", key.database)
         field("key", key.key)
@@ -146,7 +146,7 @@ extension JSONWriter {
         }
     }
 
-    /// What the key shows comes along for people; it is not read back.
+    /// The visible value is informational and is not read back.
     mutating func state(_ state: KeyState) {
         if let value = state.visible(at: .min) { field("shows", value) }
         field("modified", state.modified)

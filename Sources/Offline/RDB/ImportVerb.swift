@@ -1,4 +1,4 @@
-/// `a2 snapshot import-rdb`: what Redis has, out of its dump file or a running server, into a snapshot or a node.
+/// `a2 snapshot import-rdb`: imports a Redis dump file or a running server into a snapshot or a node.
 import Base
 import CRDT
 import Client
@@ -10,18 +10,18 @@ import OS
 import Options
 import Storage
 
-/// One key on its way in.
+/// A key being imported.
 struct ImportedKey {
     let database: Int
     let name: ByteView
     let type: ValueType
-    /// Of a collection its parts, as a `NameList` holds them.
+    /// For a collection, its parts in `NameList` format.
     let value: ByteView
     /// Three where the fields of a hash come with deadlines.
     let partsPerElement: Int
     let deadline: Int64?
 
-    /// The item that the reader has just read. Nil, and noted, where a2 does not keep it.
+    /// The item that the reader has just read; nil if a2 skips it.
     init?(_ item: RDBItem, _ reader: RDBReader, database: Int, name: ByteView, deadline: Int64?) {
         switch item {
         case .skipped: return nil
@@ -38,7 +38,7 @@ struct ImportedKey {
         (value, partsPerElement, deadline) = (parts, 2, nil)
     }
 
-    /// Shows the key in which a2 keeps libraries of functions, where there are any.
+    /// Passes `body` the key that stores function libraries, if there are any.
     static func show(_ libraries: [LibraryText], _ body: (ImportedKey) throws(ToolFailure) -> Void) throws(ToolFailure)
     {
         var parts = NameList()
@@ -49,7 +49,7 @@ struct ImportedKey {
         if parts.count > 0 { try body(ImportedKey(libraries: parts.view)) }
     }
 
-    /// With what the key shows everywhere.
+    /// The key as clients see it.
     var visible: VisibleKey {
         var key = VisibleKey(database: database, name: name, value: .string([]), deadline: deadline)
         if type == .string {
@@ -71,7 +71,7 @@ struct ImportedKey {
     }
 }
 
-/// What came of the others.
+/// The outcome of an import.
 struct ImportReport {
     var keys = 0
     var counters = 0
@@ -88,7 +88,7 @@ struct ImportReport {
     }
 }
 
-/// Gives keys one after the other; can be gone through again if `isRepeatable`.
+/// A sequence of keys, which can be read again if `isRepeatable`.
 protocol ImportSource {
     var isRepeatable: Bool { get }
     func forEachKey(
@@ -96,7 +96,7 @@ protocol ImportSource {
     ) throws(ToolFailure)
 }
 
-/// Which keys are wanted, and which of them count.
+/// Which keys to import, and which to treat as counters.
 struct ImportRules {
     let glob: [UInt8]
     let counterGlobs: [[UInt8]]
@@ -110,7 +110,7 @@ struct ImportRules {
 
     func wants(_ name: ByteView) -> Bool { glob.withView { GlobPattern($0).matchesName(name) } }
 
-    /// The number, where the key is to be a counter and spells one.
+    /// The value, if the key is to be a counter and holds an integer.
     func counter(_ key: ImportedKey) -> Int64? {
         guard key.type == .string,
             counterGlobs.contains(where: { $0.withView { GlobPattern($0).matchesName(key.name) } })
@@ -118,7 +118,7 @@ struct ImportRules {
         return key.value.canonicalInteger
     }
 
-    /// Nil where it is past already. The very last moment means "never" in a state.
+    /// Clamps the deadline, because the maximum means "never" in a state.
     func deadline(_ given: Int64?) -> (isPast: Bool, deadline: Int64?) {
         guard let given else { return (false, nil) }
         return (given <= now, min(given, .max - 1))

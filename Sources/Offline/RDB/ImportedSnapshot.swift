@@ -1,8 +1,7 @@
-/// A snapshot made of what another database had: all keys written at one moment by one replica, which no other node
-/// knows yet.
+/// A snapshot of imported data, with all keys written at one time by one replica that no other node knows yet.
 ///
-/// A dump's keys come in any order and a snapshot's by partition. A file is gone through several times, each time for
-/// as many partitions as fit a bound, so that no dump is too large; what can be read only once is held in memory.
+/// A dump is unordered, while a snapshot is ordered by partition. A file is read in several passes, each for as many
+/// partitions as fit a memory bound, so any size works. Input that can be read only once is held in memory.
 import Base
 import CRDT
 import Commands
@@ -18,7 +17,7 @@ struct ImportedSnapshot {
     private let rules: ImportRules
     private let replica: Replica
     private let cluster: String
-    /// The moment everything is written at.
+    /// The stamp of all writes.
     private let stamp: Stamp
     private let boundBytes: Int
 
@@ -124,7 +123,7 @@ private final class ImportedSections {
             plain.place = place
             plain.stamp = stamp
             plain.deadline = deadline
-            // A number in its short form would be a count.
+            // A number in its short form would be a counter.
             plain.value = value
             StateEntry.plain(plain).encode(to: &bytes)
         }
@@ -138,7 +137,7 @@ private final class ImportedSections {
         sections = range.map { _ in Section() }
     }
 
-    /// False for a key that was here before.
+    /// False for a duplicate key.
     func note(_ key: ImportedKey, _ partition: Int) -> Bool {
         var fingerprint = Fingerprint(key: (0, 0))
         fingerprint.combine(UInt64(key.database))
@@ -190,7 +189,7 @@ private final class ImportedSections {
             to: &section.bytes)
     }
 
-    /// The whole state of a partition, whose entries are given up.
+    /// Returns a partition's complete state and frees its entries.
     func finish(_ partition: Int, _ stamp: Stamp) -> [UInt8] {
         let section = sections[partition - first]
         let state = StateExport.ofOneMoment(section.bytes.view, stamp, partition: partition)

@@ -1,5 +1,5 @@
-/// A running Redis or Valkey, read with SCAN, DUMP and PEXPIRETIME, or PTTL before 7.0: as exact as its clients see it, and not one moment's
-/// picture. Of a Redis Cluster, every primary is read.
+/// A running Redis or Valkey, read with SCAN, DUMP and PEXPIRETIME (PTTL before 7.0). The result is not a point-in-time
+/// snapshot. In a Redis Cluster, every primary is read.
 import Base
 import CRDT
 import Client
@@ -105,7 +105,7 @@ struct LiveRedis: ImportSource {
         var cursor = "0"
         // Probes for the command. A shard that has it may answer MOVED.
         let asksForDeadline = try connection.call("PEXPIRETIME", "").errorText?.hasPrefix("MOVED") ?? true
-        // SCAN may show a key twice while the table moves.
+        // SCAN may return a key twice during rehashing.
         var seen: Set<UInt128> = []
         repeat {
             let reply = try connection.ask("SCAN", cursor, "COUNT", "256")
@@ -140,7 +140,7 @@ struct LiveRedis: ImportSource {
         _ name: [UInt8], _ dump: ReplyValue, _ lifetime: ReplyValue, _ base: Int64, _ database: Int, isValkey: Bool,
         _ report: inout ImportReport, _ body: (ImportedKey) throws(ToolFailure) -> Void
     ) throws {
-        // Gone since SCAN has shown it.
+        // Deleted since SCAN returned it.
         if dump.isNull { return }
         guard case .bulk(let payload) = dump, let left = lifetime.integer else {
             throw ToolFailure.corrupt(

@@ -1,5 +1,5 @@
-/// Reading Redis' dump files, versions 6 to 12 and Valkey's 80: strings and collections with their deadlines,
-/// all other types parsed past and told by name, so that a dump with types a2 does not have still yields the rest.
+/// Reads Redis dump files, versions 6 to 12 and Valkey's 80: strings and collections with their deadlines. Unsupported
+/// types are skipped and reported by name, so the rest can still be imported.
 ///
 ///     file    = "REDIS" 4 digits | "VALKEY" 3 digits, then opcodes and keys, 0xFF, CRC-64 (8, from version 5 on)
 ///     key     = [deadline] [idle or frequency] type, name, value
@@ -9,13 +9,13 @@ import Commands
 import NodeState
 import RDB
 
-/// What a dump's keys are made of.
+/// The kind of value just read.
 enum RDBItem: Equatable {
-    /// The value stands in `value`.
+    /// The value is in `value`.
     case string
-    /// Its parts stand in `parts`.
+    /// Its parts are in `parts`.
     case collection(ValueType, partsPerElement: Int)
-    /// A type this build cannot keep.
+    /// A type this build cannot store.
     case skipped(String)
 }
 
@@ -31,10 +31,10 @@ final class RDBReader {
     var name = ByteBuffer(capacity: 256)
     var value = ByteBuffer(capacity: 4096)
     var parts = NameList()
-    /// Numbers and names the file says of itself: redis-ver, ctime…
+    /// The file's auxiliary fields: redis-ver, ctime…
     private(set) var facts: [(name: String, value: String)] = []
     private(set) var libraries: [LibraryText] = []
-    /// What else was passed over, by name: module data.
+    /// Other skipped data, by name: module data.
     private(set) var passedOver: [String: Int] = [:]
     private(set) var isChecksummed = false
     private var scratch = ByteBuffer(capacity: 256)
@@ -69,7 +69,7 @@ final class RDBReader {
 
     func nextOfPayload() throws(ToolFailure) -> RDBItem { try readValue(try source.byte()) }
 
-    /// The next key; nil behind the last, once the checksum has been compared.
+    /// The next key; nil at the end, after verifying the checksum.
     func next() throws(ToolFailure) -> RDBItem? {
         deadline = nil
         idleSeconds = nil
@@ -122,7 +122,7 @@ final class RDBReader {
         guard version >= 5 else { return try checkNothingFollows() }
         let computed = source.checksum
         let stored = try source.littleEndian(UInt64.self)
-        // Zero: the server that wrote it was told not to compute one.
+        // Zero means that the writer had checksums disabled.
         guard stored == 0 || stored == computed else {
             throw .corrupt(
                 "\(source.name): checksum mismatch: stored \(String(stored, radix: 16)), computed "
@@ -143,13 +143,13 @@ final class RDBReader {
             try readString(into: &scratch)
             texts.append(scratch.view.string)
         }
-        // Some tools write thousands; they are for people to look at.
+        // Some tools write thousands; they are only informational.
         if facts.count < 64 { facts.append((name: texts[0], value: texts[1])) }
     }
 
     // MARK: lengths and strings
 
-    /// A length, where no encoding may stand in its place.
+    /// A plain length; special encodings are rejected.
     func length() throws(ToolFailure) -> UInt64 {
         let first = try source.byte()
         guard let length = try length(first) else { throw damaged("an encoded string where a length should be") }

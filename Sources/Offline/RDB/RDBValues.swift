@@ -1,4 +1,4 @@
-/// The values of a dump: what a2 keeps is read, everything else is stepped over in its own format.
+/// Reads the values of a dump that a2 supports, and skips the others.
 import Base
 import CRDT
 import Commands
@@ -17,7 +17,7 @@ extension RDBReader {
             try skipModuleValues()
             return .skipped("module value")
         case 22:
-            // Of a release candidate of Redis 7.4, as is the next.
+            // From a Redis 7.4 release candidate, like the next type.
             try repeated(try length()) { () throws(ToolFailure) in
                 _ = try length()
                 try skipString()
@@ -44,7 +44,7 @@ extension RDBReader {
             ? .collection(form.type, partsPerElement: form.partsPerElement) : .skipped("empty \(form.type.name)")
     }
 
-    /// The count comes from outside: each round reads at least a byte, so the input's end bounds it.
+    /// The count is untrusted, but each round reads at least a byte, so the input bounds it.
     private func repeated(_ count: UInt64, _ body: () throws(ToolFailure) -> Void) throws(ToolFailure) {
         var left = count
         while left > 0 {
@@ -58,7 +58,7 @@ extension RDBReader {
         return .skipped(name)
     }
 
-    /// Values of a module as it wrote them, up to their end mark.
+    /// Skips a module's values up to their end marker.
     func skipModuleValues() throws(ToolFailure) {
         while true {
             switch try length() {

@@ -14,7 +14,7 @@ final class RDBWriter {
     private var database = -1
     private var scratch = ByteBuffer(capacity: 4096)
     private(set) var keys = 0
-    /// Hashes of which some fields expire, which this version has no room for.
+    /// Hashes with field deadlines that this version cannot store.
     private(set) var hashesWithoutDeadlines = 0
     private(set) var librariesLeftOut = 0
     private let version: Int
@@ -71,18 +71,18 @@ final class RDBWriter {
         try flush()
     }
 
-    /// `parts`: members, or fields and values in turns.
+    /// `parts`: members, or alternating fields and values.
     func collection(_ key: VisibleKey, _ type: ValueType, _ parts: [[UInt8]]) throws(ToolFailure) {
         if key.isOfSystem { return try libraries(key.name == StoredCode.libraries.key ? key.storedTexts : []) }
         if type == .quota, let left = parts.last {
-            // Redis has no quotas: it gets the number that is left.
+            // Redis has no quotas, so export the remaining amount.
             return try left.withView { (left) throws(ToolFailure) in
                 try string(key.name, left, database: key.database, deadline: key.deadline)
             }
         }
         begin(key.database, deadline: key.deadline)
         let keepsDeadlines = version >= Int(DumpPayload.versionOfFieldDeadlines) && !key.fieldDeadlines.isEmpty
-        // The name stands between the type and the value.
+        // The name goes between the type and the value.
         var value = ByteBuffer(capacity: 1024)
         if keepsDeadlines {
             RDBCollectionForm.append(fields: parts, key.fieldDeadlines, to: &value)

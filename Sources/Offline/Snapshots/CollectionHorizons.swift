@@ -1,12 +1,12 @@
-/// The collections of a state of which something has expired. A collection's lifetime marks may come after its elements, so
-/// finding them takes a pass of its own.
+/// The expiry horizons of a state's collections. A collection's lifetime marks may follow its elements, so finding them
+/// takes a separate pass.
 import Base
 import CRDT
 import Engine
 
 struct CollectionHorizons {
     private var horizons: [DatabaseKey: Int64] = [:]
-    /// The cells of a collection follow each other: this one was asked for last.
+    /// Caches the last lookup, since a collection's cells are adjacent.
     private var recent: (key: DatabaseKey, horizon: Int64)?
 
     init() {}

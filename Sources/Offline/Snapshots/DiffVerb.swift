@@ -41,7 +41,7 @@ enum DiffVerb {
         if comparison.count == 0 { tool.note("no difference in \(comparison.compared) keys") }
     }
 
-    /// Which part of a collection differs. The names of a list's elements mean nothing to a reader.
+    /// The part of a collection that differs. List element names are internal and are omitted.
     private static func part(_ key: DatabaseKey) -> String {
         if key.part == .deadline { return " (time to live)" }
         return [.set, .hash, .sortedSet].contains(key.type) ? " " + quoted(key.element) : ""
@@ -85,7 +85,7 @@ enum DiffVerb {
 /// A key as one side has it.
 struct KeyedState {
     let state: KeyState
-    /// What was read: the same state spelled the same way.
+    /// The canonical encoding: equal states have equal bytes.
     let encoded: [UInt8]
 
     var shown: String {
@@ -158,7 +158,7 @@ struct Comparison {
         if differences.count < limit { differences.append(difference) }
     }
 
-    /// Those that are there now.
+    /// The keys that exist now.
     private func keys(_ bytes: ByteView, _ partition: Int) throws(ToolFailure) -> [DatabaseKey: KeyedState] {
         var found: [DatabaseKey: KeyedState] = [:]
         if bytes.isEmpty { return found }
@@ -172,7 +172,7 @@ struct Comparison {
                 case .entry(let entry):
                     guard case (let key, var state)? = take(entry, settledUpTo) else { continue }
                     if key.part == .deadline {
-                        // Compared as a value, so that marks which mean the same are the same.
+                        // Compare by value, so that equivalent marks are equal.
                         guard let end = key.withPlace({ state.visible($0, at: now) }) else { continue }
                         state = KeyState(settledValue: end, dot: state.modified, deadline: nil)
                     }

@@ -1,5 +1,5 @@
-/// A data directory as a snapshot: the newest snapshot in it and the log behind that, put together as a node would that
-/// starts. Nothing in the directory is changed, and no node may be serving from it.
+/// A data directory as a snapshot: its newest snapshot plus the later log, replayed as at startup. The directory is not
+/// changed, and no node may be running on it.
 import Base
 import CRDT
 import Commands
@@ -73,7 +73,7 @@ final class DirectorySnapshot: SnapshotSource {
 
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] { node.state(partition) }
 
-    /// All that is known of a key; nil where that is nothing.
+    /// The full state of a key, or nil.
     func keyState(database: Int, key: [UInt8]) -> KeyState? {
         let partition = key.withView { Slots.partition(of: $0) }
         var states = ByteBuffer()

@@ -3,7 +3,7 @@ import Base
 import CRDT
 
 extension VisibleKeys {
-    /// A collection stands there as a whole.
+    /// A collection is listed as a whole.
     static func hiddenValues(in state: ByteView, partition: Int, at now: Int64) throws(ToolFailure) -> Set<DatabaseKey>
     {
         var written: [DatabaseKey: Stamp] = [:]

@@ -1,4 +1,4 @@
-/// A running node as a snapshot: its partitions, one after the other, over its port.
+/// A running node as a snapshot, fetched partition by partition over its client port.
 import Base
 import Client
 import Core

@@ -1,5 +1,5 @@
-/// Writing keys into a running node or Redis as a client would: the node stamps them anew, so they win over all that
-/// it had seen, a mistaken FLUSHALL included.
+/// Writes keys to a running node or Redis as a client. The node gives them new stamps, so they win over everything it
+/// has seen, including an accidental FLUSHALL.
 import Base
 import CRDT
 import Client
@@ -15,13 +15,13 @@ final class NodeWriter {
     private(set) var kept = 0
     private(set) var failed = 0
     private(set) var firstError: String?
-    /// The first error that the next keys would meet too. TRYAGAIN is about one budget.
+    /// The first error that later keys would also get. TRYAGAIN affects only one quota.
     private(set) var lastingError: String?
 
     private static let commandsMax = 256
     private static let bytesMax = 1 << 20
 
-    /// `keepsExisting`: keys that are there stay as they are.
+    /// `keepsExisting`: existing keys are not overwritten.
     init(_ connection: Connection, keepsExisting: Bool) throws {
         self.connection = connection
         self.keepsExisting = keepsExisting
@@ -35,7 +35,7 @@ final class NodeWriter {
         try enqueue(commands)
     }
 
-    /// A counter: what is there already is added to, as two imports of one counter are.
+    /// Adds to a counter's existing value, so two imports of one counter sum up.
     func add(_ name: ByteView, _ amount: Int64, database: Int, deadline: Int64?) throws(ToolFailure) {
         var commands = selecting(database)
         commands.append([Array("INCRBY".utf8), name.array, Array("\(amount)".utf8)])
@@ -43,7 +43,7 @@ final class NodeWriter {
         try enqueue(commands)
     }
 
-    /// For an undo: what other nodes write at the same time wins.
+    /// For an undo: concurrent writes on other nodes win.
     func putBack(_ key: VisibleKey, replaces: Bool) throws(ToolFailure) {
         let command = [
             Self.putBackName, key.name.array, Array("\(key.deadline ?? 0)".utf8), WriteCommands.payload(of: key),

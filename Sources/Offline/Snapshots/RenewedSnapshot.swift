@@ -1,7 +1,7 @@
-/// A snapshot as if all of it had been written now, by one node alone: nothing is left of the stamps it had.
+/// A snapshot with all stamps replaced, as if one node had written everything now.
 ///
-/// For a cluster whose stamps lie ahead of its clocks. A clock never goes back behind a stamp that it has followed, and
-/// tells its peers; so the only way back is a directory in which no clock has followed any stamp.
+/// For a cluster whose stamps are ahead of its wall clocks. A hybrid clock never goes back before a stamp it has
+/// observed, and passes it on to peers, so the only remedy is a directory with no old stamps.
 import Base
 import CRDT
 import Core
@@ -59,7 +59,7 @@ struct RenewedSnapshot: SnapshotSource {
     }
 
     private func renew(_ state: ByteView, _ partition: Int) throws(ToolFailure) -> [UInt8] {
-        // Under one stamp the other type might show.
+        // With equal stamps, the hidden type might win.
         let hidden = try VisibleKeys.hiddenValues(in: state, partition: partition, at: now)
         func isShown(_ place: CellPlace) -> Bool {
             hidden.isEmpty || !hidden.contains(DatabaseKey(place).collection ?? DatabaseKey(place))
@@ -72,7 +72,7 @@ struct RenewedSnapshot: SnapshotSource {
         return StateExport.ofOneMoment(entries.view, stamp, partition: partition)
     }
 
-    /// Nil for what does not show any more.
+    /// Nil for entries that are no longer visible.
     private func renew(
         _ entry: StateEntry, _ horizons: inout CollectionHorizons, _ isShown: (CellPlace) -> Bool
     ) -> StateEntry? {

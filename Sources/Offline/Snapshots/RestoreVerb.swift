@@ -1,8 +1,8 @@
-/// `a2 snapshot restore`: a data directory out of a snapshot, or its keys into a running node.
+/// `a2 snapshot restore`: restores a snapshot into a data directory or a running node.
 ///
-/// A node restored from an old snapshot under the name it was written as would write stamps that its peers have seen
-/// already, and they would silently drop what they stand for. So the node gets a new incarnation and goes on as the
-/// next generation, and its identity says that it did not stop in order: peers are asked for its past first.
+/// A node restored from an old snapshot as the same replica would reuse stamps, and its peers would silently drop those
+/// writes. So it gets a new incarnation and the next generation, and its identity records an unclean shutdown, which
+/// makes it first recover its own writes from peers.
 import Base
 import Client
 import Core
@@ -26,7 +26,7 @@ enum RestoreVerb {
         guard let path = tool.value("data-dir") else {
             throw UsageError("restore needs --data-dir DIR, or --into URI --as-new-writes")
         }
-        // All of it is looked at before anything is made.
+        // Validate everything before creating anything.
         let survey = try SnapshotSurvey(source, tool)
         guard survey.digest.sum == survey.footer.digest else {
             throw ToolFailure.corrupt(
@@ -55,7 +55,7 @@ enum RestoreVerb {
         return ExitStatus.success
     }
 
-    /// Refuses a directory with something in it; with --force what is there goes.
+    /// Rejects a non-empty directory, or clears it with --force.
     private static func prepare(_ path: String, _ tool: Tool) throws {
         var error: Int32 = 0
         guard let names = RawFile.list(path, error: &error) else {
@@ -90,13 +90,13 @@ enum RestoreVerb {
         try clear(path, left)
     }
 
-    /// After a failure, as of a full disk: the next try is to find the directory empty.
+    /// Cleans up after a failure such as a full disk, so that a retry finds it empty.
     private static func removeUnfinished(_ path: String) {
         guard let names = try? SystemDisk().list(path), !names.contains("identity") else { return }
         try? clear(path, names)
     }
 
-    /// Only what a data directory is made of.
+    /// Removes only a data directory's own files.
     private static func clear(_ path: String, _ names: [String]) throws {
         // The identity goes first: a directory without one is new, whatever else is left in it.
         for name in ["identity", "MANIFEST"] where names.contains(name) { try remove(path + "/" + name) }
@@ -146,7 +146,7 @@ enum RestoreVerb {
     }
 }
 
-/// What came of writing keys into a node.
+/// Reports the result of writing keys to a node.
 enum WriteReport {
     static func print(_ tool: Tool, keys: Int, _ writer: NodeWriter?, _ losses: Losses, isDry: Bool) -> Int32 {
         let (written, kept, failed) = (writer?.written ?? 0, writer?.kept ?? 0, writer?.failed ?? 0)
@@ -203,13 +203,13 @@ struct RestorePlan {
                 "node \(node) has used up its four generations; give the restored node another number with --node-id")
         }
         owner = LogOwner(node: UInt32(node), generation: UInt32(generation), incarnation: incarnation)
-        // Another node writes under a name of its own and never had a past.
+        // A different node id writes as its own replica and has no earlier writes.
         origin = SnapshotOrigin(
             replica: node == written.replica.node ? written.replica : Replica(node: node, generation: generation),
             countsOthers: written.countsOthers, clusterID: written.clusterID)
     }
 
-    /// The last generation of a node that the snapshot knows of; nil where it knows of none.
+    /// The node's latest generation in the snapshot, or nil.
     private static func latestGeneration(of node: UInt8, _ versions: VersionVector, _ own: Replica) -> UInt8? {
         var latest: UInt8? = own.node == node ? own.generation : nil
         for stamp in versions.stamps where stamp.replica.node == node {
@@ -221,13 +221,13 @@ struct RestorePlan {
     private var identity: Identity {
         var identity = Identity(owner: owner, clusterName: survey.header.clusterName)
         identity.members = KeptReplication(cluster: KeptCluster(id: origin.clusterID)).encoded
-        // No stamp in it is later, and none may be given out again.
+        // The lease covers every stamp in the snapshot, so none is reused.
         let newest = max(survey.newest.unixMilliseconds, survey.header.createdUnixMilliseconds)
         identity.leaseUnixMilliseconds = UInt64(max(newest, 0))
         return identity
     }
 
-    /// The identity is written last: a directory that a crash leaves half made is a new one.
+    /// The identity is written last, so a directory left incomplete by a crash counts as new.
     func carryOut(_ source: any SnapshotSource, _ path: String) throws {
         let directory = try DataDirectory(
             path, on: SystemDisk(), for: .serving(processIdentifier: Int(ProcessFacts.id)))
@@ -272,7 +272,7 @@ struct RestorePlan {
     }
 }
 
-/// A snapshot on its way into a data directory.
+/// Writes a snapshot into a data directory.
 private final class DirectoryTarget: SnapshotTarget {
     private var writer: SnapshotWriter<SystemDisk>
     private(set) var byteCount = 0

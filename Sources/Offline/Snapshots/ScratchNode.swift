@@ -9,7 +9,7 @@ import OS
 import Replication
 import Storage
 
-/// No other thread is there: nothing to lock.
+/// Single-threaded, so no locking.
 struct Undisturbed: PartitionLocking {
     func acquire(_ partition: Int) {}
     func release(_ partition: Int) {}
@@ -18,7 +18,7 @@ struct Undisturbed: PartitionLocking {
 
 final class ScratchNode {
     let partitions: PartitionArray
-    /// What the node was when the snapshot began.
+    /// The node's identity when the snapshot began.
     let origin: SnapshotOrigin
     private let snapshot: SnapshotReader?
     private let cluster: String
@@ -28,7 +28,7 @@ final class ScratchNode {
     private static let strideBytes = (MemoryLayout<Partition>.size + 63) & ~63
     private static let backlogBytes = 1 << 16
 
-    /// Without a snapshot it is the node at the beginning of its log.
+    /// Without a snapshot, the node starts at the beginning of its log.
     init(_ identity: Identity, _ snapshot: SnapshotReader?) throws(ToolFailure) {
         guard let node = UInt8(exactly: identity.owner.node), node > 0 else {
             throw .corrupt("the identity names no node")
@@ -56,7 +56,7 @@ final class ScratchNode {
         backlogMemory.deallocate()
     }
 
-    /// Loads these partitions of the snapshot. The result takes their log.
+    /// Loads these partitions of the snapshot, and returns a replayer for their log.
     func load(_ range: Range<Int>, nowMilliseconds: Int64, _ progress: Progress) throws(ToolFailure) -> LogReplayer<
         Undisturbed
     > {

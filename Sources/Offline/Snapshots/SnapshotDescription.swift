@@ -1,4 +1,4 @@
-/// What a snapshot says of itself, whatever form it has.
+/// A snapshot's metadata, in any format.
 import Base
 import Core
 import Engine
@@ -6,7 +6,7 @@ import Storage
 
 struct SnapshotDescription: Equatable {
     var header: SnapshotHeader
-    /// Known from the beginning of a file, and only at the end of a text.
+    /// Available at once for a binary file, but only at the end for a text.
     var footer: SnapshotFooter?
 
     var replica: Replica? {
@@ -22,19 +22,18 @@ struct SnapshotDescription: Equatable {
 /// One partition's state. `pieces` are the lengths it was written in.
 typealias SectionBody = (_ partition: Int, _ pieces: [Int], _ state: ByteView) throws(ToolFailure) -> Void
 
-/// Something that yields a snapshot, section by section.
+/// Yields a snapshot section by section.
 protocol SnapshotSource {
     /// For messages.
     var name: String { get }
     var description: SnapshotDescription { get throws(ToolFailure) }
-    /// Gives every section in ascending order, and returns what the end says. Can be called again, unless the source
-    /// is a pipe.
+    /// Yields every section in ascending order and returns the footer. Repeatable unless the source is a pipe.
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter
-    /// One partition's state, for comparing two snapshots side by side; empty where it is not in it.
+    /// One partition's state, for comparing two snapshots side by side; empty if absent.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8]
 }
 
-/// Where a snapshot is written to.
+/// A destination for a snapshot.
 protocol SnapshotTarget {
     func section(_ partition: Int, pieces: [Int], _ state: ByteView) throws(ToolFailure)
     func finish(_ footer: SnapshotFooter) throws(ToolFailure)
@@ -66,14 +65,14 @@ extension SnapshotSource {
     }
 }
 
-/// The forms a snapshot can have in a file.
+/// The file formats of a snapshot.
 enum SnapshotFormat: String, CaseIterable {
     case binary = "bin"
     case json
     case lines = "ndjson"
     case resp
 
-    /// By the name of the file; nil where that says nothing.
+    /// Inferred from the file extension; nil if unknown.
     static func named(_ path: String) -> SnapshotFormat? {
         if path.hasSuffix(".json") { return .json }
         if path.hasSuffix(".ndjson") || path.hasSuffix(".jsonl") { return .lines }

@@ -1,4 +1,4 @@
-/// Snapshots in files, in the form a node keeps them in; and which form a file has.
+/// Snapshot files in a node's binary format, and format detection.
 import Base
 import OS
 import Storage
@@ -67,7 +67,7 @@ extension ByteSource {
 }
 
 enum SnapshotOpening {
-    /// A file in either form, told apart by its first byte; `-` is standard input, which is held in memory.
+    /// Opens a file in either format, detected by its first byte. `-` is standard input, which is held in memory.
     static func file(_ path: String) throws(ToolFailure) -> any SnapshotSource {
         if path == "-" {
             let contents: FileContents

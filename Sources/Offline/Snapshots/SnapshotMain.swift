@@ -1,4 +1,4 @@
-/// Where `a2 snapshot` begins.
+/// The entry point of `a2 snapshot`.
 import Base
 import CRDT
 import Engine
@@ -25,7 +25,7 @@ public enum SnapshotMain {
 }
 
 extension Tool {
-    /// Where results go; a binary file never goes to a terminal.
+    /// The output path. Binary output never goes to a terminal.
     func output(isText: Bool) throws -> String {
         guard let path = value("output") else {
             throw UsageError("\(verb) needs --output FILE, or - for standard output")
@@ -71,7 +71,7 @@ enum SaveVerb {
         return ExitStatus.success
     }
 
-    /// Not beside a snapshot on standard output.
+    /// Uses standard error if the snapshot is on standard output.
     static func report(_ tool: Tool, _ path: String, _ header: SnapshotHeader, _ footer: SnapshotFooter) {
         let digest = Fingerprint.hexadecimal(footer.digest)
         if path == "-" { return tool.note("\(footer.keyCount) keys, digest \(digest)") }
@@ -106,7 +106,7 @@ enum ConvertVerb {
 }
 
 extension ConvertVerb {
-    /// A text has no checksums: its digest is computed again, and must be what it says, unless it was edited.
+    /// A text has no checksums, so its digest is recomputed and must match, unless it was edited.
     private static func copy(
         _ source: any SnapshotSource, to target: any SnapshotTarget, _ tool: Tool
     ) throws(ToolFailure) -> SnapshotFooter {

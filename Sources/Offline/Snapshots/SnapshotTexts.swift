@@ -1,5 +1,5 @@
-/// Snapshots as JSON: one object a line, or the same objects in one array. The first says what the snapshot is, the
-/// last how it ends; between them stand the partitions. Converting back gives the same file, byte for byte.
+/// Snapshots as JSON: one object per line, or one array of the same objects. The first is the header and the last the
+/// footer, with the partitions in between. Converting back gives an identical file.
 import Base
 import Engine
 import Storage
@@ -42,7 +42,7 @@ final class TextTarget: SnapshotTarget {
 
 final class TextSnapshot: SnapshotSource {
     let name: String
-    /// Where it is not a file.
+    /// Set if the source is not a file.
     private let contents: FileContents?
     /// Once the caller has asked for a single partition.
     private var states: [Int: [UInt8]]?

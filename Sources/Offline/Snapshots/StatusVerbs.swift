@@ -1,4 +1,4 @@
-/// `a2 snapshot status` and `verify`: what a snapshot says of itself, and whether that is so.
+/// `a2 snapshot status` and `verify`: print a snapshot's metadata and check it.
 import Base
 import CRDT
 import Engine
@@ -88,7 +88,7 @@ struct SnapshotSurvey {
     let name: String
     let header: SnapshotHeader
     let footer: SnapshotFooter
-    /// Over everything stored, as the writer summed it up.
+    /// Over everything stored, computed as the writer did.
     let digest: StateDigest
     /// As a node with this data would answer A2.DIGEST now.
     let now: StateDigest

@@ -1,4 +1,4 @@
-/// What a state shows, key by key: for everything that is not a2 itself, and that knows no stamps.
+/// The visible keys of a state, without stamps, for export to other systems.
 import Base
 import CRDT
 import Client
@@ -13,20 +13,20 @@ struct VisibleKey {
     let name: ByteView
     var value: VisibleValue
     let deadline: Int64?
-    /// Of the fields of a hash that have one.
+    /// The deadlines of hash fields that have one.
     var fieldDeadlines: [[UInt8]: Int64] = [:]
 
-    /// It stands in a database that no client selects.
+    /// Whether it is in a system database.
     var isOfSystem: Bool { database >= Limits.databasesMax }
 
-    /// Of a key of `StoredCode`.
+    /// The source texts in a `StoredCode` key.
     var storedTexts: [[UInt8]] {
         guard database == StoredCode.database, case .collection(.hash, let parts) = value else { return [] }
         return stride(from: 1, to: parts.count, by: 2).map { parts[$0] }
     }
 }
 
-/// What was lost on the way to something that knows less than a snapshot.
+/// Information lost in converting a snapshot to a simpler format.
 struct Losses {
     var expired = 0
     var unsettled = 0
@@ -60,7 +60,7 @@ enum VisibleKeys {
         let hidden =
             gathered.isEmpty && losses.expired == 0 ? [] : try hiddenValues(in: state, partition: partition, at: now)
         for (key, collection) in gathered.sorted(by: { $0.key > $1.key }) {
-            // A ledger shows as what is left of its quota.
+            // A ledger is exported as its quota's remaining amount.
             if key.database == QuotaLedger.database { continue }
             guard let value = key.type == .quota ? collection.quota(key, gathered, at: now) : collection.value(key.type)
             else {
@@ -108,7 +108,7 @@ enum VisibleKeys {
         let value: [UInt8]
         let deadline: Int64?
         let written: Stamp
-        /// Of the marks of a collection: a deadline has passed.
+        /// For a collection's marks: a deadline has passed.
         var hasEnded = false
     }
 
@@ -171,13 +171,13 @@ private struct GatheredCollection {
         return .collection(.quota, QuotaImage(rule, left: ledger.left(of: rule, at: now)).parts)
     }
 
-    /// Nil where nothing is in it.
+    /// Nil if empty.
     func value(_ type: ValueType) -> VisibleValue? {
         elements.isEmpty ? nil : VisibleValue(type, cells: elements.map { (name: $0.key, value: $0.value) })
     }
 }
 
-/// Commands that make the same keys anywhere: what `redis-cli --pipe` takes.
+/// Writes commands that recreate the keys, as input for `redis-cli --pipe`.
 final class RESPTarget: SnapshotTarget {
     private let target: ByteTarget
     private let now: Int64
@@ -208,12 +208,12 @@ final class RESPTarget: SnapshotTarget {
 }
 
 enum WriteCommands {
-    /// Redis takes a million words in a command.
+    /// Redis accepts a million arguments per command.
     private static let partsMax = 10_000
 
-    /// `keepsExisting`: the key stays as it is where there is one.
+    /// `keepsExisting`: an existing key is not overwritten.
     static func of(_ key: VisibleKey, selecting database: Int?, keepsExisting: Bool = false) -> [[[UInt8]]] {
-        // Users stay with their cluster.
+        // Users are not exported.
         if key.database == StoredUsers.database { return [] }
         if key.isOfSystem {
             let load =

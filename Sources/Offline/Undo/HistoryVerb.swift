@@ -1,8 +1,8 @@
-/// `a2 inspect history`: every version of a key. The key's partition is replayed from the oldest snapshot on, and the key is
-/// looked at after each entry that may have changed it.
+/// `a2 inspect history`: every version of a key. Replays the key's partition from the oldest snapshot, and reads the
+/// key after each entry that may have changed it.
 ///
-/// Frames do not name their commands, which would cost every write its bytes. The events are those that a peer's
-/// subscribers hear of the same records.
+/// Frames do not record command names, to keep writes small. The events shown are the keyspace notifications that a
+/// peer emits for the same records.
 
 import Base
 import CRDT
@@ -44,10 +44,10 @@ enum HistoryVerb {
     }
 }
 
-/// What a reader saw of the key.
+/// The key as a reader saw it.
 private struct KeyLook: Equatable {
     let type: ValueType
-    /// Nil for a large collection: to spell out each of its versions would take the square of its size.
+    /// Nil for a large collection, since listing every version would take quadratic time.
     let value: VisibleValue?
     let cellCount: Int
     let deadline: Int64?
@@ -61,7 +61,7 @@ private struct KeyLook: Equatable {
 
 private struct KeyVersion {
     let unixMilliseconds: Int64
-    /// Nil for what came in a snapshot or by repair.
+    /// Nil for changes from a snapshot or a repair.
     var stamp: Stamp?
     let events: [String]
     /// The records of a collection's elements.
@@ -73,7 +73,7 @@ private struct KeyVersion {
     var line: String {
         let author = stamp.map { ["node \($0.replica.node)", "\($0)"] } ?? []
         let shown = changes.prefix(Self.changesShownMax).compactMap { cell, delta -> String? in
-            // Lists and streams make the names of their cells up.
+            // Lists and streams generate their cell names.
             if cell.type == .list { return delta.base.map { LogText.shown($0.value) } }
             if cell.type == .stream {
                 return cell.element.withView { StreamName.isOfEntry($0) ? "\(StreamID(endOf: $0))" : nil }
@@ -115,7 +115,7 @@ private final class KeyHistory {
     private let node: ScratchNode
     private let show: (KeyVersion) -> Void
     private var replayer: LogReplayer<Undisturbed>
-    /// Its clock stands before every deadline: a look at the key must not reclaim what later frames build on.
+    /// Its clock is before every deadline, so that reading the key reclaims nothing that later frames need.
     private var context = ExecutionContext(random: SeededRandom(seed: 1))
 
     init(_ key: DatabaseKey, _ partition: Int, _ node: ScratchNode, _ tool: Tool, show: @escaping (KeyVersion) -> Void)

@@ -1,4 +1,4 @@
-/// What undo and history ask of a node's past: where to begin, and which keys a frame has written.
+/// Archive queries for undo and history: where to start, and which keys a frame wrote.
 
 import Base
 import CRDT
@@ -18,7 +18,7 @@ extension LogArchive {
         return "\(path) reaches back to \(TimeText.utc(reach, now: SystemClock.wallMilliseconds))"
     }
 
-    /// The first of some starts whose snapshot is whole in these partitions; nil where there are none to try.
+    /// The first start whose snapshot is intact in these partitions; nil if there are no starts.
     static func firstWhole(
         of starts: [Start], in range: Range<Int>, _ tool: Tool
     ) throws(StorageError) -> (start: Start, snapshot: SnapshotReader?)? {
@@ -46,12 +46,12 @@ extension LogBatch {
     }
 }
 
-/// What a record does to a key, without its values.
+/// A record's effect on a key, without its values.
 enum KeyTouch {
     case flush(database: Int)
-    /// All of the key goes. A frame that makes a collection begins with this too.
+    /// Removes the whole key. A frame that creates a collection also begins with this.
     case removal(CellPlace)
-    /// An element goes.
+    /// Removes an element.
     case loss(CellPlace)
     case change(CellPlace)
 

@@ -1,6 +1,6 @@
-/// A data directory as the snapshot that could have been taken at a moment.
+/// A point-in-time snapshot reconstructed from a data directory.
 ///
-/// The tool runs beside the node, whose data may fill the machine. So it replays a share of the partitions at a time.
+/// The tool runs next to the node, whose data may fill memory, so it replays only some partitions at a time.
 
 import Base
 import CRDT
@@ -23,7 +23,7 @@ struct KeySelection {
             ?? Set(0..<Limits.databasesMax)
     }
 
-    /// One, where the pattern is a plain name.
+    /// A single partition if the pattern is a literal name.
     var partitions: Range<Int> {
         if pattern.contains(where: "*?[\\".utf8.contains) { return 0..<Slots.partitionCount }
         let partition = pattern.withView { Slots.partition(of: $0) }
@@ -62,7 +62,7 @@ final class PastSnapshot: SnapshotSource {
         return SnapshotDescription(header: header, footer: nil)
     }
 
-    /// So much of snapshot and log is replayed at a time.
+    /// The amount of snapshot and log replayed at a time.
     private static let shareBytes = 512 << 20
 
     init(_ archive: LogArchive, _ moment: UndoMoment, _ keys: KeySelection, _ tool: Tool)
@@ -112,7 +112,7 @@ final class PastSnapshot: SnapshotSource {
             end: moment.end)
         var later = Array(repeating: LaterWrites(), count: Slots.partitionCount)
         try archive.forEachBatch(from: start.walk.lowerBound) { batch in
-            // The log of the walk belongs to the snapshot, also where the clock was set back meanwhile.
+            // Log written during the snapshot's scan belongs to it, even if the clock was set back.
             let time = batch.end <= start.walk.upperBound ? .min : batch.unixMilliseconds
             try batch.forEachRecord {
                 try replayer.replay($0, loggedAt: time) { later[$0.partition].note($0.stamp, $1, of: keys) }
@@ -124,8 +124,8 @@ final class PastSnapshot: SnapshotSource {
     }
 }
 
-/// Which keys of a partition clients have written anew after they were lost. If such a key is missing now, a client has
-/// removed it or has let it expire: that is a newer write too, though the node has no trace of it.
+/// The keys of a partition that clients rewrote after they were lost. If such a key is missing now, it was deleted or
+/// expired. That counts as a newer write, although the node has no trace of it.
 struct LaterWrites {
     private struct Database {
         var flush: Stamp?

@@ -1,4 +1,4 @@
-/// What `--until` names: a time, a flush that the log holds, or one write of one key.
+/// The point that `--until` names: a time, a flush in the log, or one write of one key.
 
 import Base
 import Core
@@ -9,9 +9,9 @@ import Storage
 
 struct UndoMoment {
     let end: PastEnd
-    /// What happened then, where the log was asked for it.
+    /// The event at that point, if it was found in the log.
     private(set) var event: String?
-    /// Of a flush. Keys of other databases are gone for other reasons.
+    /// The flushed databases. Keys missing from others were removed for other reasons.
     private(set) var databases: Set<Int>?
 
     enum Request {
@@ -105,7 +105,7 @@ struct UndoMoment {
     }
 }
 
-/// One FLUSHALL or FLUSHDB. It goes through the partitions in their order, and writes a frame in each that has keys.
+/// One FLUSHALL or FLUSHDB. It visits the partitions in order and writes a frame in each that has keys.
 private struct Flush {
     struct Part {
         let header: FrameHeader
@@ -118,7 +118,7 @@ private struct Flush {
     var frames: [Int: Stamp] = [:]
     var databases: Set<Int> = []
 
-    /// `parts` stand in the order of the log.
+    /// `parts` are in log order.
     static func lastFirst(of parts: [Part]) -> [Flush] {
         var flushes: [Flush] = []
         for part in parts {
@@ -134,7 +134,7 @@ private struct Flush {
         guard frames[part.header.partition] == nil,
             part.unixMilliseconds - last.unixMilliseconds < PastEnd.flushPauseMillisecondsMax
         else { return false }
-        // A peer's frame may have been held back behind those of later partitions.
+        // A peer's frame may have been delayed until after those of later partitions.
         return part.header.partition > last.header.partition || part.unixMilliseconds <= last.unixMilliseconds
     }
 

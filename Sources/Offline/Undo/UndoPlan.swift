@@ -1,5 +1,5 @@
-/// What an undo will do: each key of the past held against the running node. Making the plan changes nothing, and
-/// carrying it out writes no other keys than those it has counted.
+/// The plan of an undo: each past key compared with the running node. Planning changes nothing, and carrying it out
+/// writes only the keys that it counted.
 
 import Base
 import CRDT
@@ -40,7 +40,7 @@ struct UndoPlan {
     let overwrites: Bool
     private(set) var tallies: [Verdict: Tally] = [:]
     private(set) var highestDatabase = 0
-    /// An estimate of the memory that the keys which are gone will take.
+    /// The estimated memory needed to restore the missing keys.
     private(set) var addedBytes = 0
     /// By partition and hash of the name, the keys to write, and whether each replaces what is there.
     private var writes: [[UInt64: Bool]] = Array(repeating: [:], count: Slots.partitionCount)
@@ -49,7 +49,7 @@ struct UndoPlan {
     private let payloadBytesMax: Int
 
     private static let bytesPerPart = 48
-    /// The node runs so many in less than a millisecond; other clients come in between.
+    /// The node runs this many in under a millisecond, then serves other clients.
     private static let partsPerRound = 100
 
     var writeCount: Int { writes.reduce(0) { $0 + $1.count } }
@@ -85,7 +85,7 @@ struct UndoPlan {
                 if key.showsSame(as: present) { return note(.same, key) }
                 return decide(.writtenSince, key, partition, present: present)
             }
-            // Another cluster has not had the later writes.
+            // A different cluster never received the later writes.
             let isRemovedAnew = later.renewal(of: key).map {
                 target.cluster == past.archive.identity.clusterName && fetched?.versions.covers($0) == true
             }
@@ -125,7 +125,7 @@ struct UndoPlan {
         tallies[verdict]?.examples.append(example)
     }
 
-    /// Stops when the node refuses writes. A budget that has to wait for a member holds no other key up.
+    /// Stops if the node rejects writes. A quota that must wait for a member does not delay other keys.
     func carryOut(_ writer: NodeWriter, _ progress: Progress) throws(ToolFailure) {
         var parts = 0
         func flush() throws(ToolFailure) {
@@ -182,7 +182,7 @@ extension VisibleKey {
         return left.isEmpty ? nil : key
     }
 
-    /// A restored stream has other cells than it had, and the same payload.
+    /// A restored stream has different cells but the same payload.
     fileprivate func showsSame(as other: VisibleKey) -> Bool {
         deadline == other.deadline && fieldDeadlines == other.fieldDeadlines
             && (value == other.value || WriteCommands.payload(of: self) == WriteCommands.payload(of: other))

@@ -1,4 +1,4 @@
-/// What an undo prints: for people the plan before the first write, for programs one document at the end.
+/// The output of an undo: as text, the plan before the first write; as JSON, one document at the end.
 
 import Base
 import CRDT

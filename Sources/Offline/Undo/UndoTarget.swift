@@ -1,5 +1,5 @@
-/// The running node that an undo writes into: where its directory is, whether it can take the keys, and whether its peers
-/// have them.
+/// The running node that an undo writes to. Finds its directory, checks that it can accept the keys, and waits for its
+/// peers.
 
 import Base
 import Client
@@ -37,7 +37,7 @@ struct UndoTarget {
     }
     private var keepsLog: Bool { info["aof_enabled"] == "1" }
 
-    /// The node's own data directory, where this is its machine.
+    /// The node's data directory, if it is on this machine.
     func directory() throws -> String {
         guard keepsLog, let setting = try connection.setting("data-dir"), let process = info["process_id"] else {
             throw ToolFailure.refused(
@@ -59,7 +59,7 @@ struct UndoTarget {
         _ = try connection.ask("WAITAOF", "1", "0", "\(Self.patienceMilliseconds)")
     }
 
-    /// Why the node would stop an undo half way; nil where it would not.
+    /// The reason the undo would fail partway, or nil.
     func obstacle(to plan: UndoPlan, isForced: Bool) throws -> String? {
         let info = try connection.info()
         let name = "\(connection.endpoint)"
@@ -79,7 +79,7 @@ struct UndoTarget {
             + "below maxmemory: it would refuse writes or evict newer keys. Raise maxmemory, narrow --key, or add --force"
     }
 
-    /// Waits until the node's disk and the peers in reach have what was written.
+    /// Waits until the writes are on the node's disk and on all reachable peers.
     func confirmations() throws -> (confirmed: Int, peers: Int) {
         try waitForLog()
         let info = try connection.info("a2")

@@ -1,5 +1,5 @@
-/// `a2 snapshot restore --until`: the keys of a moment, into a running node or a new data directory. Every reason to refuse
-/// is looked for before the first write.
+/// `a2 snapshot restore --until`: restores the keys of a point in time into a running node or a new data directory. All
+/// checks run before the first write.
 
 import Base
 import CRDT
@@ -53,7 +53,7 @@ enum UndoVerb {
 
     private static func refusal(_ reason: String) -> ToolFailure { .refused(reason + ". Nothing was changed") }
 
-    /// Why the directory may not know the moment; after all partitions have been read.
+    /// Why the result may be inaccurate. Call after reading all partitions.
     private static func doubt(about past: PastSnapshot, _ tool: Tool) -> String? {
         let nodes = Set(past.doubted.map(\.node)).sorted().map { "node \($0)" }.joined(separator: " and ")
         let identity = past.archive.identity
@@ -77,7 +77,7 @@ enum UndoVerb {
         return nil
     }
 
-    /// Without the old stamps: under them the old cluster would hand the mistake over again.
+    /// Uses new stamps, or the old cluster would replicate the mistake again.
     private static func makeDirectory(_ path: String, of past: PastSnapshot, _ tool: Tool) throws -> Int32 {
         let renewed = try RenewedSnapshot(past, nowMilliseconds: SystemClock.wallMilliseconds)
         let survey = try SnapshotSurvey(renewed, tool)

@@ -1,4 +1,4 @@
-/// A value on a part of a line.
+/// A short, single-line summary of a value.
 
 import Base
 import CRDT
@@ -15,7 +15,7 @@ extension VisibleValue {
 
     var brief: String {
         guard case .collection(let type, let parts) = self else { return LogText.shown(parts[0]) }
-        // The cells of a stream mean nothing to a reader.
+        // A stream's cells are internal, so show entry IDs.
         let shown =
             type != .stream
             ? parts

@@ -1,7 +1,7 @@
-/// Values of flags as what they stand for. A value that does not fit is a UsageError that names flag and value.
+/// Typed access to flag values. An invalid value throws a UsageError that names the flag and the value.
 
 extension Arguments {
-    /// Nil when the flag is not given, as with all of these.
+    /// Nil if the flag is absent, here and below.
     public func integer(_ flag: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
         guard let text = value(flag) else { return nil }
         guard let number = Options.integer(text), range.contains(number) else {
@@ -41,7 +41,7 @@ extension Arguments {
         return duration
     }
 
-    /// One of the words the table has for the flag.
+    /// One of the flag's allowed words.
     public func choice(_ flag: String) throws(UsageError) -> String? {
         guard let text = value(flag) else { return nil }
         let words = invoked.flag(named: flag)?.words ?? []
@@ -49,7 +49,7 @@ extension Arguments {
         throw refusal(flag, text, "one of " + words.joined(separator: ", "), Self.didYouMean(text, words))
     }
 
-    /// Words between commas, of every time the flag is given.
+    /// The comma-separated words of all occurrences of the flag.
     public func list(_ flag: String) -> [String] {
         values(flag).flatMap { $0.split(separator: ",").map(String.init) }
     }
@@ -72,7 +72,7 @@ extension Arguments {
     }
 }
 
-/// Nil when the text is no time. Units: us, ms, s, m, h, d; none is seconds.
+/// Nil for an invalid duration. Units: us, ms, s, m, h, d; the default is seconds.
 public func parseDuration(_ text: String) -> Duration? {
     let digits = text.prefix { $0.isASCII && ($0.isNumber || $0 == ".") }
     let unit: Double
@@ -85,12 +85,12 @@ public func parseDuration(_ text: String) -> Duration? {
     case "d": unit = 86400
     default: return nil
     }
-    // A century is far beyond what is meant, and far below what a Duration holds.
+    // A century is more than anyone needs and well within the range of Duration.
     guard let number = Double(digits), number * unit <= 36525 * 86400 else { return nil }
     return .seconds(number * unit)
 }
 
-/// In the largest unit that is whole: what parseDuration reads.
+/// Uses the largest exact unit. The inverse of parseDuration.
 public func durationText(_ duration: Duration) -> String {
     let microseconds = duration.microseconds
     for (unit, size) in [

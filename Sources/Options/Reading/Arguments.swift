@@ -3,7 +3,7 @@
 /// Flags are `--name VALUE`, `--name=VALUE` or `-l VALUE`; `--` ends them. A lone `-` is an operand, and so is a
 /// negative number that follows an operand. Of a flag given twice the last value counts, unless it is repeatable.
 
-/// Arguments that make no sense; the message says what would.
+/// Invalid arguments. The message says how to correct them.
 public struct UsageError: Error, Equatable, CustomStringConvertible {
     public let description: String
 
@@ -43,7 +43,7 @@ public struct Arguments: Sendable {
         try checkOperands()
     }
 
-    /// What the flags and operands belong to: the verb, or the subcommand without one.
+    /// The owner of the flags and operands: the verb, or else the subcommand.
     public var invoked: Subcommand { verb ?? subcommand }
 
     public func has(_ flag: String) -> Bool { flags.contains(flag) }
@@ -57,7 +57,7 @@ public struct Arguments: Sendable {
     /// The value of --config, if given.
     public var configurationPath: String? { options.last { $0.option == .config }?.value }
 
-    /// A usage error that says where to read on.
+    /// A usage error that points to the help.
     public func usage(_ message: String) -> UsageError { UsageError(message + tryHelp) }
 
     private var tryHelp: String { "\nTry 'a2 help \(invoked.path)'." }
@@ -85,7 +85,7 @@ public struct Arguments: Sendable {
         nearestWord(to: word, among: known).map { "; did you mean '\(prefix)\($0)'?" } ?? ""
     }
 
-    /// The first word names the verb. Help for the whole is what `a2 bench`, `a2 bench --help` and `a2 bench help` show.
+    /// The first word names the verb. `a2 bench`, `a2 bench --help` and `a2 bench help` show the subcommand's help.
     private mutating func readVerb(_ rest: inout ArraySlice<String>) throws(UsageError) {
         if subcommand.verbs.isEmpty { return }
         if rest.first == "help" {
@@ -140,7 +140,7 @@ public struct Arguments: Sendable {
         let letters = argument.dropFirst()
         guard let letter = letters.first else { preconditionFailure("a flag without a letter") }
         if letters.count > 1 {
-            // -p6379 and -xq are not read: one spelling each, and none that means two things.
+            // -p6379 and -xq are rejected, so that each flag has one unambiguous form.
             guard !isLongName(String(letters)), invoked.flag(letter: letter)?.value != nil else {
                 throw unknownFlag(argument)
             }
@@ -184,7 +184,7 @@ public struct Arguments: Sendable {
             given.append((flag.name, value))
             return
         }
-        // A flag where a value belongs is a value forgotten. One that is meant has the spelling with '='.
+        // A flag in place of a value usually means a missing value. Use '=' to pass it as the value.
         guard let next = rest.first, !isKnownFlag(next) else {
             let meant = rest.first.map { "; if '\($0)' is meant, write --\(flag.name)=\($0)" } ?? ""
             throw usage(
@@ -200,7 +200,7 @@ public struct Arguments: Sendable {
         return invoked.flag(letter: letter) != nil
     }
 
-    /// The next argument; a yes-or-no option may stand alone.
+    /// The next argument; a yes-or-no option may omit its value.
     private func nextValue(of row: OptionRow, _ rest: inout ArraySlice<String>) throws(UsageError) -> String {
         if row.kind == .flag {
             if let next = rest.first, ["yes", "no", "true", "false"].contains(next.lowercased()) {

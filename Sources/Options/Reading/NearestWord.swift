@@ -1,6 +1,6 @@
 /// "Did you mean": the known word nearest to a mistyped one.
 
-/// Nil when nothing is near enough to be meant.
+/// Nil if no word is close enough.
 public func nearestWord(to word: String, among words: [String]) -> String? {
     let word = Array(word.lowercased().utf8)
     let bound = max(1, word.count / 3)
@@ -12,7 +12,7 @@ public func nearestWord(to word: String, among words: [String]) -> String? {
     return best?.word
 }
 
-/// Insertions, deletions, replacements and swaps of neighbours that make one word of the other.
+/// The edit distance, counting insertions, deletions, substitutions and adjacent transpositions.
 func editDistance(_ left: [UInt8], _ right: [UInt8]) -> Int {
     // A word this long gets no suggestion, so that the table stays small.
     if max(left.count, right.count) > 64 { return .max }

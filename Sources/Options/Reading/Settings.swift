@@ -1,4 +1,4 @@
-/// The options' values, each with where it came from: what a2 runs with, and what CONFIG reads and changes.
+/// The effective option values and their sources. CONFIG reads and changes them.
 
 /// Where a value came from, weakest first.
 public enum OptionSource: Sendable, Equatable {
@@ -22,7 +22,7 @@ public enum OptionSource: Sendable, Equatable {
 public struct Settings: Sendable {
     private var values: [OptionValue]
     private var sources: [OptionSource]
-    /// Of `CompatibilityOptions`, those that CONFIG SET has changed, by their names of today.
+    /// The `CompatibilityOptions` changed by CONFIG SET, under their current names.
     private var changedThresholds: [String: String] = [:]
 
     /// Every option at its default.
@@ -51,7 +51,7 @@ public struct Settings: Sendable {
         return on
     }
 
-    /// Of text, path, choice and output limits.
+    /// For text, path, choice and output-limit options.
     public func text(_ option: Option) -> String {
         guard case .text(let text) = self[option] else { preconditionFailure("\(option.name) is no text") }
         return text
@@ -94,7 +94,7 @@ public enum ChangeError: Error, Equatable {
 }
 
 extension Settings {
-    /// Redis' other parameters: constants, and what follows from a2's own.
+    /// Redis' other parameters: constants, and values derived from a2's options.
     private var compatibility: [(name: String, value: String)] {
         CompatibilityOptions.values.map { ($0.name, changedThresholds[Self.nameOfToday($0.name)] ?? $0.value) }
             + [("appendonly", flag(.ephemeral) ? "no" : "yes")]
@@ -102,7 +102,7 @@ extension Settings {
 
     private static func nameOfToday(_ name: String) -> String { name.replacing("ziplist", with: "listpack") }
 
-    /// Up to which size a set or a hash is told to have a compact encoding.
+    /// The size up to which a set or hash reports a compact encoding.
     public func threshold(_ name: String) -> Int {
         let value = changedThresholds[name] ?? CompatibilityOptions.values.first { $0.name == name }?.value
         return value.flatMap { Int($0) } ?? 0

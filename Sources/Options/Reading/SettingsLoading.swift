@@ -1,7 +1,7 @@
-/// Puts the settings together: flags over A2_ variables over the file over defaults.
+/// Merges the settings. Precedence: flags, A2_ variables, the file, defaults.
 import Base
 
-/// A value or name that is not accepted, and where it stands.
+/// An invalid name or value, and its location.
 public struct SettingsError: Error, Equatable, CustomStringConvertible {
     /// "a2.toml:3:1", "A2_PORT", "--port".
     public let place: String
@@ -28,7 +28,7 @@ public struct ConfigurationFile: Sendable {
     /// JSON by extension, TOML otherwise.
     public var isJSON: Bool { path.lowercased().hasSuffix(".json") }
 
-    /// Where to look for a file: the one named must exist, of the others the first that does is taken.
+    /// The paths to try. An explicitly named file must exist; otherwise the first existing one is used.
     public static func candidates(
         flag: String?, environment: [String: String]
     ) -> (paths: [String], mustExist: Bool) {
@@ -70,7 +70,7 @@ public struct FlagValue: Sendable, Equatable {
 }
 
 extension Settings {
-    /// What `a2 serve` runs with, and warnings about names that were ignored.
+    /// The settings for `a2 serve`, and warnings about ignored names.
     public static func load(
         flags: [FlagValue], environment: [String: String], file: ConfigurationFile?
     ) throws(SettingsError) -> (settings: Settings, warnings: [String]) {
@@ -83,7 +83,7 @@ extension Settings {
 
     private mutating func apply(_ file: ConfigurationFile) throws(SettingsError) {
         for member in try file.members() {
-            // What the console reads of the same file.
+            // The console's section of the same file.
             if member.path.starts(with: ["console", "nodes"]) { continue }
             let place = "\(file.path):\(member.line):\(member.column)"
             let row = try Self.row(of: member, place: place)
@@ -96,7 +96,7 @@ extension Settings {
         }
     }
 
-    /// The option a key of a file sets: in its own table, or at the top without one.
+    /// The option for a key in the file, which must be in its own table or at the top level.
     static func row(of member: ConfigurationMember, place: String) throws(SettingsError) -> OptionRow {
         let spelled = member.path.joined(separator: ".")
         let name = member.path.last ?? ""
@@ -126,7 +126,7 @@ extension Settings {
                 throw SettingsError(place: row.variable, message: error.description)
             }
         }
-        // The environment is not ours alone, so a name we do not know is only worth a warning.
+        // The environment is shared with other programs, so an unknown name is only a warning.
         let known = OptionTable.rows.map(\.variable)
         let unknown = environment.keys.sorted().filter { name in
             // The console has variables of its own.
@@ -155,7 +155,7 @@ extension Settings {
 }
 
 extension OptionRow {
-    /// The value a file gives: of its own type, or a text as a flag would have it.
+    /// Accepts a value of the option's type, or a string in flag syntax.
     func value(of given: JSONValue) throws(ValueError) -> OptionValue {
         switch (given, kind) {
         case (.text(let text), _): return try parse(text)

@@ -1,8 +1,8 @@
-/// Settings as text: the commented file of defaults, the merged result with its sources, a file rewritten.
+/// Settings as text: the commented default file, the merged settings with their sources, and CONFIG REWRITE.
 import Base
 
 extension OptionRow {
-    /// The value as TOML has it; sizes that are whole units in units.
+    /// The value in TOML, with a unit for sizes that are exact multiples.
     public func literal(_ value: OptionValue) -> String {
         switch value {
         case .flag(let on): return on ? "true" : "false"
@@ -25,7 +25,7 @@ extension OptionRow {
 }
 
 extension Settings {
-    /// What `--generate-config` prints: every option, commented out at its default, under its table.
+    /// The output of `--generate-config`: every option in its table, commented out with its default.
     public static var generatedConfiguration: String {
         var text = """
             # Configuration of a2 serve. Lines commented out show the defaults.
@@ -47,7 +47,7 @@ extension Settings {
         row.isSecret && self[row.option] != row.defaultValue ? .text("(redacted)") : self[row.option]
     }
 
-    /// What `--check-config` prints: a line of TOML for each option, its source behind it.
+    /// The output of `--check-config`: one TOML line per option, followed by its source.
     public var report: String {
         var text = ""
         for section in OptionTable.sections {
@@ -61,7 +61,7 @@ extension Settings {
         return text
     }
 
-    /// The same for programs.
+    /// The same as JSON.
     public var jsonReport: String {
         let lines = OptionTable.rows.filter { !$0.isCommandLineOnly }.map { row in
             let value = shown(row)
@@ -80,8 +80,8 @@ extension Settings {
 }
 
 extension ConfigurationFile {
-    /// The text CONFIG REWRITE leaves: keys the file has get the values of `settings`, values given by CONFIG
-    /// SET that it lacks are added where they belong, all else stays as it was written.
+    /// The file after CONFIG REWRITE. Existing keys get the values of `settings`, missing keys set by CONFIG SET are
+    /// added to their tables, and everything else is preserved.
     public func rewritten(with settings: Settings) throws(SettingsError) -> String {
         if isJSON { throw SettingsError(place: path, message: "only a TOML file can be rewritten") }
         let document: TOMLDocument

@@ -1,5 +1,4 @@
-/// A reader of TOML 1.0 without dates and arrays of tables, which no option needs: meeting one is an error,
-/// never a misreading.
+/// A reader of TOML 1.0 without dates and arrays of tables. No option needs those, and they are reported as errors.
 import Base
 
 /// A key of a configuration file whose value is not a table.
@@ -16,7 +15,7 @@ public struct ConfigurationMember: Sendable {
 public struct TOMLDocument: Sendable {
     /// Every key with a value that is not a table, in the order of the text.
     public fileprivate(set) var members: [ConfigurationMember] = []
-    /// Tables with a header, the unnamed one first, and where another line of each can go.
+    /// Tables with a header, the unnamed one first, each with the offset for inserting a line.
     fileprivate(set) var tables: [(path: [String], end: Int)] = [([], 0)]
 
     public static func read(_ text: String) throws(SyntaxError) -> TOMLDocument {
@@ -27,7 +26,7 @@ public struct TOMLDocument: Sendable {
 }
 
 private struct TOMLReader {
-    /// What a path already is.
+    /// How a path has been defined.
     private enum Kind {
         /// A table that exists because one inside it has a header: it may still get its own.
         case implied
@@ -203,7 +202,7 @@ private struct TOMLReader {
     private mutating func inlineTable(path: [String], depth: Int) throws(SyntaxError) -> JSONValue {
         scanner.at += 1
         var members: [JSONValue.Member] = []
-        // Its keys cannot clash with others': it is closed once it ends. Among themselves they can.
+        // An inline table is closed once it ends, so its keys can clash only with each other.
         let outer = kinds
         defer { kinds = outer }
         skipBlanks()
@@ -240,7 +239,7 @@ extension TOMLReader {
             try refuseControl(openedAt: start, allowingLines: true)
             scanner.at += 1
         }
-        // Up to two quotes may stand right before the closing ones.
+        // Up to two quotes may directly precede the closing ones.
         for _ in 0..<2 { _ = scanner.take("'") }
         return String(decoding: scanner.bytes[first..<(scanner.at - 3)], as: UTF8.self)
     }
@@ -364,7 +363,7 @@ extension TOMLReader {
         return Double(spelled).map { .number($0) }
     }
 
-    /// The digits without underscores, each of which must stand between two.
+    /// The digits without underscores, each of which must be between two digits.
     private static func digits(_ text: Substring, radix: Int) -> String? {
         let groups = text.split(separator: "_", omittingEmptySubsequences: false)
         let joined = groups.joined()

@@ -1,4 +1,4 @@
-/// `a2 bench` on the command line. Letters are redis-benchmark's where it has one.
+/// The command line of `a2 bench`. Short flags follow redis-benchmark.
 
 extension Subcommand {
     public static let bench = Subcommand(
@@ -46,7 +46,7 @@ extension Subcommand {
                 ),
             ]))
 
-    /// TestCatalog of Bench has the same; its tests compare.
+    /// Must match Bench's TestCatalog; a test checks this.
     public static let benchTestNames =
         "ping_inline, ping_mbulk, set, get, incr, decr, incrby, append, strlen, getrange, setrange, setnx, getset, "
         + "setbit, getbit, bitcount, exists, del, expire, ttl, script_load, eval, "

@@ -1,11 +1,11 @@
-/// The command line as tables: which subcommands there are, their verbs and their flags. Arguments.swift reads it,
-/// and help, completions and the manual are rendered from it.
+/// The command line as tables of subcommands, verbs and flags. They drive `Arguments`, help, completions and the
+/// manual.
 ///
-/// How a tool adds itself, in one commit:
-/// 1. Its rows stand in a file of their own, such as BenchCommandLine.swift: a `Subcommand` with flags, examples and
-///    `manual`; `isHidden: true` (of it or of a single verb) keeps what does not work yet out of sight.
-/// 2. Sources/a2/main.swift gets `case "bench": return BenchMain.run(arguments)`, and `isHidden` goes.
-/// 3. `A2_REWRITE=1 swift test --filter CommandLine` writes completions and pages.
+/// To add a tool, in one commit:
+/// - Define a `Subcommand` with flags, examples and `manual` in a file of its own, such as BenchCommandLine.swift.
+///   `isHidden: true` hides an unfinished subcommand or verb.
+/// - Add `case "bench": return BenchMain.run(arguments)` to Sources/a2/main.swift, and remove `isHidden`.
+/// - Run `A2_REWRITE=1 swift test --filter CommandLine` to write completions and pages.
 ///
 /// The tool reads `arguments.verb?.name`, `arguments.operands`, `arguments.has("json")`, `arguments.value("uri")`,
 /// `try arguments.integer("port", in: 1...65535) ?? 6379`; a UsageError it throws or passes on ends as
@@ -17,15 +17,15 @@ public struct CommandFlag: Sendable {
     public let name: String
     /// The short spelling: "p" for `-p`.
     public let letter: Character?
-    /// What stands for the value in help, as PORT; nil for a switch. FILE and DIR are completed as such.
+    /// The value's placeholder in help, such as PORT; nil for a switch. FILE and DIR complete as paths.
     public let value: String?
     /// The words a value may be, for completion and for `Arguments.choice`.
     public let words: [String]
     /// Whether each value counts; otherwise the last one given wins, as in Redis' tools.
     public let isRepeatable: Bool
-    /// Other long names, which Redis' tools have.
+    /// Alternative long names from Redis' tools.
     public let aliases: [String]
-    /// The heading it stands under in help.
+    /// Its heading in help.
     public let section: String
     public let summary: String
     /// For a letter that takes no value in another program.
@@ -57,9 +57,9 @@ public struct CommandFlag: Sendable {
     }
 }
 
-/// What the page of a tool says besides its flags.
+/// The parts of a tool's manual page other than its flags.
 public struct ManualNotes: Sendable {
-    /// What differs from, or adds to, `ExitStatus.meanings`.
+    /// Overrides and additions to `ExitStatus.meanings`.
     public let exitStatuses: [(status: Int32, meaning: String)]
     public let environment: [(name: String, meaning: String)]
     public let files: [(path: String, meaning: String)]
@@ -92,10 +92,10 @@ public struct Subcommand: Sendable {
     public let operandsMax: Int
     /// The words an operand may be, for completion.
     public let operandWords: [String]
-    /// Of a subcommand with verbs: those every verb has.
+    /// With verbs, these are common to all verbs.
     public let flags: [CommandFlag]
     public let verbs: [Subcommand]
-    /// The verb that is meant where none is named.
+    /// The verb to use if none is given.
     public let defaultVerb: String?
     /// Whether all that follows the first operand is an operand, as in `a2 console SET key -1`.
     public let stopsAtOperand: Bool
@@ -105,7 +105,7 @@ public struct Subcommand: Sendable {
     public let description: String
     public let examples: [(command: String, meaning: String)]
     public let manual: ManualNotes
-    /// The subcommand a verb belongs to, and the flags it has from there.
+    /// A verb's subcommand, and the flags inherited from it.
     public private(set) var parentName: String?
     private var inheritedFlags: [CommandFlag] = []
 
@@ -160,7 +160,7 @@ public struct Subcommand: Sendable {
 
     public var visibleVerbs: [Subcommand] { verbs.filter { !$0.isHidden } }
 
-    /// With those of the subcommand a verb belongs to, and --help.
+    /// Including inherited flags and --help.
     public var allFlags: [CommandFlag] {
         flags + inheritedFlags + [CommandFlag("help", letter: bareLetterHIsHelp ? nil : "h", "Show help and exit.")]
     }

@@ -1,11 +1,11 @@
-/// Parameters of Redis that tools ask for and a2 answers with a constant.
+/// Redis parameters that tools query and a2 answers with a constant.
 ///
-/// Each says truthfully what a2 does (it writes no RDB, no AOF, is no replica) or what Redis' default is where a2 works
-/// differently and the number has no effect. CONFIG SET accepts the value they have, no other. Only the thresholds can
-/// be changed: OBJECT ENCODING answers by them.
+/// Each value describes a2 accurately (no RDB, no AOF, not a replica), or is Redis' default where the parameter has no
+/// effect. CONFIG SET accepts only the current value. The exception is the encoding thresholds, which OBJECT ENCODING
+/// uses.
 
 public enum CompatibilityOptions {
-    /// Up to which size Redis keeps a collection in a compact encoding. Older releases say ziplist for listpack.
+    /// Whether it is a size limit for a compact encoding. Older releases say ziplist for listpack.
     public static func isThreshold(_ name: String) -> Bool {
         ["set-max-", "hash-max-", "zset-max-", "list-"].contains { name.hasPrefix($0) }
     }

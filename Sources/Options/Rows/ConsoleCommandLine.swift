@@ -1,4 +1,4 @@
-/// `a2 console` on the command line. Letters are redis-cli's where it has one.
+/// The command line of `a2 console`. Short flags follow redis-cli.
 
 extension Subcommand {
     public static let console = Subcommand(

@@ -1,6 +1,6 @@
-/// The console's own commands, `:top` and the like, in one table: its help, completion and manual are made of it.
+/// The table of console commands such as `:top`, which drives their help, completion and manual.
 ///
-/// To add one: a row here, and what it does in Console, which fails to start without.
+/// To add one, add a row here and its implementation in Console, which does not start if one is missing.
 
 public struct ConsoleCommand: Sendable {
     public let name: String
@@ -20,7 +20,7 @@ public struct ConsoleCommand: Sendable {
     /// For a user who writes -c as for redis-cli.
     public static let clusterFlagAdvice = "a cluster needs no -c here, MOVED and ASK are always followed"
 
-    /// Of the console itself.
+    /// Commands that control the console.
     public static let own: [ConsoleCommand] = [
         ConsoleCommand("help", "[COMMAND | @GROUP | :COMMAND]", "Shows help."),
         ConsoleCommand(
@@ -56,7 +56,7 @@ public struct ConsoleCommand: Sendable {
         ConsoleCommand("quit", "Exits the console."),
     ]
 
-    /// Views of the cluster: the node that is asked tells of the others. All take --json and --timeout.
+    /// Cluster views. The other nodes are discovered from the connected one. All take --json and --timeout.
     public static let views: [ConsoleCommand] = [
         ConsoleCommand(
             "top", "[--interval TIME]",

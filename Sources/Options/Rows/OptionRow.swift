@@ -1,6 +1,6 @@
-/// What an option is: one row of the table, and how a text becomes its value.
+/// The definition of an option, and the parsing of its value.
 ///
-/// The texts of refusals are Redis', because CONFIG SET sends them to clients.
+/// Error texts match Redis, because CONFIG SET sends them to clients.
 
 import Base
 
@@ -12,7 +12,7 @@ public enum OptionKind: Sendable, Equatable {
     case integer(ClosedRange<Int>)
     /// A number of bytes, with Redis' units: 100mb, 1gb, 512.
     case bytes(ClosedRange<Int>)
-    /// One of some words.
+    /// One of a fixed set of words.
     case choice([String])
     /// Words.
     case list
@@ -21,7 +21,7 @@ public enum OptionKind: Sendable, Equatable {
     /// Numbers from 0 to 100.
     case percentiles
 
-    /// What stands after the flag in help.
+    /// The value's placeholder in help.
     public var placeholder: String {
         switch self {
         case .text: "TEXT"
@@ -54,7 +54,7 @@ public enum OptionValue: Sendable, Equatable {
     }
 }
 
-/// A value refused, in Redis' words where Redis has some.
+/// An invalid value, with Redis' error text where one exists.
 public struct ValueError: Error, Equatable, CustomStringConvertible {
     public let description: String
 
@@ -67,10 +67,10 @@ public struct OptionRow: Sendable {
     public let name: String
     /// Redis' name where ours differs.
     public let alias: String?
-    /// The table of the file it stands in.
+    /// Its table in the configuration file.
     public let section: String
     public let kind: OptionKind
-    /// In the spelling of a flag.
+    /// In flag syntax.
     public let defaultText: String
     public let isChangeable: Bool
     public let isSecret: Bool
@@ -104,7 +104,7 @@ public struct OptionRow: Sendable {
         return value
     }
 
-    /// The value a text spells, as a flag, a variable and CONFIG SET have it.
+    /// Parses a value from a flag, an environment variable or CONFIG SET.
     public func parse(_ text: String) throws(ValueError) -> OptionValue {
         switch kind {
         case .text where option == .notifyKeyspaceEvents:
@@ -164,12 +164,12 @@ public struct OptionRow: Sendable {
     }
 }
 
-/// Words between spaces or commas.
+/// Splits at blanks and commas.
 func splitWords(_ text: String) -> [String] {
     text.split { $0 == " " || $0 == "," || $0 == "\t" }.map(String.init)
 }
 
-/// A decimal integer in its one spelling.
+/// A decimal integer in canonical form.
 func integer(_ text: String) -> Int? {
     guard let number = Int(text), String(number) == text else { return nil }
     return number

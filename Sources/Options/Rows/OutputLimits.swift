@@ -1,4 +1,4 @@
-/// client-output-buffer-limit: what a client that does not read may cost before it is disconnected.
+/// client-output-buffer-limit: how much unread output a client may have before it is disconnected.
 
 public struct OutputLimits: Sendable, Equatable {
     public struct Limit: Sendable, Equatable {

@@ -1,4 +1,4 @@
-/// `a2 serve` on the command line; its options stand in OptionTable.
+/// The command line of `a2 serve`. Its options are in OptionTable.
 
 extension Subcommand {
     public static let serve = Subcommand(

@@ -1,7 +1,7 @@
-/// Flags that several tools have, so that they are spelled and explained in one way.
+/// Flags shared by several tools, so that their names and help texts agree.
 
 public enum SharedFlags {
-    /// Which server, and as whom. Named as in Redis' tools.
+    /// Server address and credentials, named as in Redis' tools.
     public static let connection: [CommandFlag] =
         [
             CommandFlag(
@@ -17,7 +17,7 @@ public enum SharedFlags {
                 "Server and credentials as redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]."),
         ] + login + encryption(keyAliases: ["key"])
 
-    /// As whom, for tools whose --key is a key of the database.
+    /// Credentials, for tools whose --key is a database key.
     public static let credentials = login + encryption()
 
     private static let login: [CommandFlag] = [
@@ -55,7 +55,7 @@ public enum SharedFlags {
         ]
     }
 
-    /// Which nodes, for what concerns several at once.
+    /// For commands that address several nodes.
     public static let nodes: [CommandFlag] = [
         CommandFlag(
             "node", value: "URI", isRepeatable: true, section: "Connection",
@@ -75,7 +75,7 @@ public enum SharedFlags {
         quiet,
     ]
 
-    /// How what destroys data asks.
+    /// Confirmation flags for destructive commands.
     public static let asking: [CommandFlag] = [
         CommandFlag("yes", section: "Confirmation", "Answer yes to every prompt."),
         CommandFlag("no-input", section: "Confirmation", "Never prompt; fail if an action needs confirmation."),

@@ -1,14 +1,14 @@
-/// What this build calls itself.
+/// The version of this build.
 public enum Version {
     public static let number = "0.1.0"
     /// The level of Redis whose commands and replies clients may expect.
     public static let redisLevel = "7.4.2"
 }
 
-/// How a2 ends, for scripts.
+/// Exit statuses, for scripts.
 public enum ExitStatus {
     public static let success: Int32 = 0
-    /// The answer is no, or the server said so.
+    /// A negative result, or an error reply.
     public static let negative: Int32 = 1
     public static let usage: Int32 = 2
     /// Cannot connect, listen or finish in time.
@@ -20,7 +20,7 @@ public enum ExitStatus {
 }
 
 extension ExitStatus {
-    /// For the manual; a tool may put one in its own words.
+    /// For the manual; a tool may override a description.
     public static let meanings: [(status: Int32, meaning: String)] = [
         (success, "Success."),
         (negative, "A check failed, or the server replied with an error."),

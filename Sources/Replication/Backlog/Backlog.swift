@@ -22,16 +22,16 @@ public final class Backlog: @unchecked Sendable {
     public enum Kind: UInt32, Sendable {
         /// Frames written here.
         case own = 1
-        /// A frame written here whose records stand beside the backlog.
+        /// A local frame whose records are stored outside the ring.
         case ownLarge = 2
         /// A frame that a peer wrote.
         case foreign = 3
-        /// A state, key states, an event: see `LogRecord`. What is large stands beside the backlog.
+        /// A state, key states or an event; see `LogRecord`. Large bodies are stored outside the ring.
         case state = 4
         case keyStates = 5
         case event = 6
-        /// Empty marks around the entries of a transaction too large for one: the log takes all between them at once, and
-        /// whatever others enter meanwhile with them.
+        /// Empty markers around a transaction too large for one entry. The log writes everything between them,
+        /// including other writers' entries, as one batch.
         case groupBegins = 7
         case groupEnds = 8
 
@@ -41,7 +41,7 @@ public final class Backlog: @unchecked Sendable {
     private let memory: UnsafeMutableRawPointer
     /// A power of two.
     public let capacity: Int
-    /// The first position. Those of a former life of the node lie before it.
+    /// The first position. Positions from before a restart are lower.
     public let start: UInt64
     private let reserved: Atomic<UInt64>
     /// Nil on a node without a log.
@@ -52,8 +52,8 @@ public final class Backlog: @unchecked Sendable {
     private static let lengthBits: UInt64 = 28
     private static let kindBits: UInt64 = 6
 
-    /// `memory` is all zero, as the system hands it out: what another backlog left there at the same positions would pass
-    /// for entries of this one between their reservation and their writing.
+    /// `memory` must be zeroed. Otherwise data that another backlog left at the same positions could be mistaken for
+    /// entries that are reserved but not yet written.
     public init(capacity: Int, memory: UnsafeMutableRawPointer, start: UInt64 = 0, log: LogBuffer? = nil) {
         precondition(
             capacity >= 4096 && capacity & (capacity - 1) == 0 && capacity / 4 < 1 << Self.lengthBits,
@@ -92,7 +92,7 @@ public final class Backlog: @unchecked Sendable {
         publish(position, length, kind)
     }
 
-    /// Appends an entry most of which stands beside the backlog, for the log alone.
+    /// Appends a log-only entry whose body is stored outside the ring.
     public func append(_ header: ByteView, beside body: consuming ByteBuffer, _ kind: Kind) {
         guard let log else { preconditionFailure("bytes beside a backlog without a log") }
         let position = reserve(header.count)
@@ -101,7 +101,7 @@ public final class Backlog: @unchecked Sendable {
         publish(position, header.count, kind)
     }
 
-    /// Appends a large frame written here. Without `isForPeers`, a peer that comes to it has lost its place.
+    /// Appends a large local frame. Without `isForPeers`, a peer that reaches it loses its position.
     public func append(_ header: ByteView, largeRecords records: LargeBody, isForPeers: Bool) {
         let position = reserve(header.count)
         let next = position + UInt64(Self.wordBytes + (header.count + 7) & ~7)
@@ -111,11 +111,11 @@ public final class Backlog: @unchecked Sendable {
         publish(position, header.count, .ownLarge)
     }
 
-    /// The memory that large frames take beside the ring.
+    /// The memory that large frames take outside the ring.
     public var largeFrameBytes: Int { largeFrames.withLock { $0.byteCount } }
 
-    /// Frees the large frames that the linked peers have acknowledged. Up to the capacity they stay for a peer that is
-    /// away, as long as the ring has their headers.
+    /// Frees the large frames that the connected peers have acknowledged. For a disconnected peer they are kept, up to
+    /// the capacity, while the ring has their headers.
     public func releaseLargeFrames(acknowledged: UInt64, isPeerAway: Bool) {
         let unwanted = max(readableRange.lowerBound, isPeerAway ? 0 : acknowledged)
         largeFrames.withLock { $0.release(before: unwanted, orExcessBefore: acknowledged) }
@@ -125,13 +125,13 @@ public final class Backlog: @unchecked Sendable {
     private func reserve(_ length: Int) -> UInt64 {
         let total = UInt64(Self.wordBytes + (length + 7) & ~7)
         let position = reserved.add(total, ordering: .relaxed).oldValue
-        // No byte may land before the reservation shows: readers tell by it what is being overwritten.
+        // The reservation must be visible before any byte is written: readers use it to detect overwrites.
         atomicMemoryFence(ordering: .acquiringAndReleasing)
         if let log { log.waitForRoom(upTo: position + total) }
         return position
     }
 
-    /// The word of the place behind is what a reader waits on.
+    /// Writes the entry's word, which readers wait for.
     @inline(__always)
     private func publish(_ position: UInt64, _ length: Int, _ kind: Kind) {
         word(at: position).pointee.store(Self.word(position, length, kind), ordering: .releasing)
@@ -163,7 +163,7 @@ public final class Backlog: @unchecked Sendable {
         case frame(next: UInt64)
         /// The header of a large frame was appended to the buffer. These records follow it.
         case largeFrame(records: LargeBody, next: UInt64)
-        /// One that is not for peers.
+        /// The entry is not for peers.
         case skipped(next: UInt64)
         /// Nothing is written there yet.
         case end
@@ -183,7 +183,7 @@ public final class Backlog: @unchecked Sendable {
         }
         let mark = buffer.count
         if kind.isOwn { copy(position, length, into: &buffer) }
-        // Whatever was copied while a writer passed over it is not the frame: look again once it is copied.
+        // A writer may have overwritten the entry during the copy, so check again.
         atomicMemoryFence(ordering: .acquiring)
         if self.end - position > UInt64(capacity) {
             buffer.truncate(to: mark)
@@ -206,14 +206,14 @@ public final class Backlog: @unchecked Sendable {
         return (kind, length, position + UInt64(Self.wordBytes + (length + 7) & ~7))
     }
 
-    /// What is written at a position, nil where that is not whole yet.
+    /// The entry at a position; nil if it is not completely written yet.
     @inline(__always)
     private func entry(at position: UInt64) -> (kind: Kind, length: Int)? {
         let present = word(at: position).pointee.load(ordering: .acquiring)
         guard (present ^ Self.word(position, 0, .own)) >> (Self.kindBits + Self.lengthBits) == 0 else { return nil }
         let length = Int(present & (1 << Self.lengthBits - 1))
         let kind = Kind(rawValue: UInt32(truncatingIfNeeded: present >> Self.lengthBits & (1 << Self.kindBits - 1)))
-        // Bytes of a former lap that happen to look like the word must not send us out of the memory.
+        // Stale bytes that happen to look like the word must not cause an out-of-bounds read.
         guard length <= frameBytesMax, let kind else { return nil }
         return (kind, length)
     }

@@ -1,17 +1,17 @@
-/// How a peer goes on whose next frame is `position` of this node's backlog: the order of the repair ladder.
+/// Chooses how a peer catches up from `position` in this node's backlog.
 ///
-/// From the backlog while that has it; then from the log, which has the same entries in the same order; then by comparing
-/// states. The log costs what was written meanwhile, a state at most what there is: where the range of the log is longer
-/// than all data, the state is cheaper, however little of it has changed.
+/// It uses the backlog if possible, then the log, which has the same entries in the same order, then state transfer.
+/// The log costs what was written meanwhile, and a state at most the size of the data, so a state is chosen if the log
+/// range is larger than all data.
 
 public enum CatchUp: Equatable, Sendable {
     case backlog
-    /// Read from this place of the log on, to its end.
+    /// Read the log from this place to its end.
     case log(LogPlace)
     case state(Reason)
 
     public enum Reason: Equatable, Sendable, CustomStringConvertible {
-        /// This node does not know what the peer has, or not as positions of this backlog.
+        /// The peer's position in this backlog is unknown.
         case placeUnknown
         case noLog
         case logBeginsLater
@@ -28,10 +28,10 @@ public enum CatchUp: Equatable, Sendable {
         }
     }
 
-    /// A range of the log as short as this is read whatever the size of the data: one segment.
+    /// A log range up to this size, one segment, is used regardless of the size of the data.
     public static let logBytesAlways: UInt64 = 64 << 20
 
-    /// `windowRange`: what is still in the backlog. `dataBytes`: what all data takes in memory.
+    /// `windowRange`: the positions still in the backlog. `dataBytes`: the memory used by all data.
     public static func choose(
         position: UInt64?, windowRange: ClosedRange<UInt64>, places: LogPlaces?, dataBytes: UInt64
     ) -> CatchUp {

@@ -1,10 +1,10 @@
-/// The records of this node's large frames, kept for peers beside the backlog's ring, which has only their headers.
+/// The records of this node's large frames, kept for peers outside the backlog's ring, which has only their headers.
 ///
-/// They take at most the ring's capacity, or four times the largest of them: the ring, too, holds at least four of its
-/// entries. So no frame is too large to be sent, and a peer loses its place only by being several frames behind.
+/// They take at most the ring's capacity or four times the largest of them, just as the ring holds at least four
+/// entries. So no frame is too large to send, and a peer loses its position only by falling several frames behind.
 import Base
 
-/// Bytes too many for the ring. No thread changes them any more.
+/// Immutable bytes that are too large for the ring.
 public final class LargeBody: @unchecked Sendable, Equatable {
     private let buffer: ByteBuffer
 
@@ -26,14 +26,14 @@ struct LargeFrames: Sendable {
     private var frames: [Kept] = []
     private let capacityBytes: Int
     private(set) var byteCount = 0
-    /// A reader before this position would come to a frame whose records are gone.
+    /// A reader before this position would reach a frame whose records were dropped.
     private(set) var droppedEnd: UInt64 = 0
 
     init(capacityBytes: Int) { self.capacityBytes = capacityBytes }
 
     func records(at position: UInt64) -> LargeBody? { frames.first { $0.positions.lowerBound == position }?.records }
 
-    /// Nil for records that no peer is to get.
+    /// `records` is nil if they are not for peers.
     mutating func insert(_ records: LargeBody?, at positions: Range<UInt64>) {
         guard let records else { return droppedEnd = max(droppedEnd, positions.upperBound) }
         // Writers of different partitions may arrive in another order than they reserved.

@@ -1,7 +1,7 @@
-/// The log's side of the backlog: how far it has been read, and what stands beside the ring.
+/// The log's side of the backlog: its read position, and the bodies stored outside the ring.
 ///
-/// Peers may fall behind the backlog; the log must not, because what it has not read would be lost. Clients are held
-/// back long before the ring is full of unread entries; a thread that writes all the same waits here for room.
+/// Peers may be overrun by the backlog, but the log must not be, or unread entries would be lost. Clients are throttled
+/// long before the ring is full of unread entries; a thread that writes anyway waits here for room.
 import Base
 import CIntrinsics
 import Synchronization
@@ -10,7 +10,7 @@ public final class LogBuffer: Sendable {
     private let capacityBytes = Atomic<UInt64>(0)
     /// Everything before it has been copied out of the ring.
     private let consumedPosition = Atomic<UInt64>(0)
-    /// Everything before it is on the disk.
+    /// Everything before it is on disk.
     private let durable = Atomic<UInt64>(0)
     /// Nothing is answered or sent before it is durable: `fsync always`.
     public let isSynchronous = Atomic<Bool>(false)
@@ -19,9 +19,9 @@ public final class LogBuffer: Sendable {
     private let besideBytes = Atomic<Int>(0)
     private let beside = Guarded<[(position: UInt64, body: LargeBody)]>([])
     private let places = Guarded<LogPlaces>(LogPlaces())
-    /// Called again and again by a writer that waits for room in the middle of a frame: a thread has to read.
+    /// Called repeatedly by a writer that waits for room in the middle of a frame, to make a thread drain the ring.
     private let hastenReader: (@Sendable () -> Void)?
-    /// Returns how far the lease goes once the disk knows that it goes beyond this time.
+    /// Persists a lease beyond the given time, and returns its end.
     private let extendLease: (@Sendable (Int64) -> Int64)?
 
     public init(
@@ -39,14 +39,14 @@ public final class LogBuffer: Sendable {
 
     public var consumed: UInt64 { consumedPosition.load(ordering: .acquiring) }
 
-    /// Unix milliseconds up to which the disk knows that stamps may be handed out: nothing is promised beyond.
+    /// The persisted clock lease in Unix milliseconds. No later stamp may be issued.
     public var leaseMilliseconds: Int64 {
         get { lease.load(ordering: .relaxed) }
         set(lease) { self.lease.store(lease, ordering: .relaxed) }
     }
 
-    /// Of a peer, whose clock may be ahead: a partition that has seen the stamp goes on from it, so the disk has to know
-    /// of it before. To be called without a partition in one's hands, because it may wait for the disk.
+    /// Extends the lease past a peer's stamp before a partition observes it, because the partition's clock continues
+    /// from there. It may wait for the disk, so the caller must hold no partition lock.
     public func reserve(_ stamp: Stamp) {
         guard let extendLease, stamp.unixMilliseconds >= leaseMilliseconds else { return }
         leaseMilliseconds = extendLease(stamp.unixMilliseconds)
@@ -60,13 +60,13 @@ public final class LogBuffer: Sendable {
         return Stamp(tick: tick, replica: Replica(rawValue: 0)).asCut
     }
 
-    /// Everything of the backlog before this position would be there after a crash.
+    /// Everything in the backlog before this position survives a crash.
     public var durablePosition: UInt64 { durable.load(ordering: .acquiring) }
 
-    /// Peers are to hear nothing of what stands before this position until it is durable, whatever the fsync policy.
+    /// Sends peers nothing before this position until it is durable, under any fsync policy.
     public func withhold(upTo position: UInt64) { withheld.store(position, ordering: .relaxed) }
 
-    /// Nil where the disk has caught up with it.
+    /// Nil once that position is durable.
     public var withheldPosition: UInt64? {
         let position = withheld.load(ordering: .relaxed)
         return position > durablePosition ? position : nil
@@ -88,7 +88,7 @@ public final class LogBuffer: Sendable {
         waitLong(upTo: end)
     }
 
-    /// The last resort: commands are held back at half of it.
+    /// The last resort: commands are already throttled when the ring is half full.
     @inline(never)
     private func waitLong(upTo end: UInt64) {
         while end &- consumedPosition.load(ordering: .acquiring) > capacityBytes.load(ordering: .relaxed) {
@@ -104,7 +104,7 @@ public final class LogBuffer: Sendable {
 
     // MARK: The reader
 
-    /// What stands beside the entry at `position`; the caller alone has it then.
+    /// Removes and returns the body stored outside the ring for the entry at `position`.
     public func takeBeside(_ position: UInt64) -> LargeBody? {
         let body = beside.withLock { entries in
             entries.firstIndex { $0.position == position }.map { entries.remove(at: $0).body }
@@ -120,19 +120,19 @@ public final class LogBuffer: Sendable {
     /// Everything before `place.backlog` has been written to the log, where it ends at `place.log`.
     public func note(_ place: LogPlace) { places.withLock { $0.note(place) } }
 
-    /// The log before this position of it is gone.
+    /// Call when the log before this log position has been deleted.
     public func forgetPlaces(before log: UInt64) { places.withLock { $0.forget(before: log) } }
 
     // MARK: Peers that have fallen behind the backlog
 
     public var placesNow: LogPlaces { places.withLock { $0 } }
 
-    /// How far peers may be served from the log: with `fsync always` as far as it would survive a crash.
+    /// How far peers may be served from the log; with `fsync always`, only as far as it is durable.
     public var servedEnd: LogPlace? {
         let durable = tellsOnlyDurable ? durablePosition : .max
         return places.withLock { $0.place(before: durable) }
     }
 
-    /// Up to which position of the backlog everything stands before `log`.
+    /// The latest known place at or before the log position.
     public func place(atLog log: UInt64) -> LogPlace? { places.withLock { $0.place(atLog: log) } }
 }

@@ -1,14 +1,14 @@
-/// Where positions of the backlog stand in the log: what lets a peer that has fallen out of the backlog be served from
-/// the log's segments.
+/// Maps backlog positions to log positions, so that a peer that has fallen out of the backlog can be served from the
+/// log.
 ///
-/// A place is the beginning of a batch of the log. Not every batch is one: places lie some hundred kilobytes apart, and
-/// a peer that begins at the place before its position gets a little twice, which costs nothing but the sending. The
-/// end of what is written is always known exactly, because there the backlog takes over again.
+/// A place is the start of a log batch. Places are a few hundred kilobytes apart, so a peer that starts at the place
+/// before its position receives some harmless duplicates. The end of the written log is always known exactly, because
+/// the backlog takes over there.
 
 public struct LogPlace: Equatable, Sendable {
-    /// A position of the backlog …
+    /// A backlog position.
     public var backlog: UInt64
-    /// … and where in the log the entries from there on begin.
+    /// The log position at which the entries from `backlog` on begin.
     public var log: UInt64
 
     public init(backlog: UInt64, log: UInt64) {
@@ -20,7 +20,7 @@ public struct LogPlace: Equatable, Sendable {
 public struct LogPlaces: Sendable {
     /// Ascending in both.
     private var places: [LogPlace] = []
-    /// Where writing has come to.
+    /// The end of the written log.
     public private(set) var newest: LogPlace?
     private var spacingBytes: UInt64
     private let countMax: Int
@@ -35,7 +35,7 @@ public struct LogPlaces: Sendable {
     public var count: Int { places.count }
     public var oldest: LogPlace? { places.first }
 
-    /// A few of them, for a next life of this node: the oldest, the newest, and what lies evenly between.
+    /// A few places to persist for a restart: the oldest, the newest, and evenly spaced ones between.
     public var sample: [LogPlace] {
         var sample: [LogPlace] = []
         let step = max((places.count + Self.sampleMax - 1) / Self.sampleMax, 1)
@@ -46,7 +46,7 @@ public struct LogPlaces: Sendable {
 
     private static var sampleMax: Int { 64 }
 
-    /// What a former life left: as far as the log has it still, and in the order that it must have.
+    /// The persisted places that the log still covers; none if they are out of order.
     public static func fitting(_ places: [LogPlace], backlog start: UInt64, log range: ClosedRange<UInt64>)
         -> [LogPlace]
     {
@@ -58,7 +58,7 @@ public struct LogPlaces: Sendable {
         return fitting
     }
 
-    /// Everything before `place.backlog` stands before `place.log`.
+    /// Everything before `place.backlog` is in the log before `place.log`.
     public mutating func note(_ place: LogPlace) {
         if let newest {
             precondition(
@@ -70,25 +70,25 @@ public struct LogPlaces: Sendable {
         if places.count > countMax { thin() }
     }
 
-    /// A log as long as that may be served with longer ways.
+    /// Halves the number of places. A peer that catches up from so long a log can afford more duplicates.
     private mutating func thin() {
         places = places.indices.filter { $0.isMultiple(of: 2) }.map { places[$0] }
         spacingBytes *= 2
     }
 
-    /// The log before this position is gone.
+    /// Call when the log before this position has been deleted.
     public mutating func forget(before log: UInt64) {
         let count = places.prefix { $0.log < log }.count
         places.removeFirst(count)
     }
 
-    /// From here on the log has everything that the backlog had from `position` on; nil where it does not reach back.
+    /// The place from which the log has everything from `position` on; nil if it does not reach back that far.
     public func place(before position: UInt64) -> LogPlace? {
         if let newest, newest.backlog <= position { return newest }
         return last { $0.backlog <= position }
     }
 
-    /// Up to which position of the backlog everything stands before `log`.
+    /// The latest known place at or before the log position.
     public func place(atLog log: UInt64) -> LogPlace? {
         if let newest, newest.log <= log { return newest }
         return last { $0.log <= log }

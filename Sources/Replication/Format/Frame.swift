@@ -61,12 +61,12 @@ public enum FrameCodec {
     private static let flagGrouped: UInt8 = 16
     private static let flagCutIsFence: UInt8 = 32
 
-    /// What a length of three bytes can say.
+    /// The limit of the three-byte length field.
     public static let contentBytesMax = 1 << 24 - 1
     private static let millisecondShift = Stamp.counterBits + Stamp.replicaBits
     private static let fenceMask: UInt64 = 1 << millisecondShift - 1
 
-    /// Writes everything in front of the records into `buffer`, which is emptied first, checksum included.
+    /// Replaces the contents of `buffer` with everything that precedes the records, including the checksum.
     @inline(__always)
     public static func encodeHeader(
         partition: Int, stamp: Stamp, prev: Stamp, cut: Stamp, dependencies: borrowing FewStamps,
@@ -142,7 +142,7 @@ public enum FrameCodec {
         return Stamp(rawValue: bytes.word64(at: stampOffset).littleEndian).replica
     }
 
-    /// How many frames stand one behind the other, going by their lengths. An incomplete last one counts.
+    /// Counts consecutive frames by their lengths. An incomplete last one counts.
     public static func count(_ bytes: ByteView) -> Int {
         var count = 0
         var rest = bytes
@@ -155,10 +155,10 @@ public enum FrameCodec {
     }
 
     public enum Failure: Error, Equatable {
-        /// Not all of it is here yet.
+        /// More bytes are needed.
         case incomplete
         case checksum
-        /// Written by a version that this build does not speak.
+        /// The format version is not supported by this build.
         case version(UInt8)
         case malformed
     }
@@ -216,13 +216,13 @@ public enum FrameCodec {
 }
 
 extension ByteBuffer {
-    /// As frames and entries of the log spell it: there is room for a partition per slot.
+    /// The encoding in frames and log entries. It has room for one partition per hash slot.
     @inline(__always)
     public mutating func append(partition: Int) { append(littleEndian: UInt16(truncatingIfNeeded: partition)) }
 }
 
 extension ByteReader {
-    /// The reader fails at a partition that no node has.
+    /// An out-of-range partition fails the reader.
     @inline(__always)
     mutating func partitionNumber() -> Int {
         let partition = Int(littleEndian(UInt16.self))

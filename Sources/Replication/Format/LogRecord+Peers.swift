@@ -1,17 +1,17 @@
-/// What of the log a peer is sent that has fallen behind the backlog: what the backlog would have had for it.
+/// Extracts from a log entry the frames that the backlog would have sent to a peer that has fallen behind.
 import Base
 
 public enum FramesOfEntry {
     /// The entry is for the log alone.
     case none
-    /// One behind the other.
+    /// Consecutive frames.
     case frames(ByteView)
-    /// A state has replaced all that was written before: no peer can go on from there.
+    /// A state replaced all earlier writes, so no peer can catch up across this entry.
     case replaced
-    /// Some of what this node had written came back as a state: as frames no peer has it from here.
+    /// Some of this node's own writes were recovered as a state, so the log cannot supply their frames.
     case recovered
 
-    /// `content` may be the front of an entry of which the rest is of no use here.
+    /// `content` may be only a prefix of an entry whose remainder is not needed.
     public static func read(
         kind: Int, _ content: ByteView, isWhole: Bool, of origin: Replica
     ) throws(FrameCodec.Failure) -> FramesOfEntry {

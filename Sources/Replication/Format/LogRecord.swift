@@ -1,13 +1,12 @@
-/// What an entry of the log says; Storage keeps entries as bytes and knows of their kinds only the number.
+/// The contents of write-ahead log entries. Storage treats an entry as bytes with a numeric kind.
 ///
-///     frames      frames, one behind the other: one, or those of a MULTI, which are replayed all or none. Those of a
-///                 MULTI too large for that are several entries, of one batch: that is read whole or not at all
-///     state       partition(2) flags(1), then a state as `StateExport` writes it: joined, or put in place of all
-///                 that the partition held
-///     keyStates   partition(2), then states of single keys of a repair: of two the later one stays
-///     event       kind(1), then what it says of the whole node
+///     frames      one frame, or the consecutive frames of a MULTI, which are replayed all or none. A MULTI too large
+///                 for one entry becomes several entries in one batch, which is read whole or not at all
+///     state       partition(2) flags(1), then a state as `StateExport` writes it: joined, or replacing the partition
+///     keyStates   partition(2), then states of single keys from anti-entropy: the later of two states wins
+///     event       kind(1), then a node-wide event
 ///
-/// The order in the log is, partition by partition, the order in which things were applied.
+/// Per partition, the log's order is the order of application.
 import Base
 import CRDT
 
@@ -17,7 +16,7 @@ public enum LogRecordKind: Int, Sendable {
     case keyStates = 4
     case event = 5
 
-    /// As what an entry of the log buffer goes into the log; nil for marks, which do not.
+    /// The log kind for a backlog entry; nil for markers, which are not logged.
     public init?(_ kind: Backlog.Kind) {
         switch kind {
         case .groupBegins, .groupEnds: return nil
@@ -33,19 +32,19 @@ public struct LogStateFlags: OptionSet, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// What the partition held before is gone.
+    /// The state replaces the partition's contents.
     public static let replaces = LogStateFlags(rawValue: 1)
-    /// The sender's word for this replica's own past was taken.
+    /// The sender's record of this replica's own writes was adopted.
     public static let adoptsOwnPast = LogStateFlags(rawValue: 2)
 }
 
-/// Something that happened to the node.
+/// A node-wide event.
 public enum LogEvent: Equatable, Sendable {
-    /// The node goes on as another generation.
+    /// The node continues as another generation.
     case goesOn(as: Replica)
-    /// From here on there are peers: what only this node has of a partition is not stable.
+    /// The partition leaves standalone mode: writes that only this node has are no longer stable.
     case startsCounting(partition: Int)
-    /// What every member has applied, what may be forgotten, and up to where everything of each replica is here.
+    /// The stable cut, the settle cut, and the fences up to which each replica's frames have been applied.
     case cuts(cut: Stamp, settleCut: Stamp, fences: VersionVector)
 
     public func encode(to out: inout ByteBuffer) {
@@ -65,7 +64,7 @@ public enum LogEvent: Equatable, Sendable {
         }
     }
 
-    /// Nil where the bytes are none.
+    /// Nil for malformed input.
     public static func decode(_ bytes: ByteView) -> LogEvent? {
         var reader = ByteReader(bytes)
         let event: LogEvent
@@ -88,14 +87,14 @@ public enum LogEvent: Equatable, Sendable {
     }
 }
 
-/// One entry of the log, read.
+/// A decoded log entry.
 public enum LogRecord {
     case frames(ByteView)
     case state(partition: Int, LogStateFlags, ByteView)
     case keyStates(partition: Int, ByteView)
     case event(LogEvent)
 
-    /// Nil where the bytes are none. Frames are not looked at.
+    /// Nil for malformed input. Frames are not validated.
     public init?(kind: Int, _ content: ByteView) {
         switch LogRecordKind(rawValue: kind) {
         case .frames: self = .frames(content)

@@ -1,11 +1,11 @@
-/// How long to wait before a peer is dialled again: a bound that doubles with each failure, and a random share of it,
-/// so that nodes that lost the same peer do not all come back to it at once.
+/// Exponential backoff with full jitter for redialling, so that nodes that lost the same peer do not all reconnect at
+/// once.
 import Base
 
 public struct Backoff: Equatable, Sendable {
     public let millisecondsMin: Int64
     public let millisecondsMax: Int64
-    /// What the next delay stays within.
+    /// The upper bound of the next delay.
     public private(set) var boundMilliseconds: Int64
 
     public init(millisecondsMin: Int64 = 100, millisecondsMax: Int64 = 5000) {
@@ -22,13 +22,13 @@ public struct Backoff: Equatable, Sendable {
         return delay
     }
 
-    /// The delay after the peer has answered and refused: only an operator changes that, so the longest bound.
+    /// The delay after the peer has refused the link. Only an operator can fix that, so it uses the longest bound.
     public mutating func refused(_ random: inout SeededRandom) -> Int64 {
         boundMilliseconds = millisecondsMax
         return failed(&random)
     }
 
-    /// A handshake came to its end. A connection alone is no success: a peer that accepts and then drops us would
-    /// be dialled without a pause.
+    /// Call after a completed handshake, not on connect: a peer that accepts and then drops the connection would
+    /// otherwise be redialled without a pause.
     public mutating func succeeded() { boundMilliseconds = millisecondsMin }
 }

@@ -1,23 +1,23 @@
-/// How two nodes find out whether they belong together, for both roles; fed with messages, it answers with messages.
+/// The handshake in which two nodes check that they belong to the same cluster. A state machine for both roles.
 ///
 ///     dialler                            acceptor
-///     hello: who I am, versions    →
-///                                  ←     challenge: who I am, version
+///     hello: identity, versions    →
+///                                  ←     challenge: identity, version
 ///     consent                      →
-///                                  ←     welcome: where to resume
+///                                  ←     welcome: resume position
 ///
-/// Where the cluster has a secret, both have proved that they know it before the first of these: see `LinkOpening`. Either
-/// side may refuse; the text names both sides, because it ends up in both logs. Nodes that do not share a cluster id
-/// exchange an `Introduction` instead.
+/// If the cluster has a secret, both sides have authenticated beforehand; see `LinkOpening`. Either side may refuse;
+/// the text names both, because it appears in both logs. Nodes that do not share a cluster id exchange an
+/// `Introduction` instead.
 import Base
 
-/// The peer, once both ends are content.
+/// The peer, after a successful handshake.
 public struct EstablishedPeer: Equatable, Sendable {
     public var identity: PeerIdentity
     public var protocolVersion: UInt8
-    /// How far the acceptor has applied the dialler's backlog; nil: it does not know.
+    /// How far the acceptor has applied the dialler's backlog; nil if unknown.
     public var resume: UInt64?
-    /// No cut in the peer's cluster was later than this; zero for one that never had a peer.
+    /// An upper bound on the cuts in the peer's cluster; zero if it never had a peer.
     public var horizon = Stamp.zero
 }
 
@@ -26,9 +26,9 @@ public enum HandshakeStep: Equatable {
     case send(LinkMessage)
     /// The link is up; the acceptor sends its welcome first.
     case established(EstablishedPeer, send: LinkMessage?)
-    /// The link is to be closed, once what is to be sent has gone. `isTheirs`: the other side refused.
+    /// Close the link after sending the message. `isTheirs`: the other side refused.
     case refused(Refusal, isTheirs: Bool, send: LinkMessage?)
-    /// The dialler is of another cluster, or this node has none: it is to introduce itself.
+    /// The dialler belongs to another cluster, or this node has none, so they must exchange introductions.
     case unrelated
     case introduced(Introduction)
 }
@@ -77,12 +77,12 @@ public struct Handshake: Sendable {
         if case .start = state { role == .acceptor } else { false }
     }
 
-    /// The node that we have dialled, once it has said its name: what it says now is a member's word.
+    /// The dialled node, once it has identified itself. A refusal from then on comes from a member.
     public var dialled: PeerIdentity? {
         if case .welcomeAwaited(let identity, _, _) = state { identity } else { nil }
     }
 
-    /// What the dialler says first; the acceptor says nothing.
+    /// The dialler's first message; nil for the acceptor.
     public mutating func start() -> LinkMessage? {
         guard role == .dialler, case .start = state else { return nil }
         let hello = Hello(
@@ -126,7 +126,7 @@ public struct Handshake: Sendable {
         }
     }
 
-    /// What came was no message at all.
+    /// Handles input that is not a valid message.
     public mutating func receive(_ failure: MessageFailure) -> HandshakeStep {
         refuse(
             Refusal(
@@ -195,7 +195,7 @@ public struct Handshake: Sendable {
         guard challenge.claims.clusterID == claims.clusterID else {
             throw Refusal(.unexpectedMessage, "\(theirs.label) has answered for another cluster")
         }
-        // Which of two that claim one name must go the acceptor says, once we have said that this is the one we mean.
+        // If two nodes claim one id, the acceptor decides which is refused, after the dialler has consented.
         try facts.check(theirs, challenge.claims)
         state = .welcomeAwaited(theirs, version: challenge.protocolVersion, horizon: challenge.claims.horizon)
         return .consent
@@ -207,7 +207,7 @@ public struct Handshake: Sendable {
 }
 
 extension PeerIdentity {
-    /// How people know the node, and where it is.
+    /// The node's name and address, for messages.
     public var label: String {
         (name.isEmpty ? "node \(replica)" : "node \(replica) (\(name))") + " at \(address)"
     }

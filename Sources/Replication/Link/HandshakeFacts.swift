@@ -1,4 +1,4 @@
-/// What a node knows when a peer introduces itself, and which peers it turns away for it.
+/// The local state that a handshake checks a peer against, and the rules for refusing it.
 import Base
 
 public struct HandshakeFacts: Sendable {
@@ -20,7 +20,7 @@ public struct HandshakeFacts: Sendable {
     public var connected: [PeerIdentity]
     public var resumePoints: [ResumePoint]
     public var holders: [NodeIDHolder] = []
-    /// False while the node waits for a cluster, and after it has left one in a former run.
+    /// False while the node waits for a cluster, and if it left one in an earlier run.
     public var linksWithPeers = true
 
     public init(
@@ -31,12 +31,12 @@ public struct HandshakeFacts: Sendable {
         self.resumePoints = resumePoints
     }
 
-    /// Positions of another incarnation are positions in another backlog.
+    /// Another incarnation has another backlog, so its positions do not apply.
     public func resumePoint(of identity: PeerIdentity) -> UInt64? {
         resumePoints.first { $0.replica == identity.replica && $0.incarnation == identity.incarnation }?.position
     }
 
-    /// Everything that is checked once the other has proved that it belongs to the cluster.
+    /// The checks that run once the peer has proved that it belongs to the cluster.
     func check(_ theirs: PeerIdentity, _ claims: HandshakeClaims) throws(Refusal) {
         try checkGone(theirs)
         if claims.isJoining, claims.hasAssignedID { try checkHolder(theirs) }
@@ -54,8 +54,8 @@ public struct HandshakeFacts: Sendable {
             .idTaken, "the node id of \(theirs.label) belongs to \(holder.name): the node will request another id")
     }
 
-    /// A node that only an expelled node has let in holds writes that the cut here has passed without them. If a member has
-    /// let it in too, that member's table names it soon.
+    /// A node admitted only by an expelled node holds writes below the local cut that the cut never covered. If a
+    /// member has also admitted it, that member's table will list it soon.
     private func checkCompanions(_ companions: [UInt128], of theirs: PeerIdentity) throws(Refusal) {
         if knows(theirs) { return }
         for entry in table.entries where entry.status == .expelled {
@@ -67,7 +67,7 @@ public struct HandshakeFacts: Sendable {
         }
     }
 
-    /// It has written under a name that another incarnation has used: its stamps would pass for the other's.
+    /// Refuses a node that has written under another incarnation's replica id, because their stamps could collide.
     private func checkPast(_ theirs: PeerIdentity, isUnsure: Bool) throws(Refusal) {
         guard isUnsure,
             table.entries.contains(where: {
@@ -80,8 +80,7 @@ public struct HandshakeFacts: Sendable {
                 + "restart it with an empty data directory while all members are reachable")
     }
 
-    /// Whether it is in the table, or its former self is: it may have gone on as its next generation where no member
-    /// heard of it.
+    /// Whether the table has this node or an earlier generation of it. It may have changed generation unnoticed.
     private func knows(_ theirs: PeerIdentity) -> Bool {
         table.entries.contains {
             $0.replica.node == theirs.replica.node
@@ -105,7 +104,7 @@ public struct HandshakeFacts: Sendable {
     }
 
     private func checkGone(_ theirs: PeerIdentity) throws(Refusal) {
-        // Whatever generation of itself it goes on as: it was the process that was expelled.
+        // The expulsion applies to the data directory, whatever generation it continues as.
         let expelled = table.entries.first {
             $0.replica.node == theirs.replica.node && $0.status == .expelled
                 && Incarnation.isOfOneDirectory($0.incarnation, theirs.incarnation)
@@ -139,7 +138,7 @@ public struct HandshakeFacts: Sendable {
         }
     }
 
-    /// `other` is running now: no other process may have its node id, or a copy of its data directory.
+    /// `other` is running, so no other process may have its node id or a copy of its data directory.
     static func checkDuplicate(_ theirs: PeerIdentity, _ other: PeerIdentity) throws(Refusal) {
         let isSameNode = theirs.replica.node == other.replica.node
         if Incarnation.isOfOneDirectory(theirs.incarnation, other.incarnation) {

@@ -1,15 +1,15 @@
-/// The message that two nodes exchange in place of a handshake when they do not share a cluster.
+/// The message that two nodes exchange instead of a handshake when they do not share a cluster.
 ///
-/// Each sends one, and then the connection ends. No data and no member table passes that way.
+/// Each sends one, and then the connection closes. No data and no member table is exchanged.
 ///
 ///     protocols(2) identity phase(1) cluster(16) ticket(8) node(1) wanted(1) peers holders
 import Base
 
-/// Random, and made by the founder. Nodes with different ids never link.
+/// Generated at random by the founder. Nodes with different ids never link.
 public struct ClusterID: Comparable, Hashable, Sendable, CustomStringConvertible {
     public let rawValue: UInt128
 
-    /// Zero stands for no cluster in every format.
+    /// Zero means no cluster in every format.
     public init?(rawValue: UInt128) {
         if rawValue == 0 { return nil }
         self.rawValue = rawValue
@@ -50,11 +50,11 @@ public struct Introduction: Equatable, Sendable {
     public var clusterID: ClusterID?
     /// Random, and new for each process and each wait. Incarnations would tie between copies of an empty directory.
     public var ticket: UInt64
-    /// Nil while the node waits for one. The replica in `identity` means nothing then.
+    /// Nil while the node waits for an id. The replica in `identity` is then meaningless.
     public var nodeID: UInt8?
     /// The id that the receiver is asked to promise to the sender's name.
     public var wantedNodeID: UInt8?
-    /// Of a waiting node: its configured peers, and the nodes that have dialled it.
+    /// For a waiting node: its configured peers, and the nodes that have dialled it.
     public var peers: [PeerAddress] = []
     public var holders: [NodeIDHolder] = []
 

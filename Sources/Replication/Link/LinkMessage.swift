@@ -1,34 +1,34 @@
-/// What two nodes say to each other on a link.
+/// The messages of the peer protocol.
 ///
-/// The dialler is the upstream: its frames, heartbeats and state flow to the acceptor, whose acknowledgements and
-/// requests flow back. Both directions use one envelope, see MessageWriting. Bulk bodies are views into the bytes that
-/// were read: a handler that keeps them copies them.
+/// The dialler is the upstream: its frames, heartbeats and states flow to the acceptor, whose acknowledgements and
+/// requests flow back. Both directions use `MessageEnvelope`. Bulk bodies are views into the input buffer, so a handler
+/// must copy them to keep them.
 import Base
 
 public enum LinkMessage: Equatable {
-    // Where the cluster has a secret, before anything else: see LinkOpening.
+    // Sent first if the cluster has a secret; see `LinkOpening`.
     case greeting(version: UInt8, nonce: UInt128)
     case proof(LinkProof)
 
     // Handshake.
     case hello(Hello)
     case challenge(Challenge)
-    /// The dialler is content with the acceptor.
+    /// The dialler accepts the acceptor.
     case consent
-    /// How far the acceptor has applied the dialler's backlog; nil: it does not know this incarnation's.
+    /// How far the acceptor has applied the dialler's backlog; nil if unknown for this incarnation.
     case welcome(resume: UInt64?)
     case refuse(Refusal)
     /// In place of the handshake, between nodes that do not share a cluster.
     case introduction(Introduction)
 
     // From the upstream.
-    /// Frames as the backlog holds them, one behind the other, and the backlog's position after the last whole one. The
-    /// last may be incomplete: the next message of frames continues it.
+    /// Consecutive frames from the backlog, and the backlog position after the last complete one. The last frame may be
+    /// incomplete; the next `frames` message continues it.
     case frames(position: UInt64, frames: ByteView)
-    /// The backlog has moved past the downstream: what lies before this position comes by repair.
+    /// The backlog has overrun the downstream, which must catch up to this position by other means.
     case jumped(position: UInt64)
     case heartbeat(Heartbeat)
-    /// What the sender's clients have begun or ceased to listen to; on a new link, all of it.
+    /// Changes to the subscriptions of the sender's clients; on a new link, all of them.
     case interest([InterestChange])
     /// PUBLISH: it follows every frame that was written before it.
     case publish(channel: Topic, payload: ByteView)
@@ -40,9 +40,9 @@ public enum LinkMessage: Equatable {
     case acknowledgement(Acknowledgement)
 
     // From either side.
-    /// The next bytes of a lane: whole messages one behind the other, cut anywhere. See `PeerLink+Lanes`.
+    /// The next bytes of a lane, which is a sequence of messages split at arbitrary offsets.
     case piece(of: LinkLane, ByteView)
-    /// What has changed in the sender's member table: of one that is sent for the first time, all of it.
+    /// Changes to the sender's member table; the whole table the first time.
     case members([MemberEntry])
     case versionsRequest
     case versions(VersionsReport)
@@ -66,15 +66,15 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case keyStates, probe, probeReply
 }
 
-/// What messages wait in that are larger than a piece, or that must not pass one of those.
+/// A queue for messages that are larger than a piece, or that must not overtake such a message.
 public enum LinkLane: UInt8, Sendable, CaseIterable {
-    /// Frames, and what must not be heard before them.
+    /// Frames, and messages that must not arrive before them.
     case stream = 0
-    /// States and other repair: frames pass them.
+    /// State transfer and anti-entropy, which frames may overtake.
     case bulk = 1
 }
 
-/// How a node introduces itself.
+/// A node's identity in a handshake.
 public struct PeerIdentity: Equatable, Sendable {
     public var cluster: String
     public var replica: Replica
@@ -82,7 +82,7 @@ public struct PeerIdentity: Equatable, Sendable {
     public var name: String
     public var region: String
     public var address: PeerAddress
-    /// Where clients reach the node, on the same host; 0: not told.
+    /// The client port on the same host; 0 if not advertised.
     public var clientPort: UInt16
 
     public init(
@@ -103,7 +103,7 @@ public struct Hello: Equatable, Sendable {
     public var lowestProtocol: UInt8
     public var highestProtocol: UInt8
     public var identity: PeerIdentity
-    /// New for each handshake: by it a node knows that it has dialled itself.
+    /// New for each handshake, so that a node can detect that it has dialled itself.
     public var nonce: UInt128
     public var claims: HandshakeClaims
 
@@ -132,12 +132,12 @@ public struct Challenge: Equatable, Sendable {
     }
 }
 
-/// A node's place in its cluster, as both ends of a handshake state it.
+/// A node's membership state, which both ends of a handshake report.
 public struct HandshakeClaims: Equatable, Sendable {
     public var clusterID: ClusterID?
-    /// No cut in the cluster is later than this; zero for a node that has never had a peer.
+    /// An upper bound on the cuts in the cluster; zero for a node that has never had a peer.
     public var horizon: Stamp
-    /// The node has taken writes without having heard of its own past from all peers.
+    /// The node accepted writes before all peers had reported its earlier writes.
     public var isUnsure = false
     /// It has not loaded the cluster's data yet.
     public var isJoining = false
@@ -153,15 +153,15 @@ public struct HandshakeClaims: Equatable, Sendable {
 }
 
 public enum RefusalCode: UInt8, Sendable, CaseIterable {
-    /// A reason that this build does not know by number; the text says it.
+    /// A code that this build does not know; the text gives the reason.
     case other = 0
     case otherCluster, secretMissing, secretWrong, protocolVersion
     /// A node has dialled itself: nothing to report.
     case oneself
     case duplicateNode, expelled, unexpectedMessage, malformedMessage, busy, otherHistory
-    /// Another node has answered than the one that was dialled.
+    /// A different node answered than the one that was dialled.
     case elsewhere
-    /// The node has written under the name of one of its former runs.
+    /// The node has written under the replica id of one of its earlier runs.
     case nameUsed
     /// The joiner's assigned id belongs to another name.
     case idTaken
@@ -177,24 +177,24 @@ public struct Refusal: Error, Equatable, Sendable {
     }
 }
 
-/// A fence and what its author knows: sent behind everything the backlog held before `position`.
+/// A fence and the sender's progress. It is sent after everything in the backlog before `position`.
 public struct Heartbeat: Equatable, Sendable {
     /// No further stamp of the sender has this tick or a lower one.
     public var fenceTick: UInt64
     public var unixMilliseconds: Int64
     /// Where the sender's backlog ended at the fence.
     public var position: UInt64
-    /// For each replica the highest fence behind which the sender has applied everything, in all partitions.
+    /// Per replica, the highest fence up to which the sender has applied everything, in all partitions.
     public var applied: [AppliedFence]
-    /// The cut that the sender goes by.
+    /// The sender's stable cut.
     public var cut: Stamp
     /// The replicas that the sender's cut waits for.
     public var counted: [Replica]
-    /// A member has told the sender that it is none any more.
+    /// A member has told the sender that it is no longer a member.
     public var isShutOut: Bool
     /// Raised by the sender to refute that it is suspect or dead.
     public var detectorIncarnation: UInt64
-    /// What the sender hears of the others.
+    /// The sender's view of the other nodes' health.
     public var reports: [PeerReport]
     /// The sender's maxmemory; 0 for none.
     public var memoryLimitBytes: UInt64
@@ -219,7 +219,7 @@ public struct Heartbeat: Equatable, Sendable {
 }
 
 extension Heartbeat {
-    /// The members' health and the replicas that the sender counts: no fence, and nothing of what it has applied.
+    /// A liveness-only copy: health reports and counted replicas, without the fence or the sender's progress.
     public var sign: Heartbeat {
         var sign = self
         sign.fenceTick = 0
@@ -248,13 +248,13 @@ public enum PeerHealth: UInt8, Comparable, Sendable, CaseIterable {
     public static func < (left: PeerHealth, right: PeerHealth) -> Bool { left.rawValue < right.rawValue }
 }
 
-/// What one node says of another's health.
+/// One node's report on another's health.
 public struct PeerReport: Equatable, Sendable {
     public var replica: Replica
-    /// The detector incarnation of `replica` that the rest is about.
+    /// The detector incarnation of `replica` that the report refers to.
     public var incarnation: UInt64
     public var health: PeerHealth
-    /// Since the reporter itself last heard it; nil: never.
+    /// The time since the reporter last heard from it directly; nil for never.
     public var heardMilliseconds: UInt32?
 
     public init(_ replica: Replica, incarnation: UInt64, health: PeerHealth, heardMilliseconds: UInt32?) {
@@ -287,7 +287,7 @@ public struct Acknowledgement: Equatable, Sendable {
 
 /// Everything a node has applied, at one moment.
 public struct VersionsReport: Equatable, Sendable {
-    /// Taken before the versions: for each replica the fence behind which the sender has everything.
+    /// Captured before the version vectors: per replica, the fence up to which the sender has everything.
     public var applied: [AppliedFence]
     public var partitions: [PartitionVersions]
     /// The sender has loaded its cluster's data, so a joiner that has all of this is complete.
@@ -324,7 +324,7 @@ public struct DigestRequest: Equatable, Sendable {
         public var database: UInt8
         public var key: [UInt8]
         public var count: Int
-        /// The ranges whose states the peer is to send. Without any it sends the sums of all.
+        /// The ranges whose states the peer should send. If empty, it sends the sums of all ranges.
         public var wanted: [Int]
 
         public static let countMax = 1 << 20
@@ -338,7 +338,7 @@ public struct DigestRequest: Equatable, Sendable {
     }
 
     public var request: UInt64
-    /// Keys that expire before this are left out on both sides; the peer that answers may have to name a later time.
+    /// Both sides exclude keys that expire before this time. The responder may have to choose a later one.
     public var expiryUnixMilliseconds: Int64
     public var level: Level
 
@@ -349,14 +349,14 @@ public struct DigestRequest: Equatable, Sendable {
     }
 }
 
-/// Names of keys as a message holds them, read one after the other without an array of them.
+/// The key names in a message, iterated without building an array.
 public struct KeyNames: Equatable, Sequence {
     public struct Name: Equatable {
         public var database: UInt8
         public var name: ByteView
     }
 
-    /// Database and length-prefixed name, again and again; checked when it was decoded.
+    /// A sequence of database and length-prefixed name, validated during decoding.
     public let bytes: ByteView
 
     public init(checked bytes: ByteView) { self.bytes = bytes }

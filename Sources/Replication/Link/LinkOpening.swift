@@ -16,9 +16,9 @@
 /// proof that it relays fails. The proofs therefore authenticate the session itself, although no certificate is verified.
 import Base
 
-/// Where the acceptor's end of a connection is.
+/// The address of the acceptor's end of a connection.
 public struct LinkPlace: Equatable, Sendable {
-    /// What is dialled: by the dialler's account, or as the acceptor tells others.
+    /// The dialled name according to the dialler, or the acceptor's advertised name.
     public var name: String
     /// "ip:port" of the connection itself; empty where that is not known.
     public var socket: String
@@ -28,7 +28,7 @@ public struct LinkPlace: Equatable, Sendable {
         self.socket = socket
     }
 
-    /// Behind a translation of addresses only the names agree; under another name only the sockets.
+    /// Behind NAT only the names match; under an alias only the sockets do.
     func isThat(of other: LinkPlace) -> Bool { name == other.name || !socket.isEmpty && socket == other.socket }
 }
 
@@ -47,7 +47,7 @@ public struct LinkOpening: Sendable {
         case send(LinkMessage)
         /// Both ends are authenticated. The seal applies to all bytes after `send`; it is nil over TLS.
         case opened(LinkSeal?, send: LinkMessage?)
-        /// The connection is to be closed, once what is to be sent has gone. `isTheirs`: the other side refused.
+        /// Close the connection after sending the message. `isTheirs`: the other side refused.
         case refused(Refusal, isTheirs: Bool, send: LinkMessage?)
     }
 
@@ -57,21 +57,21 @@ public struct LinkOpening: Sendable {
         case over
     }
 
-    /// Of this conversation, whatever the messages behind it are.
+    /// The version of this exchange, independent of the peer protocol's.
     private static let version: UInt8 = 2
 
     private let role: HandshakeRole
     private var key: [UInt8]
-    /// What the acceptor takes in place of its own key.
+    /// Keys that the acceptor accepts besides its own.
     public var otherKeys: [[UInt8]] = []
     public var demandsEncryption = false
-    /// Of the TLS session, set before the first message is received; empty without one.
+    /// The TLS channel binding, set before the first message is received; empty without TLS.
     public var binding: [UInt8] = []
     private let nonce: UInt128
     private let place: LinkPlace
     private var state = State.start
 
-    /// `key` is what the secret was made into, see `PeerSecret`; `nonce` is new for each connection.
+    /// `key` is derived from the secret, see `PeerSecret`; `nonce` is new for each connection.
     public init(_ role: HandshakeRole, key: [UInt8], nonce: UInt128, place: LinkPlace) {
         self.role = role
         self.key = key
@@ -79,7 +79,7 @@ public struct LinkOpening: Sendable {
         self.place = place
     }
 
-    /// What the dialler says first; the acceptor says nothing.
+    /// The dialler's first message; nil for the acceptor.
     public mutating func start() -> LinkMessage? {
         guard role == .dialler, case .start = state else { return nil }
         state = .greetingAwaited
@@ -121,7 +121,7 @@ public struct LinkOpening: Sendable {
         }
     }
 
-    /// What came was no message at all.
+    /// Handles input that is not a valid message.
     public mutating func receive(_ failure: MessageFailure) -> Step {
         refuse(
             Refusal(
@@ -181,12 +181,12 @@ public struct LinkOpening: Sendable {
             ? LinkSeal(sending: ofDialler, receiving: ofAcceptor) : LinkSeal(sending: ofAcceptor, receiving: ofDialler)
     }
 
-    /// The places are those that have been named so far, the dialler's first.
+    /// `places` are the addresses exchanged so far, the dialler's first.
     private func code(
         _ purpose: String, _ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128
     ) -> [UInt8] {
         var transcript = ByteBuffer()
-        // Every field has one length or says it, so that no two conversations read the same.
+        // Every field has a fixed or prefixed length, so that the transcript is unambiguous.
         for text in ["a2 link", purpose] + places.flatMap({ [$0.name, $0.socket] }) {
             transcript.append(varint: text.utf8.count)
             transcript.append(text)

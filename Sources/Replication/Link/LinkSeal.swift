@@ -14,7 +14,7 @@ public struct LinkSeal: Sendable {
         let key: (UInt64, UInt64)
         var pieces: UInt64 = 0
 
-        /// Of the next piece.
+        /// The MAC of the next piece.
         mutating func code(_ bytes: ByteView) -> UInt128 {
             var fingerprint = Fingerprint(key: key)
             fingerprint.combine(pieces)
@@ -30,7 +30,7 @@ public struct LinkSeal: Sendable {
     private static let pieceBytesMax = 64 * 1024
     private static let prefixBytes = 24
 
-    /// Of each key the first 16 bytes count.
+    /// Only the first 16 bytes of each key are used.
     init(sending: [UInt8], receiving: [UInt8]) {
         self.sending = Direction(key: Self.words(sending))
         self.receiving = Direction(key: Self.words(receiving))
@@ -40,7 +40,7 @@ public struct LinkSeal: Sendable {
         key.withView { (UInt64(littleEndian: $0.word64(at: 0)), UInt64(littleEndian: $0.word64(at: 8))) }
     }
 
-    /// Moves all of `bytes` behind what is to be sent.
+    /// Consumes all of `bytes` and appends it to `sealed` in pieces.
     public mutating func seal(_ bytes: inout ByteBuffer, into sealed: inout ByteBuffer) {
         while !bytes.isEmpty {
             let piece = bytes.view.slice(0, min(bytes.count, Self.pieceBytesMax))
@@ -53,7 +53,7 @@ public struct LinkSeal: Sendable {
         }
     }
 
-    /// Moves every whole piece that has come behind `bytes`.
+    /// Verifies and consumes each complete piece in `sealed`, and appends its contents to `bytes`.
     public mutating func open(_ sealed: inout ByteBuffer, into bytes: inout ByteBuffer) throws(MessageFailure) {
         while sealed.count >= Self.prefixBytes {
             let view = sealed.view

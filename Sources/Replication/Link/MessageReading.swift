@@ -1,5 +1,5 @@
-/// Messages read back from bytes. Whatever the bytes are, the answer is a message, "not all here yet" or a failure
-/// with its reason; nothing is allocated that the input does not pay for.
+/// Message decoding. Any input yields a message, a request for more bytes, or a failure with a reason. Allocation is
+/// bounded by the size of the input.
 import Base
 
 public enum MessageFailure: Error, Equatable, Sendable, CustomStringConvertible {
@@ -22,8 +22,8 @@ public enum MessageFailure: Error, Equatable, Sendable, CustomStringConvertible 
 }
 
 extension LinkMessage {
-    /// Reads one message from the front of `bytes`, and its whole length; nil while some of it is missing.
-    /// `latestStamp`: no stamp or fence that the message names is later. Bodies are not looked into.
+    /// Decodes one message from the front of `bytes`; nil if it is incomplete. `latestStamp` is an upper bound on the
+    /// message's stamps and fences. Bulk bodies are not examined.
     public static func decode(
         _ bytes: ByteView, bytesMax: Int
     ) throws(MessageFailure) -> (message: LinkMessage, byteCount: Int, latestStamp: Stamp)? {
@@ -166,7 +166,7 @@ extension LinkMessage {
     }
 }
 
-/// The parts that messages are made of. A nil fails the message; so does a reader that has run dry.
+/// Decoders for message fields. A nil result or an exhausted reader fails the message.
 extension ByteReader {
     fileprivate mutating func rest() -> ByteView { view(remaining) }
 
@@ -175,7 +175,7 @@ extension ByteReader {
         return byte <= 1 ? byte == 1 : nil
     }
 
-    /// No more elements than bytes are left, and the array grows only as they are read.
+    /// The count is bounded by the remaining bytes, and the array grows only as elements are read.
     fileprivate mutating func list<Element>(
         atMost countMax: Int = Replica.countMax, _ element: (inout ByteReader) -> Element?
     ) -> [Element]? {
@@ -189,7 +189,7 @@ extension ByteReader {
         return isValid ? elements : nil
     }
 
-    /// Printable text: it ends up in logs.
+    /// The text must be printable, because it is logged.
     fileprivate mutating func text(bytesMax: Int) -> String? {
         let bytes = lengthPrefixed()
         guard isValid, bytes.count <= bytesMax, bytes.raw.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else { return nil }
@@ -337,7 +337,7 @@ extension ByteReader {
         var heartbeat = Heartbeat(unixMilliseconds: 0)
         heartbeat.fenceTick = tick()
         heartbeat.unixMilliseconds = zigzag()
-        // Times are subtracted: no clock stands before 1970.
+        // Reject negative times, because subtracting them could overflow.
         guard heartbeat.unixMilliseconds >= 0 else { return nil }
         heartbeat.position = varint()
         let applied = appliedFences()

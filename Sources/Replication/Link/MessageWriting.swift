@@ -1,34 +1,34 @@
-/// Messages as bytes, appended to what a link is to send.
+/// Message encoding.
 ///
 ///     length   u32   bytes after the checksums
-///     check    u32   of the length alone, so that no reader waits for bytes that a turned bit has promised
+///     check    u32   of the length alone, so that a flipped bit cannot make a reader wait for bytes that never come
 ///     crc32c   u32   of everything after it
 ///     type     u8    MessageKind
 ///     body
 ///
-/// Numbers are varints where small ones are usual, little-endian words where they are not or where the writer
-/// learns them last. Text carries its length and is bounded and free of control characters, because it ends up
-/// in logs. A bulk body is the rest of its message.
+/// Numbers are varints if they are usually small, and little-endian words if not, or if the writer fills them in last.
+/// Text has a length prefix, a size limit and no control characters, because it is logged. A bulk body is the rest of
+/// its message.
 import Base
 
 public enum MessageEnvelope {
     public static let prefixBytes = 12
-    /// Length and what vouches for it.
+    /// The length and its check word.
     static let lengthBytes = 8
 
     @inline(__always)
     static func check(_ length: UInt32) -> UInt32 { length &* 0x9E37_79B1 ^ 0x6132_6C6B }
 
-    /// What a stranger may send, and what a peer may.
+    /// The size limits before and after the handshake.
     public static let bytesMaxBeforeHandshake = 64 * 1024
     public static let bytesMax = 1024 * 1024 * 1024
-    /// A message that is larger goes in pieces, between which small ones pass.
+    /// A larger message is sent in pieces, so that small ones can be interleaved.
     public static let wholeBytesMax = 128 * 1024
-    /// Of a lane, in one message.
+    /// The most bytes of a lane in one message.
     public static let pieceBytesMax = 16 * 1024
-    /// Of cluster, node and region.
+    /// For cluster, node and region names.
     public static let nameBytesMax = 255
-    /// Of what goes into a log.
+    /// For text that is logged.
     public static let textBytesMax = 1024
     public static let proofBytesMax = 64
 }
@@ -302,7 +302,7 @@ extension ByteBuffer {
         for replica in replicas { append(replica) }
     }
 
-    /// Control characters become spaces, what is too long is cut between characters: it must read back.
+    /// Replaces control characters with spaces and truncates at a character boundary, so that the text decodes.
     private mutating func append(text: String, bytesMax: Int) {
         var kept = String.UnicodeScalarView()
         var length = 0

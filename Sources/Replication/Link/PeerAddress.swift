@@ -1,11 +1,11 @@
-/// Where a node's peer port is reached: "host:port", "[v6]:port", or a host alone for the default port.
+/// The address of a node's peer port: "host:port", "[v6]:port", or a host alone for the default port.
 ///
-/// The host stays a name; the peer thread resolves it, each time anew. Two spellings of one name are one address:
-/// letters are kept in lower case.
+/// The host stays a name, which the peer thread resolves for each connection. It is lowercased, so that comparison
+/// ignores case.
 
 public struct PeerAddress: Hashable, Sendable {
     public static let defaultPort = 16379
-    /// The longest name DNS has.
+    /// The maximum length of a DNS name.
     public static let hostBytesMax = 253
 
     public let host: String
@@ -23,7 +23,7 @@ public struct PeerAddress: Hashable, Sendable {
         self.port = port
     }
 
-    /// Of a node that listens nowhere.
+    /// The address of a node that does not listen.
     public static let unreachable = PeerAddress(unchecked: "0.0.0.0", port: 1)
 
     public init(_ text: String) throws(PeerAddressFailure) {

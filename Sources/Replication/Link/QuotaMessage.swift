@@ -1,4 +1,4 @@
-/// What nodes say to each other about quotas. Gifts are no messages: they are frames.
+/// Quota messages between nodes. The transfers themselves are frames, not messages.
 import Base
 import CRDT
 
@@ -6,9 +6,9 @@ import CRDT
 public struct QuotaMessage: Equatable, Sendable {
     public enum Content: Equatable, Sendable {
         case offer(QuotaOffer)
-        /// The sender would like so many tokens, and has a client that needs some of them.
+        /// The sender asks for `wanted` tokens, of which a blocked client needs `needed`.
         case question(life: Int64, wanted: Int64, needed: Int64)
-        /// What the sender could give it has given.
+        /// The sender has transferred what it could.
         case answer(QuotaOffer)
     }
 
@@ -44,13 +44,13 @@ public struct QuotaMessage: Equatable, Sendable {
     }
 }
 
-/// In a heartbeat, so behind all that the sender gave and booked before.
+/// Part of a heartbeat, so it follows all of the sender's earlier transfers and bookings.
 public struct ShareReport: Equatable, Sendable {
     /// The sender divides every rate among these nodes, or more.
     public var nodes: [UInt8] = []
     /// It may have spent tokens lately that it has not booked.
     public var hasUnbookedUse = false
-    /// It retires no node sooner after its last acknowledgement to that node.
+    /// The sender retires no node sooner than this after its last acknowledgement to that node.
     public var isolationMilliseconds: Int64 = 0
 
     public init() {}

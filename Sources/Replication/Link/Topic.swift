@@ -1,4 +1,4 @@
-/// What clients of a node listen to or wait for, and what they publish.
+/// A channel, pattern or queue that a node's clients subscribe to, block on, or publish to.
 import Base
 
 public struct Topic: Hashable, Comparable, Sendable {
@@ -11,7 +11,7 @@ public struct Topic: Hashable, Comparable, Sendable {
     public let kind: Kind
     public let name: [UInt8]
 
-    /// Of a name that peers are told.
+    /// The limit for a name sent to peers.
     public static let nameBytesMax = 256
 
     public init(_ kind: Kind, _ name: [UInt8]) {
@@ -19,13 +19,13 @@ public struct Topic: Hashable, Comparable, Sendable {
         self.name = name
     }
 
-    /// As peers are told of it. A long name becomes its hash, a long pattern `*`: at worst a peer sends a message in vain.
+    /// The form sent to peers. A long name becomes its hash, a long pattern `*`; at worst a needless message is sent.
     public var abridged: Topic {
         if name.count <= Self.nameBytesMax { return self }
         return Topic(kind, Array((kind == .pattern ? "*" : String(name.withView { keyHash($0, seed: 0) })).utf8))
     }
 
-    /// Whether this pattern takes a channel.
+    /// Whether this pattern matches a channel.
     public func matches(_ channel: Topic) -> Bool {
         channel.kind == .channel
             && name.withView { pattern in channel.name.withView { GlobPattern(pattern).matches($0) } }

@@ -1,15 +1,15 @@
-/// Whether this node's clock can be trusted with stamps.
+/// Decides whether this node's wall clock can be trusted for stamps.
 ///
-/// A stamp far ahead of every node's clock wins every conflict until time has caught up with it, so frames of such
-/// stamps are held, and a node that would write them refuses its clients' writes. Peers' clocks are known from their
-/// heartbeats and kept against our monotonic clock: a jump of our own wall shows at once, without waiting for a peer. A
-/// clock that steps back harms nothing: stamps go on from the last one. Where all step back together, no node's stamps
-/// are ahead of what all clocks have said before: so that counts, and not what ours says now.
+/// A stamp far ahead of all clocks wins every conflict until time catches up with it. So frames with such stamps are
+/// held, and a node that would write them rejects client writes. Peers' clocks come from their heartbeats and are
+/// stored as offsets from the local monotonic clock, so a jump of the local wall clock is detected at once. A backward
+/// step is harmless, because stamps continue from the last one. The limit is relative to the latest time that peers
+/// confirmed, not the current time, so it still holds if all clocks step back together.
 import Base
 
 public enum ClockVerdict: Equatable, Sendable {
     case trusted
-    /// Writes go on; what peers send is ahead of our clock and held. The text says what to do.
+    /// Writes continue, but peers' frames are ahead of the local clock and are held. The text names the remedy.
     case behind(String)
     /// Clients' writes must be refused. The text names the remedy.
     case refuseWrites(String)
@@ -18,23 +18,23 @@ public enum ClockVerdict: Equatable, Sendable {
 public struct ClockGuard: Sendable {
     private struct Sample: Sendable {
         var replica: Replica
-        /// The peer's wall minus our monotonic clock.
+        /// The peer's wall clock minus the local monotonic clock.
         var offsetMilliseconds: Int64
         var heardMonotonicMilliseconds: Int64
     }
 
-    /// Our wall gains at most one part in this many on the monotonic clock by being slewed; more is a jump.
+    /// Slewing advances the wall clock against the monotonic one by at most one part in this many; more is a jump.
     private static let slewDivisor: Int64 = 60
-    /// No client waits longer than that for writes to be taken again.
+    /// Clients would not wait longer than this for writes to be accepted again.
     private static let longMilliseconds: Int64 = 600_000
 
     public let limitMilliseconds: Int64
     /// Ascending by replica.
     private var samples: [Sample] = []
-    /// What our wall minus our monotonic clock is trusted to be at most.
+    /// The highest trusted offset of the wall clock from the monotonic clock.
     private var baselineMilliseconds: Int64
     private var lastMonotonicMilliseconds: Int64
-    /// The latest that our wall has said while peers said the same, or more.
+    /// The latest local wall time that the peers' clocks had also reached.
     private var confirmedMilliseconds = Int64.min
     /// Since when, in monotonic time, the wall has been ahead of the baseline.
     private var jumpedAtMilliseconds: Int64?
@@ -61,13 +61,13 @@ public struct ClockGuard: Sendable {
         return Stamp(tick: (UInt64(milliseconds) + 1) << Stamp.counterBits - 1, replica: Replica(rawValue: 0)).asCut
     }
 
-    /// Before a restart this node had heard that every member had applied all up to this cut: clocks had said as much.
+    /// Restores a stable cut from before a restart. Every member had applied it, so the clocks had reached that time.
     public mutating func confirm(_ cut: Stamp) {
         if !cut.isZero { confirmedMilliseconds = max(confirmedMilliseconds, cut.unixMilliseconds) }
     }
 
-    /// A heartbeat of the peer said its wall; it was under way for half a round trip. A clock from before there were
-    /// stamps says nothing of ours: its machine has started without the time.
+    /// Records the wall time in a peer's heartbeat, which took half a round trip to arrive. A time before the stamp
+    /// epoch is ignored, because that machine started with its clock unset.
     public mutating func heard(
         _ replica: Replica, unixMilliseconds: Int64, roundTripMilliseconds: Int64?, _ now: Moment
     ) {
@@ -84,7 +84,7 @@ public struct ClockGuard: Sendable {
         }
     }
 
-    /// The peer is no member any more. While it is, its last word counts: both clocks go on at the same pace.
+    /// Call when the peer is no longer a member. Until then its last sample stays valid: both clocks advance equally.
     public mutating func forget(_ replica: Replica) { samples.removeAll { $0.replica == replica } }
 
     /// `leaseUnixMilliseconds`: how far ahead stamps are reserved or clocks of partitions have already been driven.
@@ -103,8 +103,8 @@ public struct ClockGuard: Sendable {
             guard let lead = lead(of: offset, heardAfter: jumpedAt), lead <= limitMilliseconds else {
                 return .refuseWrites(Self.jumpText(Self.difference(offset, baselineMilliseconds)))
             }
-            // The others say that this is the time: the monotonic clock stood still, as in a suspended machine.
-            // What peers said before is as far off as that clock is.
+            // The peers confirm the new time, so the monotonic clock paused, as in a suspended machine. Earlier samples
+            // are off by the same amount.
             samples.removeAll { $0.heardMonotonicMilliseconds < jumpedAt }
             baselineMilliseconds = offset
             jumpedAtMilliseconds = nil
@@ -112,7 +112,7 @@ public struct ClockGuard: Sendable {
         guard let lead = lead(of: offset, heardAfter: nil) else { return .trusted }
         if lead > limitMilliseconds { return .refuseWrites(aheadText(lead)) }
         if let lease = leaseUnixMilliseconds {
-            // Peers still follow what they have said themselves.
+            // Peers still accept stamps up to the time that they have confirmed.
             let leaseLead = min(
                 Self.sum(lead, Self.difference(lease, now.unixMilliseconds)),
                 Self.difference(lease, confirmedMilliseconds))
@@ -129,11 +129,11 @@ public struct ClockGuard: Sendable {
             return
         }
         jumpedAtMilliseconds = nil
-        // A step back is followed at once, a gain only as fast as clocks are slewed: several steps add up.
+        // Follow a backward step at once, but a gain only at the slew rate, so that several small steps add up.
         baselineMilliseconds = min(offset, Self.sum(baselineMilliseconds, passed / Self.slewDivisor))
     }
 
-    /// How far we are ahead of the median of the peers, of the later one where there are two.
+    /// The local clock's lead over the median of the peers; the upper median for an even count.
     private func lead(of offset: Int64, heardAfter: Int64?) -> Int64? {
         let counted = samples.filter { sample in
             heardAfter.map { sample.heardMonotonicMilliseconds >= $0 } ?? true
@@ -147,7 +147,7 @@ public struct ClockGuard: Sendable {
         difference(now.unixMilliseconds, now.monotonicMilliseconds)
     }
 
-    // Peers may send any number.
+    // Saturating, because peers may send any number.
     private static func sum(_ left: Int64, _ right: Int64) -> Int64 {
         let (sum, overflow) = left.addingReportingOverflow(right)
         return overflow ? (left < 0 ? .min : .max) : sum

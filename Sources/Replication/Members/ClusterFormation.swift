@@ -1,4 +1,4 @@
-/// How a node without a cluster comes to have one. No step depends on a timeout.
+/// Cluster bootstrap: how a node without a cluster founds or joins one. No step depends on a timeout.
 ///
 ///     waiting → member             it founds a cluster
 ///     waiting → joining → member   a member has answered, and then the node has loaded its data
@@ -6,10 +6,10 @@
 ///     member  → waiting            an unused cluster of one gives way
 ///     departed → waiting           a node that had left is started again
 ///
-/// A waiting node keeps asking its set: its configured peers, the nodes that dial it, their peers, and so on. It founds
-/// when all of them are waiting with a higher ticket, and have confirmed that after the last change it saw. So there was
-/// a moment when the whole set was waiting. A process that starts later has to ask this node before it founds, which is
-/// a change here.
+/// A waiting node keeps polling its set: its configured peers, the nodes that dial it, their peers, and so on. It
+/// founds a cluster when all of them are waiting with a higher ticket, and have confirmed that after the last change it
+/// saw. So there was a moment at which the whole set was waiting. A process that starts later must poll this node
+/// before it founds, which counts as a change here.
 import Base
 
 public struct ClusterFormation: Sendable {
@@ -17,19 +17,19 @@ public struct ClusterFormation: Sendable {
         case waiting
         case joining(ClusterID)
         case member(ClusterID)
-        /// The node left by A2.LEAVE in a former run, and still has its old data.
+        /// The node left by A2.LEAVE in an earlier run, and still has its old data.
         case departed(ClusterID)
     }
 
     public enum Decision: Equatable, Sendable {
         case found(nodeID: UInt8)
-        /// The joiner keeps the member's promises too: members without a disk forget theirs one after the other.
+        /// The joiner copies the member's promises, which a rolling restart of diskless members would otherwise lose.
         case join(ClusterID, nodeID: UInt8, promises: [NodeIDHolder])
     }
 
     private struct Contact {
         var answer: Introduction?
-        /// The step at which the open question was sent, and the same of the last one that has ended.
+        /// The steps at which the pending poll and the last completed one were sent.
         var askedStep: UInt64 = 0
         var confirmedStep: UInt64 = 0
     }
@@ -54,7 +54,7 @@ public struct ClusterFormation: Sendable {
     /// A logical clock that orders questions and changes.
     private var step: UInt64 = 0
     private var changedStep: UInt64 = 0
-    /// Of A2.INIT.
+    /// The step of A2.INIT.
     private var forcedStep: UInt64?
 
     public init(_ phase: Phase, _ settings: ReplicationSettings, ticket: UInt64) {
@@ -107,7 +107,7 @@ public struct ClusterFormation: Sendable {
         forcedStep = step
     }
 
-    // MARK: Questions and answers
+    // MARK: Introductions
 
     /// The waiting node's introduction. `address` is nil for the answer to a node that has dialled.
     public mutating func introduce(_ identity: PeerIdentity, to address: PeerAddress?) -> Introduction {
@@ -135,7 +135,7 @@ public struct ClusterFormation: Sendable {
         if isNews { noteChange() }
     }
 
-    /// Returns whether the node that has dialled differs from its last answer.
+    /// Returns whether the dialling node's state differs from its last answer.
     public mutating func noteDialler(_ theirs: Introduction) -> Bool {
         let address = theirs.identity.address
         if theirs.ticket == ticket { return false }
@@ -145,7 +145,7 @@ public struct ClusterFormation: Sendable {
         return true
     }
 
-    /// Whether the decision waits for another question to this address.
+    /// Whether the decision needs another poll of this address.
     public func isDue(_ address: PeerAddress) -> Bool {
         guard let contact = contacts[address] else { return true }
         return contact.confirmedStep <= (contact.answer == nil ? forcedStep ?? 0 : changedStep)
@@ -158,7 +158,7 @@ public struct ClusterFormation: Sendable {
         noteChange()
     }
 
-    /// Addresses are not passed on at second hand, so a node that is gone drops out once its peers have restarted.
+    /// Nodes advertise only their direct peers, so a node that is gone drops out once its peers have restarted.
     private mutating func noteChange() {
         step += 1
         changedStep = step
@@ -179,7 +179,7 @@ public struct ClusterFormation: Sendable {
     private var silentAddresses: [PeerAddress] { addresses.filter { contacts[$0]?.answer == nil } }
     private var reservedNodeIDs: [UInt8] { answers.filter { $0.phase == .waiting }.compactMap(\.nodeID) }
 
-    /// The member whose cluster this node is to join. An unused cluster is about to give way to any other.
+    /// The member whose cluster this node will join. An unused cluster ranks last, because it yields to any other.
     public var sponsor: Introduction? { answers.first { $0.phase == .member } ?? answers.first { $0.phase == .unused } }
 
     private var choice: NodeIDChoice? {
@@ -191,7 +191,7 @@ public struct ClusterFormation: Sendable {
         return choice
     }
 
-    /// Nil while the wait goes on.
+    /// Nil while the node must keep waiting.
     public mutating func decide() -> Decision? {
         if let sponsor, let id = sponsor.clusterID {
             forcedStep = nil

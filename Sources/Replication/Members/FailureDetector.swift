@@ -1,22 +1,22 @@
-/// Which of the peers is up, as far as this node can tell. It reports and dials; it decides nothing about stability.
+/// The failure detector. It is used for reporting and dialling only, and has no influence on causal stability.
 ///
-/// After SWIM, over the links that exist anyway: every node hears every other one several times a second, so no peer
-/// has to be chosen to be pinged. What a heartbeat says of the others is first-hand, the time since its sender itself
-/// heard them; a peer that is silent here but heard elsewhere is unreachable from here, not dead. On silence a few
-/// others, in turn, are asked directly as well, because a reply to a question is known to be new.
+/// It follows SWIM, over the existing links: every node hears every other several times a second, so no ping target has
+/// to be chosen. A heartbeat reports first-hand how long ago its sender heard each other node; a peer that is silent
+/// here but heard elsewhere is unreachable, not dead. On silence a few other nodes are also probed in turn, because a
+/// reply to a probe is known to be fresh.
 ///
-/// Suspicion travels with the incarnation of the suspect that it is about; the suspect answers by raising it. A word
-/// about a lower incarnation is old and has no effect.
+/// A suspicion carries the suspect's incarnation number, and the suspect refutes it by raising that number. Reports
+/// about a lower incarnation are stale and ignored.
 import Base
 
-/// What this node thinks of a peer.
+/// This node's view of a peer's health.
 public enum PeerCondition: UInt8, Sendable, CaseIterable {
     case alive
-    /// We do not hear it, others do.
+    /// Silent here, but heard by other nodes.
     case unreachable
     /// No known peer hears it.
     case suspect
-    /// It has been suspect long enough for another peer to vouch for it, or for itself to answer.
+    /// It stayed suspect long enough that it, or another peer, could have refuted that.
     case dead
 
     public var name: String {
@@ -33,13 +33,13 @@ public enum DetectorEvent: Equatable, Sendable {
     /// Ask the helper whether it hears `about`.
     case probe(helper: Replica, sequence: UInt64, about: Replica)
     case changed(Replica, from: PeerCondition, to: PeerCondition)
-    /// This node was thought to be gone and has raised its incarnation.
+    /// This node was suspected and has raised its incarnation.
     case refuted(incarnation: UInt64)
 }
 
 public struct FailureDetector: Sendable {
     public let own: Replica
-    /// What this node's heartbeats carry: raised to refute a suspicion of it.
+    /// Carried in this node's heartbeats, and raised to refute a suspicion.
     public private(set) var incarnation: UInt64
     private let timing: DetectorTiming
     private var random: SeededRandom
@@ -67,7 +67,7 @@ public struct FailureDetector: Sendable {
 
     // MARK: Which peers to watch
 
-    /// Watches exactly these from now on; a new peer gets the time of a suspicion to be heard.
+    /// Sets the monitored peers. A new peer has one suspicion timeout in which to be heard.
     public mutating func watch(_ replicas: [Replica], _ now: Moment) {
         peers.removeAll { !replicas.contains($0.replica) }
         probes.removeAll { !replicas.contains($0.about) || !replicas.contains($0.helper) }
@@ -81,9 +81,9 @@ public struct FailureDetector: Sendable {
 
     private func index(of replica: Replica) -> Int? { peers.firstIndex { $0.replica == replica } }
 
-    // MARK: What is heard
+    // MARK: Incoming reports
 
-    /// Anything came on a link with the peer. `incarnation`: where it was a heartbeat, what that carried.
+    /// Call for any message from the peer. `incarnation` is set if it was a heartbeat.
     public mutating func heard(from replica: Replica, incarnation: UInt64? = nil, _ now: Moment) {
         guard let index = index(of: replica) else { return }
         peers[index].heard(incarnation: incarnation, now.monotonicMilliseconds)
@@ -94,19 +94,19 @@ public struct FailureDetector: Sendable {
         peers[index].roundTrip.measured(milliseconds: roundTripMilliseconds)
     }
 
-    /// A heartbeat of `author` says this of another replica.
+    /// Merges a report on another replica from a heartbeat of `author`.
     public mutating func learn(_ report: PeerReport, from author: Replica, _ now: Moment) {
         let underWay = index(of: author).map { peers[$0].roundTrip.milliseconds / 2 } ?? 0
         learn(report, from: author, saidAtMilliseconds: now.monotonicMilliseconds - underWay, now)
     }
 
-    /// The answer to a probe; one that was not asked for, or came twice, has no effect.
+    /// Merges the reply to a probe. Unsolicited and duplicate replies are ignored.
     public mutating func learn(sequence: UInt64, _ report: PeerReport, from helper: Replica, _ now: Moment) {
         let asked = probes.firstIndex { probe in
             probe.sequence == sequence && probe.helper == helper && probe.about == report.replica
         }
         guard let asked else { return }
-        // It was said after we had asked, however long the answer was under way.
+        // The report is at least as recent as the probe, however long the reply took.
         learn(report, from: helper, saidAtMilliseconds: probes.remove(at: asked).sentAtMilliseconds, now)
     }
 
@@ -119,23 +119,23 @@ public struct FailureDetector: Sendable {
     }
 
     private mutating func refute(_ report: PeerReport) {
-        // One that cannot be raised any more is ignored.
+        // Ignore an incarnation that cannot be raised.
         guard report.incarnation < .max else { return }
         if report.health > .alive, report.incarnation >= incarnation {
             incarnation = report.incarnation + 1
             hasRefuted = true
         } else if report.incarnation > incarnation {
-            // They remember what we said before a restart.
+            // Peers remember this node's incarnation from before a restart.
             incarnation = report.incarnation
         }
     }
 
-    // MARK: What is said
+    // MARK: Outgoing reports
 
-    /// What a heartbeat says of the others; twice a second is enough. Ascending by replica.
+    /// The reports for a heartbeat, ascending by replica. Twice a second is enough.
     public func reports(_ now: Moment) -> [PeerReport] { peers.map { $0.report(now.monotonicMilliseconds) } }
 
-    /// The answer to a probe; nil where there is nothing to say.
+    /// The reply to a probe; nil for an unknown replica.
     public func report(on replica: Replica, _ now: Moment) -> PeerReport? {
         if replica == own {
             return PeerReport(own, incarnation: incarnation, health: .alive, heardMilliseconds: 0)
@@ -147,15 +147,15 @@ public struct FailureDetector: Sendable {
 
     public func roundTrip(with replica: Replica) -> RoundTrip? { index(of: replica).map { peers[$0].roundTrip } }
 
-    /// How long nothing has come from the peer itself; nil where nothing ever has.
+    /// The time since the last message from the peer itself; nil if there was none.
     public func silentMilliseconds(of replica: Replica, _ now: Moment) -> Int64? {
         guard let index = index(of: replica), let heardAt = peers[index].heardAtMilliseconds else { return nil }
         return max(now.monotonicMilliseconds - heardAt, 0)
     }
 
-    // MARK: The passing of time
+    // MARK: Timers
 
-    /// To be called at least twice a second.
+    /// Call at least twice a second.
     public mutating func tick(_ now: Moment) -> [DetectorEvent] {
         let present = now.monotonicMilliseconds
         excuseOwnPause(present)
@@ -173,7 +173,7 @@ public struct FailureDetector: Sendable {
         return events
     }
 
-    /// This process could hear no peer while it stood still: that time counts as no peer's silence.
+    /// A pause of this process does not count as silence of its peers.
     private mutating func excuseOwnPause(_ present: Int64) {
         let gap = present - (lastTickMilliseconds ?? present)
         lastTickMilliseconds = present
@@ -181,8 +181,8 @@ public struct FailureDetector: Sendable {
         for index in peers.indices { peers[index].shift(by: gap, atMost: present) }
     }
 
-    /// Asks up to three of those that are heard, the next ones each time: a single one that hears the peer is found,
-    /// however many others there are.
+    /// Probes through up to three reachable peers, rotating through all of them, so that any one that hears the peer is
+    /// eventually found.
     private mutating func probe(_ index: Int, _ present: Int64, _ events: inout [DetectorEvent]) {
         let about = peers[index].replica
         peers[index].probeAtMilliseconds = present + timing.probeMilliseconds

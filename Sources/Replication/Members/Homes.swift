@@ -1,7 +1,7 @@
-/// Which node of a region cluster clients go to for a partition. Every node has all data, so a wrong guess costs nothing.
+/// Assigns each partition to a node of the region, for cluster clients. A wrong choice is harmless: all have all data.
 import Base
 
-/// Where clients reach a node, as it tells its peers.
+/// The client address that a node advertises to its peers.
 public struct Entrance: Equatable, Sendable {
     public var host: String
     /// 0 for none.
@@ -14,7 +14,7 @@ public struct Entrance: Equatable, Sendable {
 }
 
 public enum Homes {
-    /// By partition. The members share alike, and the living share what a dead one had: no other partition moves.
+    /// The node of each partition. Members get equal shares, and live ones split a dead one's; nothing else moves.
     public static func spread(members: [UInt8], living: Set<UInt8>, partitionCount: Int) -> [UInt8] {
         let (members, heirs) = (members.sorted(), living.sorted())
         return (0..<partitionCount).map { partition in

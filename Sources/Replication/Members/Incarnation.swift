@@ -1,7 +1,7 @@
-/// One data directory, or the life of one node that has none.
+/// An incarnation identifies one data directory, or one run of a node that has none.
 ///
-/// The low 112 bits are drawn once and say which directory it is; the high 16 count, and grow when the node takes up a
-/// name that is free again: under a new incarnation no peer takes it for the run that had that name before.
+/// The low 112 bits are random and identify the directory. The high 16 are a counter, incremented when the node reuses
+/// a freed replica id, so that no peer confuses it with the run that had the id before.
 import Base
 
 public enum Incarnation {

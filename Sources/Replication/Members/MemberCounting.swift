@@ -1,14 +1,14 @@
-/// Which replicas stability waits for, and when a change of that has taken effect.
+/// Determines which replicas causal stability waits for, and when a change of that set has taken effect.
 ///
-/// Each node announces in its heartbeats which replicas it counts. A replica is counted as long as any counted one
-/// counts it, so a decision holds only when every member has announced it, and until then the cut waits for more
-/// replicas than needed, never for fewer. A member's health has no say in any of this.
+/// Each node's heartbeats announce the replicas that it counts. A replica is counted while any counted replica counts
+/// it, so a decision takes effect only when every member has announced it; until then the cut waits for more replicas
+/// than needed, never for fewer. Failure detection plays no part in this.
 ///
-/// On a link a table goes out before the first announcement that follows from it: a node that reads that a joiner is
-/// counted then knows all replicas that had joined before, and waits for their word as well.
+/// On a link, a table is sent before the first announcement derived from it. A node that sees a joiner counted
+/// therefore knows all replicas that joined earlier, and waits for their announcements too.
 import Base
 
-/// What one member has announced last; a member that was never heard is not in the list of these.
+/// A member's latest announcement. A member that was never heard from has none.
 public struct CountAnnouncement: Equatable, Sendable {
     public var author: Replica
     public var counted: [Replica]
@@ -20,9 +20,8 @@ public struct CountAnnouncement: Equatable, Sendable {
 }
 
 extension MemberTable {
-    /// The replicas that a node with this table announces that it counts, ascending: joiners, members, itself, and of
-    /// those that are gone the ones in `unfinished`, of which it still lacks writes up to their cut. An expel by force
-    /// is not waited for.
+    /// The replicas that this node announces as counted, ascending: joiners, members, itself, and departed replicas in
+    /// `unfinished`, whose writes up to their cut it still lacks. A forced expel is not waited for.
     public func counted(own: Replica, unfinished: [Replica] = []) -> [Replica] {
         var counted = [own]
         for replica in replicas {
@@ -33,8 +32,8 @@ extension MemberTable {
         return Self.ascending(counted)
     }
 
-    /// The replicas that the cut waits for, ascending: what the node counts itself, and whatever any of these counts.
-    /// Those that are gone have no say any more.
+    /// The replicas that the cut waits for, ascending: the transitive closure of `counted` under the announcements.
+    /// Announcements of departed replicas are ignored.
     public func countedByAny(own: Replica, counted: [Replica], announced: [CountAnnouncement]) -> [Replica] {
         var found = Self.ascending(counted + [own]).filter { !isForcedOut($0) || $0 == own }
         var asked = 0
@@ -51,9 +50,9 @@ extension MemberTable {
         return found.sorted()
     }
 
-    /// Whose word is still missing before `joiner` becomes a member: only when all others count it does no member drop
-    /// anything that it will need, and its base may be cut. Others who are joining are asked too: of two that become
-    /// members at the same time, neither may have missed the other.
+    /// The nodes that must still acknowledge `joiner` before it becomes a member. Only once all count it will none drop
+    /// history that it needs, so that its initial state can be taken. Other joiners must acknowledge too, so that two
+    /// concurrent joiners cannot miss each other.
     public func missingAcknowledgements(
         ofJoiner joiner: Replica, own: Replica, announced: [CountAnnouncement]
     ) -> [Replica] {
@@ -63,8 +62,8 @@ extension MemberTable {
         }
     }
 
-    /// The others that still count a replica that left or was expelled, or have not been heard: until there are none
-    /// it is waited for. None where an expel was forced.
+    /// The nodes that still count a departed replica, or have not been heard from. The cut waits for the replica until
+    /// there are none. Empty for a forced expel.
     public func missingAcknowledgements(
         ofDeparture gone: Replica, own: Replica, counted: [Replica], announced: [CountAnnouncement]
     ) -> [Replica] {
@@ -82,7 +81,7 @@ extension MemberTable {
         return entry.status == .expelled && entry.isForced
     }
 
-    /// The last stamp of the replica that counts, where it is gone and such a stamp was set.
+    /// The last valid stamp of a departed replica, if one was set.
     public func cut(of replica: Replica) -> Stamp? {
         guard let entry = current(replica), entry.status.isGone, !entry.cut.isZero else { return nil }
         return entry.cut

@@ -1,20 +1,20 @@
-/// What the cluster knows of one replica under one incarnation; the rows of the member table.
+/// A row of the member table: the state of one replica under one incarnation.
 ///
-/// Two versions of a row merge part by part, each part by a maximum: the status only rises, so that no node that left
-/// or was expelled comes back under the same incarnation because a message was late; of concurrent expels the later cut
-/// counts; and name, region, address and client port are those of the higher epoch.
+/// Rows merge field by field, each by a maximum. The status only rises, so a late message cannot bring a departed node
+/// back under the same incarnation. Of concurrent expels the later cut wins. Name, region, address and client port come
+/// from the higher epoch.
 import Base
 
 public enum MemberStatus: UInt8, Comparable, Sendable, CaseIterable {
-    /// Counted by the members that know it, but not yet by every member: its base may not be cut.
+    /// Not yet counted by every member, so its initial state may not be taken yet.
     case joining = 1
     /// Acknowledged by every member.
     case member = 2
     /// Another incarnation has taken over the replica.
     case replaced = 3
-    /// Went by itself, after its peers had what it wrote.
+    /// Left voluntarily, after its peers had received its writes.
     case left = 4
-    /// Was shut out; of its writes only those up to the entry's cut count.
+    /// Was expelled. Only its writes up to the entry's cut are valid.
     case expelled = 5
 
     public static func < (left: MemberStatus, right: MemberStatus) -> Bool { left.rawValue < right.rawValue }
@@ -22,7 +22,7 @@ public enum MemberStatus: UInt8, Comparable, Sendable, CaseIterable {
     /// Whether the replica is gone for good under this incarnation.
     public var isGone: Bool { self >= .replaced }
 
-    /// What has become of a node, said of it.
+    /// The status as a predicate, for messages.
     public var phrase: String {
         switch self {
         case .joining: "is joining"
@@ -53,15 +53,15 @@ public struct MemberEntry: Equatable, Sendable {
     public var status: MemberStatus
     /// Grows with every change of name, region, address or client port, and from one incarnation of a replica to the next.
     public var epoch: UInt64
-    /// The last stamp that counts of a replica that is gone; zero: all of them.
+    /// The last valid stamp of a departed replica; zero if all are valid.
     public var cut: Stamp
     /// An expel that waits for no member's acknowledgement.
     public var isForced: Bool
-    /// It is gone, every member has all that it wrote, and all of that has settled.
+    /// The replica has departed, every member has all its writes, and they have all settled.
     public var isClosed: Bool
-    /// And every member knows so: another incarnation may take the name up.
+    /// Every member knows that it is closed, so another incarnation may reuse the replica id.
     public var isFree: Bool
-    /// Where clients reach the node, on the same host; 0: not told.
+    /// The client port on the same host; 0 if not advertised.
     public var clientPort: UInt16
     public var shares = ShareRecord()
 
@@ -91,13 +91,13 @@ public struct MemberEntry: Equatable, Sendable {
             clientPort: identity.clientPort)
     }
 
-    /// How people know the node: its name where it has one, and its number.
+    /// The node's number and, if it has one, its name, for messages.
     public var label: String { name.isEmpty ? "node \(replica)" : "node \(replica) (\(name))" }
 
     /// The node's peers and its clients reach it on the same host.
     public var clientAddress: PeerAddress? { try? PeerAddress(host: address.host, port: Int(clientPort)) }
 
-    /// Of two incarnations of a replica the one that came first.
+    /// Orders two incarnations of a replica.
     func isOlder(than other: MemberEntry) -> Bool { (epoch, incarnation) < (other.epoch, other.incarnation) }
 
     /// The join of two versions of one row.
@@ -120,7 +120,7 @@ public struct MemberEntry: Equatable, Sendable {
 
     private func isDetailsOlder(than other: MemberEntry) -> Bool {
         if epoch != other.epoch { return epoch < other.epoch }
-        // Changed in two places at once: any order will do as long as every node has it.
+        // Break a tie between concurrent changes in the same way on every node.
         if address != other.address {
             return (address.host, address.port) < (other.address.host, other.address.port)
         }

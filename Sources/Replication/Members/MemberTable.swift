@@ -1,39 +1,38 @@
-/// The members of the cluster: a table that every node holds and merges with those of its peers.
+/// The cluster's membership: a state-based CRDT that every node holds and merges with those of its peers.
 ///
-/// A row per replica and incarnation, so that a join is a maximum per row and nothing depends on which message came
-/// first. Of several rows of a replica one is current; the others say which of its incarnations are gone, and stay.
-/// Being counted for stability is another matter: see MemberCounting.
+/// There is one row per replica and incarnation, so the join is a per-row maximum and message order does not matter.
+/// One row of each replica is current; the others remain to record its departed incarnations. `counted` decides
+/// separately which replicas causal stability waits for.
 import Base
 
 public struct MemberTable: Equatable, Sendable {
     fileprivate struct Row: Sendable {
         var entry: MemberEntry
-        /// The table's version when the row last changed, and when it became one of a replica that is gone.
+        /// The table versions at which the row last changed, and at which its replica departed.
         var changedAt: UInt64
         var goneAt: UInt64?
     }
 
-    /// What is known of one replica, ascending by incarnation.
+    /// The rows of one replica, ascending by incarnation.
     fileprivate struct Name: Sendable {
         let replica: Replica
         var rows: [Row] = []
         var current = 0
     }
 
-    /// A replica that restarts for ever with nothing on its disk leaves a row each time: of more than this the oldest
-    /// are forgotten, by every node the same.
+    /// A diskless replica leaves a row at each restart. Beyond this limit the oldest are dropped, identically on every
+    /// node.
     public static let rowsPerReplicaMax = 64
-    /// In one message.
     public static let rowsPerMessageMax = rowsPerReplicaMax
 
     /// Ascending by replica.
     private var names: [Name] = []
-    /// Grows with every change here; two nodes' versions have nothing to do with each other.
+    /// Increases with every local change. Versions of different nodes are not comparable.
     public private(set) var version: UInt64 = 0
 
     public init() {}
 
-    /// Tables are equal that say the same, however they came to it.
+    /// Compares the entries only, not the local versions.
     public static func == (left: MemberTable, right: MemberTable) -> Bool { left.entries == right.entries }
 
     /// All rows, ascending by replica, then incarnation.
@@ -45,11 +44,10 @@ public struct MemberTable: Equatable, Sendable {
 
     private func name(_ replica: Replica) -> Name? { names.first { $0.replica == replica } }
 
-    /// The row that speaks for the replica: of those that are not gone the one that came last, or else the one that
-    /// went last.
+    /// The replica's current row: the latest one that has not departed, or else the one that departed last.
     public func current(_ replica: Replica) -> MemberEntry? { name(replica)?.currentEntry }
 
-    /// The same for all replicas of the table, ascending.
+    /// The current rows of all replicas, ascending.
     public var currents: [MemberEntry] { names.map(\.currentEntry) }
 
     /// All replicas of the table, ascending.
@@ -63,8 +61,8 @@ public struct MemberTable: Equatable, Sendable {
         names.filter { name in name.rows.count { !$0.entry.status.isGone } > 1 }.map(\.replica)
     }
 
-    /// What has changed since a version of this table, in lists of which each fits into a message. The rows of a replica
-    /// stay together: where one says that another has replaced it, both arrive at once.
+    /// The rows changed since a version of this table, in lists that each fit a message. The rows of a replica stay
+    /// together, so that a replaced row and its successor arrive at once.
     public func changes(since seen: UInt64) -> [[MemberEntry]] {
         var lists: [[MemberEntry]] = []
         if seen >= version { return lists }
@@ -80,13 +78,13 @@ public struct MemberTable: Equatable, Sendable {
         return lists
     }
 
-    /// Rows that have become those of a replica that is gone since a version of this table.
+    /// The rows whose replica has departed since a version of this table.
     public func departed(since seen: UInt64) -> [MemberEntry] {
         if seen >= version { return [] }
         return names.flatMap { name in name.rows.filter { $0.goneAt ?? 0 > seen }.map(\.entry) }
     }
 
-    /// Whether the table lacks this process, and has news of another present one with its node id since a version.
+    /// Whether the table lacks this process but has changes since the version for another live one with its node id.
     public func hasRival(of identity: PeerIdentity, since seen: UInt64) -> Bool {
         guard entry(of: identity.replica, incarnation: identity.incarnation) == nil else { return false }
         return changes(since: seen).joined().contains {
@@ -97,7 +95,7 @@ public struct MemberTable: Equatable, Sendable {
 
     // MARK: Merging
 
-    /// Takes in what a peer's table says; whether anything changed.
+    /// Merges rows from a peer's table. Returns whether anything changed.
     @discardableResult
     public mutating func merge(_ others: [MemberEntry]) -> Bool {
         var isChanged = false
@@ -114,8 +112,8 @@ public struct MemberTable: Equatable, Sendable {
 
     // MARK: Changing
 
-    /// A node has shown who it is: a new row for an incarnation that was not known, the present one brought up to date
-    /// otherwise. A new incarnation replaces the former ones of its replica. Nothing changes for one that is gone.
+    /// Adds a row for an unknown incarnation, which replaces the replica's earlier ones, or updates the existing row.
+    /// Does nothing for a departed incarnation.
     @discardableResult
     public mutating func admit(_ identity: PeerIdentity) -> Bool {
         if let present = entry(of: identity.replica, incarnation: identity.incarnation) {
@@ -142,8 +140,8 @@ public struct MemberTable: Equatable, Sendable {
         return merge(changed)
     }
 
-    /// One process has a node id: what others of that id wrote as their next generations is theirs no more. Rows that
-    /// say so, also where the node itself is known from others' tables already.
+    /// Only one process may have a node id. Returns rows that mark other incarnations' generations of that id as left,
+    /// even if the node itself is already known from other tables.
     private func othersOfTheNode(_ identity: PeerIdentity) -> [MemberEntry] {
         var changed: [MemberEntry] = []
         for other in entries where other.replica.node == identity.replica.node && other.replica != identity.replica {
@@ -162,20 +160,20 @@ public struct MemberTable: Equatable, Sendable {
         return merge([entry])
     }
 
-    /// The replica takes its leave, or one of its generations is closed. `cut`: its last stamp, zero where all count.
+    /// The replica leaves, or one of its generations ends. `cut` is its last stamp, or zero if all are valid.
     @discardableResult
     public mutating func leave(_ replica: Replica, cut: Stamp = .zero) -> Bool {
         end(replica, .left, cut: cut, isForced: false)
     }
 
-    /// `cut`: the highest stamp of it that any member holds, found by the proposer.
+    /// `cut` is the replica's highest stamp that any member holds, as determined by the proposer.
     @discardableResult
     public mutating func expel(_ replica: Replica, cut: Stamp, isForced: Bool) -> Bool {
         end(replica, .expelled, cut: cut, isForced: isForced)
     }
 
-    /// Ends every incarnation of the replica that is not gone. What has left may still be expelled, because a member
-    /// goes on counting it, and an expel may still be forced.
+    /// Ends every live incarnation of the replica. One that has left may still be expelled, in case a member keeps
+    /// counting it, and an expel may still be forced.
     private mutating func end(_ replica: Replica, _ status: MemberStatus, cut: Stamp, isForced: Bool) -> Bool {
         var changed = entries.filter { entry in
             guard entry.replica == replica else { return false }
@@ -189,7 +187,7 @@ public struct MemberTable: Equatable, Sendable {
         return merge(changed)
     }
 
-    /// All have what a replica that is gone wrote under any incarnation, and it has settled; see `MemberEntry.isClosed`.
+    /// Marks all incarnations of a departed replica as closed; see `MemberEntry.isClosed`.
     @discardableResult
     public mutating func close(_ replica: Replica) -> Bool {
         guard current(replica)?.status.isGone == true else { return false }
@@ -198,7 +196,7 @@ public struct MemberTable: Equatable, Sendable {
         return merge(changed)
     }
 
-    /// All know that a replica is closed.
+    /// Marks a closed replica as free, once all members know that it is closed.
     @discardableResult
     public mutating func free(_ replica: Replica) -> Bool {
         guard var entry = current(replica), entry.isClosed, !entry.isFree else { return false }
@@ -206,10 +204,10 @@ public struct MemberTable: Equatable, Sendable {
         return merge([entry])
     }
 
-    /// Whether a node may go on under the name, as another incarnation.
+    /// Whether another incarnation may reuse the replica id.
     public func isFree(_ replica: Replica) -> Bool { current(replica)?.isFree == true }
 
-    /// Epochs come from peers too: one that cannot grow stays.
+    /// Saturates, because epochs also come from peers.
     private static func next(_ epoch: UInt64) -> UInt64 { epoch == .max ? epoch : epoch + 1 }
 }
 

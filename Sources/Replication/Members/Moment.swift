@@ -1,6 +1,6 @@
-/// A point in time as the shell hands it in: nothing in here asks a clock.
+/// A point in time, passed in by the host: this module never reads a clock.
 ///
-/// The wall may jump in either direction; intervals are measured on the monotonic side alone.
+/// The wall clock may jump in either direction, so intervals are measured only on the monotonic clock.
 public struct Moment: Equatable, Sendable {
     public var unixMilliseconds: Int64
     public var monotonicMilliseconds: Int64

@@ -26,7 +26,7 @@ public struct NodeIDHolder: Equatable, Sendable {
     public var address: PeerAddress? { if case .member(let address) = claim { address } else { nil } }
 }
 
-/// The member's side: its promises. They are on its disk before the joiner hears of them.
+/// The member's side: its promises. They are persisted before they are sent to the joiner.
 public struct NodeIDAssignment: Sendable {
     public private(set) var promises: [NodeIDHolder]
 

@@ -1,9 +1,9 @@
-/// What is known of one peer's health, and how long a message to it and back takes.
+/// Per-peer failure detector state, and the link's round-trip time.
 import Base
 
-/// The smoothed round trip of a link, as TCP keeps it.
+/// The smoothed round-trip time of a link, computed as in TCP.
 public struct RoundTrip: Equatable, Sendable {
-    /// A longer one is a clock that was set while the message was under way.
+    /// A longer sample means that the clock was set while the message was in flight.
     private static let millisecondsMax: Int64 = 60_000
 
     private var smoothed: Double?
@@ -32,18 +32,18 @@ public struct RoundTrip: Equatable, Sendable {
 /// All times are milliseconds of the monotonic clock.
 struct PeerHearing: Sendable {
     let replica: Replica
-    /// The highest incarnation of the peer's detector that any node has named.
+    /// The peer's highest detector incarnation that any node has reported.
     private(set) var incarnation: UInt64 = 0
     /// When something last came from the peer itself.
     private(set) var heardAtMilliseconds: Int64?
-    /// When it was last certain to be up, by our own ears or another's; at first, when we began to listen.
+    /// When it was last known to be up, directly or from a report; initially, when monitoring began.
     private var evidenceAtMilliseconds: Int64
     private var watchedAtMilliseconds: Int64
     private var suspectedAtMilliseconds: Int64?
     private(set) var condition = PeerCondition.alive
     private var reported = PeerCondition.alive
     var probeAtMilliseconds: Int64
-    /// Which of the helpers is next to be asked; drawn anew with each silence.
+    /// The next helper to probe through; chosen at random for each period of silence.
     var helperTurn: Int?
     var roundTrip = RoundTrip()
 
@@ -89,11 +89,11 @@ struct PeerHearing: Sendable {
     mutating func learn(_ report: PeerReport, saidAtMilliseconds: Int64, _ present: Int64, _ timing: DetectorTiming) {
         if report.incarnation > incarnation {
             incarnation = report.incarnation
-            // It has spoken since we knew of it: whatever was suspected of a lower incarnation is void.
+            // It has been heard under a higher incarnation, which refutes any suspicion of a lower one.
             if report.health == .alive, suspectedAtMilliseconds != nil { trust(saidAtMilliseconds) }
         }
         if let age = report.heardMilliseconds { trust(saidAtMilliseconds - Int64(age)) }
-        // Another has waited long enough for us as well, if this is about what we suspect ourselves.
+        // If another node has already declared the suspected incarnation dead, skip the local timeout.
         if report.health == .dead, report.incarnation == incarnation, let suspectedAt = suspectedAtMilliseconds {
             suspectedAtMilliseconds = min(suspectedAt, present - timing.deadMilliseconds - 1)
         }
@@ -110,7 +110,7 @@ struct PeerHearing: Sendable {
         condition = present - suspectedAt > timing.deadMilliseconds ? .dead : .suspect
     }
 
-    /// The condition that was reported last, where it has changed since.
+    /// The previously reported condition, if it has changed since.
     mutating func takeChange() -> PeerCondition? {
         guard condition != reported else { return nil }
         defer { reported = condition }

@@ -1,4 +1,4 @@
-/// What a node's replication is told at start: its identity, which peers to dial, and how long to wait for what.
+/// A node's replication settings: its identity, the peers to dial, and timeouts.
 import Base
 
 public struct ReplicationSettings: Sendable {
@@ -13,15 +13,15 @@ public struct ReplicationSettings: Sendable {
     public var incarnation: UInt128
     /// Where peers reach this node.
     public var advertise: PeerAddress
-    /// Where clients reach this node, on the same host; 0: peers are not told.
+    /// The client port on the same host; 0 if not advertised to peers.
     public var clientPort: UInt16 = 0
     public var entrance: Entrance?
-    /// Dialled without being asked; the rest of the cluster is learned from them.
+    /// Dialled at startup; the rest of the cluster is learned from them.
     public var seeds: [PeerAddress]
-    /// Keys that a node which dials may prove in place of `linkKey`.
+    /// Keys that a dialling node may authenticate with instead of `linkKey`.
     public var otherLinkKeys: [[UInt8]] = []
     public var demandsEncryption = false
-    /// What the cluster's secret was made into, see `PeerSecret`; empty: there is none.
+    /// The key derived from the cluster's secret, see `PeerSecret`; empty if there is none.
     public var linkKey: [UInt8]
 
     public var timing = ReplicationTiming()
@@ -52,27 +52,27 @@ public struct ReplicationSettings: Sendable {
 }
 
 public struct ReplicationTiming: Equatable, Sendable {
-    /// A handshake that takes longer is given up.
+    /// The handshake timeout.
     public var handshakeMilliseconds: Int64 = 5000
     public var dialMillisecondsMin: Int64 = 100
     public var dialMillisecondsMax: Int64 = 5000
-    /// Between heartbeats while frames flow, and while nothing does. A key's increments are one run until the cut has
-    /// passed them: what is incremented more often than that is cheap, and history is kept a little longer for it.
+    /// The heartbeat intervals while frames flow, and while idle. A key's increments form one run until the cut passes
+    /// them, so more frequent increments are cheap, at the cost of keeping history a little longer.
     public var heartbeatBusyMilliseconds: Int64 = 250
     public var heartbeatIdleMilliseconds: Int64 = 500
     public var detector = DetectorTiming()
-    /// Another peer's versions may lead ours this long before we ask for what is missing.
+    /// How long a peer's version vector may be ahead before this node requests the missing frames.
     public var gapMilliseconds: Int64 = 1000
     public var antiEntropyMilliseconds: Int64 = 30_000
-    /// How long a node asks for its own past before it goes on as its next generation.
+    /// How long a node asks peers for its own lost writes before it continues as its next generation.
     public var recoveryMilliseconds: Int64 = 5000
-    /// How long a node admits strict rates without an answer of a majority.
+    /// How long a node admits requests under strict rates without hearing from a majority.
     public var quotaIsolationMilliseconds: Int64 = 600_000
-    /// How far ahead of our clock a frame may be, and we ahead of our peers.
+    /// How far a frame may be ahead of the local clock, and the local clock ahead of the peers'.
     public var clockLeadMilliseconds: Int64 = 60_000
-    /// A link on which nothing came for this long is given up.
+    /// A link that is silent for this long is closed.
     public var linkSilenceMilliseconds: Int64 = 5000
-    /// How long a process that ends waits for its peers' acknowledgements, as Redis' shutdown-timeout does.
+    /// How long a stopping process waits for its peers' acknowledgements, like Redis' shutdown-timeout.
     public var handOverMilliseconds: Int64 = 10_000
     /// A member that has been dead for this long is expelled; 0: never.
     public var stabilityMilliseconds: Int64 = 0
@@ -83,9 +83,9 @@ public struct ReplicationTiming: Equatable, Sendable {
 public struct ReplicationBounds: Equatable, Sendable {
     /// Frames waiting for a gap to be filled, in all partitions together.
     public var heldFrameBytesMax = 64 * 1024 * 1024
-    /// Unsent bytes of one link; a slower peer falls out of the backlog and repairs.
+    /// Unsent bytes of one link. A slower peer falls out of the backlog and must catch up.
     public var linkOutputBytesMax = 16 * 1024 * 1024
-    /// So much of a partition's state is written at a time.
+    /// How much of a partition's state is written at a time.
     public var stateMessageBytesMax = 256 * 1024
 
     public init() {}
@@ -96,7 +96,7 @@ public struct DetectorTiming: Equatable, Sendable {
     public var probeMilliseconds: Int64 = 1000
     /// No node has heard it for this long: suspect.
     public var suspectMilliseconds: Int64 = 3000
-    /// A suspect that no peer vouches for is dead after so much more.
+    /// A suspect that is not refuted within this further time is dead.
     public var deadMilliseconds: Int64 = 5000
     /// How many others are asked at a time.
     public var helperCount = 3

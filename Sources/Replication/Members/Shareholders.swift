@@ -1,20 +1,20 @@
-/// Which nodes have a share of every rate, as the member table says it.
+/// Derives from the member table which nodes hold a share of every rate quota.
 ///
 /// A share belongs to a node id, whichever generation writes. A node counts from its first row until all its rows are retired.
 import Base
 import CRDT
 
-/// A row's part in that. Times are Unix milliseconds and 0 for never; two versions merge by the maximum of each.
+/// A row's quota state. Times are Unix milliseconds, or 0 for never; two versions merge by the maximum of each.
 public struct ShareRecord: Equatable, Sendable {
-    /// When the node found that it had lost what an earlier process knew: its directory is new, or a copy.
+    /// When the node detected that it had lost an earlier process' state, because its directory is new or a copy.
     public var forgotMilliseconds: Int64 = 0
-    /// When every other node had made room for it.
+    /// When every other node had reduced its share for this one.
     public var admittedMilliseconds: Int64 = 0
-    /// The last time before that at which a node forgot or retired: tokens of its share may have been spent unseen until then.
+    /// The last earlier time that a node lost its state or retired. Its share may have been spent unrecorded till then.
     public var restsFromMilliseconds: Int64 = 0
-    /// From when on it surely spends nothing.
+    /// The time from which it is certain to spend nothing.
     public var retiredMilliseconds: Int64 = 0
-    /// It has left by itself, or an operator has said that it is dead.
+    /// It left voluntarily, or an operator declared it dead.
     public var isOff = false
 
     public init() {}
@@ -47,21 +47,21 @@ public struct ShareRecord: Equatable, Sendable {
 public struct Shareholder: Sendable {
     public enum Presence: Equatable, Sendable {
         case present(Replica)
-        /// It may not know that, and go on spending.
+        /// It has departed, but may not know that and keep spending.
         case gone(isOff: Bool)
         case retired
     }
 
     public let node: UInt8
     public let presence: Presence
-    /// Over the rows of its present directory; of a node that is gone, over all.
+    /// Merged over the rows of its current directory, or over all rows for a departed node.
     public private(set) var record = ShareRecord()
     /// It had another directory before, and has not noticed yet.
     public let hasUnnotedLoss: Bool
-    /// By A2.LEAVE, and its share has never rested.
+    /// It left by A2.LEAVE, and its share never had unrecorded spending.
     public let hasLeftInOrder: Bool
 
-    /// `rows` are not empty. `incarnation` is of the process that asks about itself.
+    /// `rows` must not be empty. `incarnation` is set if the rows are the calling process' own.
     init(_ rows: [MemberEntry], incarnation: UInt128?) {
         let present = rows.last { !$0.status.isGone && $0.incarnation == incarnation ?? $0.incarnation }
         let own = rows.filter { Incarnation.isOfOneDirectory($0.incarnation, present?.incarnation ?? $0.incarnation) }
@@ -78,7 +78,7 @@ public struct Shareholder: Sendable {
     }
 
     public var replica: Replica? { if case .present(let replica) = presence { replica } else { nil } }
-    /// A newcomer that is admitted after a loss has no part in budgets made before: the lost node may have sold without counting it.
+    /// A node admitted after a data loss has no share in earlier budgets: the lost node may have spent uncounted.
     public var owner: QuotaOwner {
         QuotaOwner(node, life: max(record.forgotMilliseconds, record.restsFromMilliseconds))
     }
@@ -96,7 +96,7 @@ extension MemberTable {
         }
     }
 
-    /// Raises parts of the standing of some rows. Returns whether that changed one.
+    /// Raises fields of the quota state of the selected rows. Returns whether any changed.
     @discardableResult
     public mutating func raiseShares(where isMeant: (MemberEntry) -> Bool, _ raise: (inout ShareRecord) -> Void)
         -> Bool
@@ -108,8 +108,8 @@ extension MemberTable {
 }
 
 extension [Shareholder] {
-    /// Whether these nodes are all, or more than half; of two halves the one with the lowest id. A newcomer counts in the total
-    /// at once, and as a voice when it is admitted. An expelled node counts in the total until it is retired.
+    /// Whether these nodes are all nodes or a majority; a tie goes to the half with the lowest id. A joiner counts in
+    /// the total at once, but votes only when admitted. An expelled node counts in the total until it is retired.
     public func hasMajority(of nodes: [UInt8]) -> Bool {
         let all = filter { $0.presence != .retired }
         let voices = all.filter { $0.isAdmitted && nodes.contains($0.node) }

@@ -1,10 +1,10 @@
-/// What every member is known to have applied, and the cuts that follow from it.
+/// Causal stability: tracks what every member has applied, and derives the cuts.
 ///
-/// A fence is a promise: its author writes nothing at or below it any more, and a member that announces the fence as
-/// applied has everything its author wrote up to there, in every partition. Members announce, inside their own streams,
-/// the fences they have applied and the cut they computed from what others announced. The lowest fence that any member
-/// has applied of any other is the cut; the lowest announced cut is the settle cut, the one history is forgotten at:
-/// the author of a later frame had, when it was written, seen everything up to it. Neither ever goes back.
+/// A fence is a promise that its author writes nothing more at or below a stamp. A member that announces a fence as
+/// applied has all of its author's writes up to there, in every partition. Members announce, in order with their own
+/// frames, the fences that they have applied and the cut that they computed. The stable cut is the lowest fence that
+/// any member has applied of any other. The settle cut, up to which history is compacted, is the lowest announced cut:
+/// the author of any later frame had seen everything up to it. Neither cut ever goes back.
 import Base
 import CRDT
 
@@ -13,7 +13,7 @@ public struct Stability: Sendable {
         let replica: Replica
         /// Fences: for each replica the stamp up to which this member has everything.
         var applied = VersionVector()
-        /// The same from heartbeats with a fence. Without one, frames of the member's former run may still come.
+        /// Like `applied`, but only from fenced heartbeats. Otherwise frames of its previous run may still arrive.
         var appliedWithFence = VersionVector()
         var announcedCut = Stamp.zero
     }
@@ -25,7 +25,7 @@ public struct Stability: Sendable {
 
     public init() {}
 
-    /// Goes on where a former life of this node stood: what was stable then is.
+    /// Restores the cuts from before a restart. Stability is permanent.
     public mutating func resume(cut: Stamp, settleCut: Stamp) {
         self.cut = max(self.cut, cut)
         self.settleCut = max(self.settleCut, settleCut)
@@ -33,7 +33,7 @@ public struct Stability: Sendable {
 
     public var counted: [Replica] { members.map(\.replica) }
 
-    /// Declares who counts. What is known of the replicas that stay remains known.
+    /// Sets the counted replicas, and keeps the progress of those that remain.
     public mutating func count(_ replicas: [Replica]) {
         var kept: [Member] = []
         for replica in replicas.sorted() {
@@ -64,8 +64,8 @@ public struct Stability: Sendable {
         members.first { $0.replica == replica }?.applied ?? VersionVector()
     }
 
-    /// The stamp up to which `own` and each of the `linked` members have all writes of each other. Unlike the cut it goes
-    /// on while a member is away.
+    /// The stamp up to which `own` and each `linked` member have all of each other's writes. Unlike the cut, it
+    /// advances while a member is unreachable.
     public func shared(by own: Replica, with linked: [Replica]) -> Stamp {
         let here = applied(by: own)
         return members.reduce(here[own].asCut) { lowest, member in
@@ -74,7 +74,7 @@ public struct Stability: Sendable {
         }
     }
 
-    /// The members whose silence holds the cut back, and where each stands.
+    /// The members and their progress, slowest first. The first ones hold the cut back.
     public var slowest: [(replica: Replica, applied: Stamp)] {
         members.map { member in (member.replica, lowest(of: member)) }.sorted { $0.applied < $1.applied }
     }

@@ -1,4 +1,4 @@
-/// How connections come in: the first loop accepts and hands each to the loop with the fewest clients.
+/// Accepting connections: the first loop accepts, and hands each to the loop with the fewest clients.
 import Base
 import Commands
 import NodeState
@@ -16,16 +16,16 @@ struct Acceptor {
 
     /// Poller tokens from here on are those of the listeners.
     static var firstToken: UInt64 { .max - 64 }
-    /// Connections taken in one go, so that a flood of them does not stop the turn.
+    /// Limited, so that a flood of connections does not stall the turn.
     private static let acceptsPerTurnMax = 128
-    /// Beyond maxclients: a liveness probe must not restart a node for being full.
+    /// Allowed beyond maxclients, so that a liveness probe does not restart a node for being full.
     private static let probesMax = 8
 
     init(_ shared: ProcessState, loopIndex: Int, listeners: [Int32]) {
         (self.shared, self.loopIndex, self.listeners) = (shared, loopIndex, listeners)
     }
 
-    /// Connections that wait are reported until they are taken.
+    /// Level-triggered: pending connections are reported until they are accepted.
     func watch(_ poller: borrowing Poller) throws(SystemError) {
         for (position, listener) in listeners.enumerated() {
             try poller.addLevelTriggered(listener, token: Self.firstToken + UInt64(position))
@@ -65,7 +65,7 @@ struct Acceptor {
             }
             LoopCounters.bump(counters.connectionsReceived, 1)
             if let refusal = refusal(descriptor, limits) {
-                // A client that has gone already has no address, and seems to come from another machine.
+                // A client that has already disconnected has no address, and would look like a remote one.
                 if !Socket.peerAddress(descriptor).isEmpty {
                     LoopCounters.bump(counters.connectionsRejected, 1)
                     _ = Socket.send(descriptor, ByteView(refusal.reply))

@@ -1,7 +1,6 @@
-/// A pipeline runs as a batch: up to 32 commands are parsed and looked up, the table slots of their keys are
-/// prefetched meanwhile, and then they are executed in order, the entries of the next few on their way. Most of
-/// a small command's time is one cache miss; here the misses of a batch overlap, never more of them than a core
-/// can wait for at once.
+/// Runs a pipeline as a batch: up to 32 commands are parsed and looked up while their keys' table slots are prefetched.
+/// They are then executed in order, with the entries of the next few being prefetched. Most of a small command's time
+/// is one cache miss; here the misses of a batch overlap, up to the number that a core can have outstanding.
 import Base
 import Commands
 import Core
@@ -17,7 +16,7 @@ struct Batch: ~Copyable {
         var argumentCount: Int
         var end: Int
         var hash: UInt64
-        /// Negative: not a plain command with one key.
+        /// Negative unless this is a plain single-key command.
         var partition: Int
     }
 
@@ -29,14 +28,14 @@ struct Batch: ~Copyable {
         case largeBulk(length: Int, payloadOffset: Int, available: Int)
     }
 
-    /// A core has room for ten to sixteen lines on their way, and most entries are two.
+    /// A core can have ten to sixteen cache lines in flight, and most entries take two.
     private static let entriesAhead = 12
 
     private let prepared = UnsafeMutablePointer<Prepared>.allocate(capacity: Limits.batchCommandsMax)
 
     deinit { prepared.deallocate() }
 
-    /// Executes everything that has arrived whole on the connection, until it runs out or has to wait.
+    /// Executes the connection's complete requests, until there are no more or one has to wait.
     borrowing func execute(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
         while !connection.pointee.isHeld, !connection.pointee.closesAfterReply {
             if loop.mustSendFirst(connection) {
@@ -55,7 +54,7 @@ struct Batch: ~Copyable {
                 loop.warnings.noteUnread(connection)
                 connection.pointee.closesAfterReply = true
             }
-            // Thousands of clients wait or listen for hours.
+            // Save memory: thousands of clients may block or subscribe for hours.
             if connection.pointee.isHeld || connection.session.pointee.isSubscribed {
                 connection.pointee.query.shrink(to: 16)
             }
@@ -73,7 +72,7 @@ struct Batch: ~Copyable {
                 connection.pointee.closesAfterReply = true
                 return
             case .largeBulk:
-                // The batch is finished: ask again for offsets that count from the new origin.
+                // The batch is finished, so parse again to get offsets relative to the new start.
                 guard startBlock(connection, loop) else { return }
             }
         }
@@ -97,7 +96,7 @@ struct Batch: ~Copyable {
     ) -> (count: Int, stop: Stop) {
         let view = connection.pointee.query.view
         let database = connection.session.pointee.database
-        // What AUTH changes must hold for the very next command.
+        // The effect of AUTH must apply to the very next command.
         let isAuthenticated = connection.session.pointee.isAuthenticated
         var limits = loop.parserLimits
         limits.isAuthenticated = isAuthenticated
@@ -149,8 +148,8 @@ struct Batch: ~Copyable {
         let partition = prepared[index].partition
         guard partition >= 0 else { return }
         let locks = loop.shared.locks
-        // Finding the entry reads the table, which another loop or a peer's frame may be replacing: then it stays
-        // unfetched.
+        // Finding the entry reads the table, which another thread may be replacing, so skip the prefetch if it is
+        // locked.
         guard locks.tryAcquire(partition) else { return }
         loop.node.partitions[partition].prefetchEntry(database: database, hash: prepared[index].hash)
         locks.release(partition)

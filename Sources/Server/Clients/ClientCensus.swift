@@ -1,5 +1,4 @@
-/// What a loop's clients hold in buffers: counted a tenth of them at a tick, so that ten thousand clients cost what a
-/// thousand do.
+/// Measures the buffer memory of a loop's clients, a tenth of them per tick to spread the cost.
 import Base
 import Commands
 import RESP
@@ -10,13 +9,13 @@ struct ClientCensus {
     private var bytes = 0
     private var inputBytesMax = 0
     private var outputBytesMax = 0
-    /// Of the round before: what was large a moment ago is still told.
+    /// The previous round's maxima, so that a recent peak is still reported.
     private var lastInputBytesMax = 0
     private var lastOutputBytesMax = 0
 
     private static let ticksPerRound = 10
 
-    /// Counts the next of the connections; at the end of a round tells the counters.
+    /// Measures the next connections, and publishes the counters at the end of a round.
     mutating func step(_ connections: borrowing ConnectionTable, _ counters: LoopCounters) {
         let end = min(nextSlot + connections.slots.count / Self.ticksPerRound + 1, connections.slots.count)
         while nextSlot < end {
@@ -35,6 +34,6 @@ struct ClientCensus {
         (nextSlot, bytes, inputBytesMax, outputBytesMax) = (0, 0, 0, 0)
     }
 
-    /// A client does not take its replies: between two rounds they may come and go.
+    /// Records the output of a client that is not reading, since the peak may pass between two rounds.
     mutating func noteOutput(bytes: Int) { outputBytesMax = max(outputBytesMax, bytes) }
 }

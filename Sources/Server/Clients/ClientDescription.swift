@@ -59,7 +59,7 @@ extension Connection {
             + " tot-cmds=\(commandCount)\(waitedKeys)"
     }
 
-    /// A field of a2's own, for a blocked client: its first keys, without what would break the line.
+    /// An a2-specific field for a blocked client: its first keys, with characters that would break the line replaced.
     private var waitedKeys: String {
         guard case .blocked(let waiter) = hold else { return "" }
         let names = waiter.keys.prefix(8).map { key in

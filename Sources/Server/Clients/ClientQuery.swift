@@ -83,7 +83,7 @@ extension EventLoop {
         query.add(answer)
     }
 
-    /// Only a client that waits for something to happen can be unblocked.
+    /// Only a client that is waiting for an event can be unblocked.
     private func unblock(
         _ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ withError: Bool
     ) -> Bool {

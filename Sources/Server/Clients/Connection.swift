@@ -23,7 +23,7 @@ struct Connection: ~Copyable {
     let address: String
     let localAddress: String
     let createdMilliseconds: Int64
-    /// Both stay where they are while a command that points at them runs.
+    /// Both keep their addresses while a command that points at them runs.
     let session: UnsafeMutablePointer<Session>
     let reply: UnsafeMutablePointer<ReplyWriter>
     /// The bytes for the socket. With RESP this is `reply` itself.
@@ -37,26 +37,26 @@ struct Connection: ~Copyable {
     var arguments = ArgumentList(capacity: 16)
     /// Blocks that hold large arguments of the command being received.
     var blocks = BlockList()
-    /// The last of them is still being read.
+    /// Bytes still to be read into the last block.
     var blockBytesMissing = 0
-    /// There was no memory for an argument of the command being received: the answer it will get.
+    /// The error to reply with, if there was no memory for an argument of the command being received.
     var refusal: CommandError?
-    /// What the node counts of `memoryBytes`.
+    /// The part of `memoryBytes` that is included in the node's total.
     var countedBytes = 0
 
     var lastActiveMilliseconds: Int64
     var lastCommand: Command.Reference?
     var commandCount = 0
-    /// Since when more output was pending than the soft limit allows; 0 while it is not.
+    /// Since when the pending output has exceeded the soft limit; 0 while it does not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
     var hold = Hold.none
-    /// CLIENT REPLY said that the client does not want the answer that a command waits for: what stands from here on is taken back.
+    /// Under CLIENT REPLY, the start of a waiting command's unwanted reply. The output is truncated to this mark.
     var unwantedReplies: ReplyWriter.Mark?
-    /// Answers that EXEC still owes, and the bytes behind the one being waited for.
+    /// Answers still outstanding from EXEC, and the reply bytes that follow the current one.
     var owed: [OrderedRequest] = []
     var owedBytes: [UInt8] = []
     var subscriptions = Subscriptions()
-    /// Messages that came while a reply was not whole, or waited for the disk.
+    /// Push messages that arrived while a reply was incomplete or waiting for the disk.
     var deferredPushes: [UInt8] = []
     /// In the loop's list of those with messages to send.
     var hasPushes = false
@@ -66,20 +66,20 @@ struct Connection: ~Copyable {
     /// In one of the loop's lists for this turn.
     var isReady = false
     var isScheduled = false
-    /// Where the backlog ended when the latest reply was made: it goes out once the log is durable up to there.
+    /// The backlog's end when the latest reply was made. The reply is sent once the log is durable up to there.
     var replyPosition: UInt64 = 0
-    /// The same under every fsync policy, of a reply that hands out tokens of a quota; 0 where there was none.
+    /// Like `replyPosition`, but under every fsync policy, for a reply that grants quota tokens; 0 for none.
     var spendingPosition: UInt64 = 0
-    /// Its replies wait for that. Nothing more is read and run until they are out: a client that never stops asking would move the
-    /// position on and on, and never hear anything.
+    /// Its replies are waiting for the disk. Nothing more is read or run until they are sent; otherwise a client that
+    /// keeps sending would keep advancing the position and never get a reply.
     var isWithheld = false
-    /// Its next requests run once replies have gone out.
+    /// Its next requests run once its replies have been sent.
     var isResting = false
-    /// It was to run while it was withheld.
+    /// It became ready to run while its replies were withheld.
     var runsOnceSent = false
     /// Close once everything has been sent; nothing more is executed.
     var closesAfterReply = false
-    /// The poller has reported the end of the stream, which stands behind what is still to be read.
+    /// The poller has reported the end of the stream, but unread input may precede it.
     var peerHasClosed = false
     /// The end of the stream has been read.
     var hasEnded = false
@@ -89,7 +89,7 @@ struct Connection: ~Copyable {
         case none
         /// CLIENT PAUSE.
         case paused
-        /// A walk is under way.
+        /// A scan of the partitions is in progress.
         case walk(Walk, Transaction)
         /// Until all of `pendingReplies` are complete.
         case replies
@@ -99,7 +99,7 @@ struct Connection: ~Copyable {
         case timer(untilMilliseconds: Int64)
         /// Peers have not acknowledged enough.
         case peers(PeerWait)
-        /// BLPOP and its kin.
+        /// BLPOP and the other blocking commands.
         case blocked(Waiter)
         /// A peer has been asked for tokens of a quota.
         case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
@@ -123,7 +123,7 @@ struct Connection: ~Copyable {
 
     static let queryBytesKept = 16 * 1024
     static var receiveBytesMin: Int { 16 * 1024 }
-    /// Buffers up to here are every client's, and part of what maxclients costs.
+    /// Buffers up to this size are normal for any client, and count as the cost of maxclients.
     static let uncountedBytes = 64 * 1024
 
     init(
@@ -177,7 +177,7 @@ struct Connection: ~Copyable {
             if tls != nil, let bytes = start.pointee.start {
                 return send(ByteView(start: bytes.assumingMemoryBound(to: UInt8.self), count: start.pointee.count))
             }
-            // An output piece is laid out as an iovec.
+            // An output piece has the layout of an iovec.
             return start.withMemoryRebound(to: iovec.self, capacity: count) {
                 Socket.send(descriptor, parts: UnsafePointer($0), count: count)
             }
@@ -201,7 +201,7 @@ struct Connection: ~Copyable {
         session.pointee.hasNeverAuthenticated && reply.pointee.outputBytes > Limits.replyBytesMaxUnauthenticated
     }
 
-    /// MONITOR sends without being asked, like a subscription.
+    /// MONITOR sends unsolicited output, like a subscription.
     func outputLimit(_ limits: OutputLimits) -> OutputLimits.Limit {
         session.pointee.isMonitor || session.pointee.isSubscribed ? limits.pubsub : limits.normal
     }
@@ -211,7 +211,7 @@ struct Connection: ~Copyable {
         return true
     }
 
-    /// As INFO counts it: not while its own command merely takes more than a turn.
+    /// Whether INFO counts it as blocked. A command that merely takes several turns does not count.
     var countsAsBlocked: Bool {
         switch hold {
         case .none, .walk, .replies, .script: false
@@ -236,7 +236,7 @@ struct Connection: ~Copyable {
         }
     }
 
-    /// What the connection takes for itself, its buffers and its queued commands.
+    /// The memory used by the connection, its buffers and its queued commands.
     var memoryBytes: Int {
         let buffers = query.capacity + reply.pointee.buffer.capacity + arguments.memoryBytes + blocks.bytes
         let layers = pendingReplies.bytes + (clientProtocol?.memoryBytes ?? 0)
@@ -254,8 +254,8 @@ struct Connection: ~Copyable {
     }
 }
 
-/// Shorter, and the only way that compiles for ThreadSanitizer: there the compiler crashes on a change of what a
-/// stored pointer of a noncopyable struct points at.
+/// Shorthands, and the only form that compiles under ThreadSanitizer, where the compiler crashes on a mutation through
+/// a stored pointer of a noncopyable struct.
 extension UnsafeMutablePointer<Connection> {
     @inline(__always) var session: UnsafeMutablePointer<Session> { pointee.session }
     @inline(__always) var reply: UnsafeMutablePointer<ReplyWriter> { pointee.reply }

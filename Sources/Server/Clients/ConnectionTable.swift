@@ -1,5 +1,5 @@
-/// The connections of one loop by slot. A token carries slot and the low bits of the client id, so that an
-/// event for a connection that has just been closed finds none.
+/// The connections of one loop by slot. A poller token holds the slot and the low bits of the client id, so that a
+/// stale event for a closed connection finds none.
 import Base
 import Commands
 import NodeState
@@ -35,7 +35,7 @@ struct ConnectionTable: ~Copyable {
         slot < slots.count ? slots[slot] : nil
     }
 
-    /// Nil where the client has gone.
+    /// Nil if the client has disconnected.
     subscript(address: ClientAddress) -> UnsafeMutablePointer<Connection>? {
         self[address.slot].flatMap { $0.session.pointee.id == address.client ? $0 : nil }
     }
@@ -44,7 +44,7 @@ struct ConnectionTable: ~Copyable {
         UInt64(slot) | client << slotBits
     }
 
-    /// The slot of a token whose connection is still there.
+    /// The token's slot, if its connection still exists.
     @inline(__always)
     func slot(of token: UInt64) -> Int? {
         let slot = Int(token & (1 << Self.slotBits - 1))

@@ -1,4 +1,4 @@
-/// Commands off the short path, and what they leave to be done: pauses, monitors, walks, other loops.
+/// Slow-path commands and their effects: pauses, monitors, scans, and requests to other loops.
 import Base
 import Commands
 import Core
@@ -9,7 +9,7 @@ import Replication
 import Synchronization
 
 extension EventLoop {
-    /// A client monitors, or some commands have to wait: every command takes the long way.
+    /// Whether every command must take the slow path, because a client monitors or some commands must wait.
     @inline(__always)
     var isWatched: Bool {
         shared.monitorCount.load(ordering: .relaxed) > 0 || shared.pausedUntil.load(ordering: .relaxed) > 0
@@ -42,7 +42,7 @@ extension EventLoop {
             connection.pointee.commandCount &+= 1
         }
         executor.monitoredCalls = monitors.isWanted ? [] : nil
-        // EXEC takes the queue away; monitors see its commands when they run, as in Redis.
+        // EXEC consumes the queue; monitors see its commands when they run, as in Redis.
         let (transaction, mark, modeBefore) = (
             session.pointee.transaction, reply.pointee.mark, session.pointee.replyMode
         )
@@ -87,10 +87,10 @@ extension EventLoop {
         return executor.route(command, arguments, connection.session, from: caller)
     }
 
-    /// Writes wait for the disk. A full one is no reason to wait, but to be told so.
+    /// Whether writes wait for the disk. On a full disk they get an error instead.
     private var waitsForDisk: Bool { holdsWrites && node.diskGate == nil }
 
-    /// CLIENT REPLY OFF and SKIP: what the command wrote is taken back.
+    /// CLIENT REPLY OFF and SKIP: discards the command's reply.
     private func suppressReply(
         since mark: ReplyWriter.Mark, _ before: Session.ReplyMode, _ connection: UnsafeMutablePointer<Connection>
     ) {
@@ -123,12 +123,12 @@ extension EventLoop {
         }
     }
 
-    // MARK: Holding
+    // MARK: Suspending clients
 
     func hold(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ hold: Connection.Hold) {
         connection.pointee.hold = hold
         if connection.pointee.countsAsBlocked { counters.blockedClients.add(1, ordering: .relaxed) }
-        // There may be ten thousand of them, so they stand in no list.
+        // Blocked clients are not listed, because there may be ten thousand of them.
         if case .blocked = hold { return }
         if hold.awaitsPeers { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
         if let deadline = hold.deadlineMilliseconds {
@@ -142,7 +142,7 @@ extension EventLoop {
         }
     }
 
-    /// Lets a connection go on with what it has already sent.
+    /// Resumes a held connection, with the requests that it has already sent.
     func letGo(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         guard connection.pointee.isHeld else { return }
         forgetWaiting(connection)
@@ -181,7 +181,7 @@ extension EventLoop {
         schedule(pending.client.slot, connection)
     }
 
-    /// Goes on with the answers that EXEC still owes, one after the other, up to one that has to wait.
+    /// Produces the outstanding answers of an EXEC in order, until one has to wait.
     private func payOwed(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         while !connection.pointee.owed.isEmpty || !connection.pointee.owedBytes.isEmpty {
             deliver(reply: connection.pointee.owedBytes, to: connection)
@@ -194,9 +194,9 @@ extension EventLoop {
         }
     }
 
-    // MARK: Walks
+    // MARK: Keyspace scans
 
-    /// Small walks finish at once; the others keep their arguments and go on between turns.
+    /// Small scans finish at once; the others keep their arguments and continue between turns.
     private func start(
         _ walk: Walk, _ command: Command.Reference, _ arguments: Arguments, _ slot: Int,
         _ connection: UnsafeMutablePointer<Connection>
@@ -231,14 +231,14 @@ extension EventLoop {
                 executor.finishWalk(
                     walk, command, arguments, reply: connection.reply, session: connection.session)
             }
-            // What it wrote in earlier turns, too, is to be on the disk before its reply, and what it has read; but on a
-            // full disk readers are not to wait.
+            // Everything that it wrote, in earlier turns too, or read must be durable before its reply. On a full disk
+            // readers do not wait.
             if withholds, kept.hasWrites || node.diskGate == nil {
                 connection.pointee.replyPosition = node.backlog.end
             }
             letGo(slot, connection)
         }
-        // What they let go goes on in this turn.
+        // Run the resumed connections in this turn.
         executeReady()
     }
 }

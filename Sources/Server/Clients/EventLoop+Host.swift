@@ -1,4 +1,4 @@
-/// What commands ask of the process: other clients, the pause, monitors, timers, the end.
+/// Commands' requests to the process: other clients, pausing, monitors, timers and shutdown.
 import Base
 import Commands
 import Core
@@ -19,7 +19,7 @@ extension EventLoop {
         case .clientUnblock(let id, let withError): ask(.unblock(id: id, withError: withError), slot, connection)
         case .clientPause(let milliseconds, let writesOnly):
             let (until, overflow) = steadyMilliseconds.addingReportingOverflow(milliseconds)
-            // A shorter pause does not cut a longer one, as in Redis.
+            // A shorter pause does not shorten a longer one, as in Redis.
             shared.pausesWritesOnly.store(writesOnly, ordering: .relaxed)
             _ = shared.pausedUntil.max(overflow ? .max : until, ordering: .relaxed)
             reply.pointee.ok()
@@ -49,7 +49,7 @@ extension EventLoop {
     }
 
     private func shutdown(_ mode: ShutdownMode, _ connection: UnsafeMutablePointer<Connection>) {
-        // One that has begun takes no commands any more, so there is never one to take back.
+        // A shutdown in progress accepts no commands, so there is never one to abort.
         if mode.isAbort {
             connection.reply.pointee.error("ERR No shutdown in progress.")
             return
@@ -59,7 +59,7 @@ extension EventLoop {
             mode.isImmediate ? .immediate : .graceful, reason: "SHUTDOWN by client \(connection.pointee.address)")
     }
 
-    // MARK: Mail
+    // MARK: Mailbox
 
     func readMailbox() {
         let messages = shared.mailboxes[index].takeAll()
@@ -75,7 +75,7 @@ extension EventLoop {
                 limits = shared.limits
                 parserLimits = ParserLimits(bulkBytesMax: limits.bulkBytesMax)
             case .peersAcknowledged: lookAfterHeld()
-            case .logDurable: break  // Every turn looks at its end.
+            case .logDurable: break  // Checked at the end of every loop iteration.
             case .reserve(let partitions, let reserver): reserver.deliver(partitions, to: self)
             case .scriptEnded(let job): conclude(job)
             case .drain: drain()
@@ -91,7 +91,7 @@ extension EventLoop {
         }
     }
 
-    /// Everything that has arrived is executed and answered; then the connections close.
+    /// Executes and answers everything that has arrived, then closes the connections.
     private func drain() {
         isStopping = true
         for (slot, place) in connections.slots.enumerated() {

@@ -7,14 +7,14 @@ import OS
 import RESP
 
 extension EventLoop {
-    /// What one connection may bring in one turn, so that a flooding client leaves room for the others.
+    /// The most input read from one connection per turn, so that a flooding client does not starve the others.
     private static var turnBytesMax: Int { 256 * 1024 }
 
     /// Reads until the socket is drained or the connection's share of the turn is used up.
     @inline(__always)
     func receive(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         if connection.pointee.handshake != nil { return }
-        // Input of a client that waits stays in the socket; it is the sender's to keep.
+        // Leave a waiting client's input in the socket, as backpressure.
         let waits =
             connection.pointee.isWithheld || connection.pointee.query.count >= connection.pointee.queryBytesMax
             || connection.pointee.isHeld && connection.pointee.query.count > Self.turnBytesMax
@@ -59,7 +59,7 @@ extension EventLoop {
         return (got, wanted)
     }
 
-    /// Goes on with sockets that had more than their share of an earlier turn.
+    /// Continues reading sockets that exceeded their share of an earlier turn.
     func receiveRest() {
         let slots = unread
         unread.removeAll(keepingCapacity: true)
@@ -72,7 +72,7 @@ extension EventLoop {
     /// The peer has closed its side, or the connection broke. What it sent before is still executed.
     private func end(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ result: Int) {
         connection.pointee.hasEnded = true
-        // What it waits for may never happen, and the client would not read the answer.
+        // The awaited event may never happen, and the client would not read the reply.
         abandonWait(slot, connection)
         if case .peers = connection.pointee.hold { connection.pointee.closesAfterReply = true }
         if result < 0 { connection.pointee.abort() }

@@ -1,4 +1,4 @@
-/// What one client may cost that does not read its replies, or never ends its request.
+/// Limits on a client that does not read its replies, or never finishes its request.
 import Base
 import Commands
 import Core
@@ -8,16 +8,16 @@ import Options
 import RESP
 
 extension EventLoop {
-    /// With more replies than this on their way, a client's next requests wait.
+    /// With more pending output than this, a client's next requests wait.
     private static var replyBytesMax: Int { 1 << 20 }
-    /// An unfinished request of this size is refused where clients have no more room.
+    /// An unfinished request of this size is rejected if client memory is exhausted.
     private static var unfinishedBytesMin: Int { 1 << 20 }
 
     // MARK: Requests
 
-    /// Whether replies have to go out before the client's next requests run. A few kilobytes of requests can ask for
-    /// gigabytes, so the loop keeps what is smaller: the requests, or the replies. It reads on meanwhile, because many
-    /// clients send a whole pipeline before they read.
+    /// Whether replies must be sent before the client's next requests run. A few kilobytes of requests can produce
+    /// gigabytes, so the loop buffers whichever is smaller, the requests or the replies. It keeps reading meanwhile,
+    /// because many clients send a whole pipeline before they read.
     @inline(__always)
     func mustSendFirst(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
         let waiting = connection.pointee.unsentBytes
@@ -25,7 +25,7 @@ extension EventLoop {
         return (isAhead || connection.pointee.pendingReplies.isFull) && !isStopping
     }
 
-    /// After replies have gone out: the client's requests go on in the next turn.
+    /// Call after sending replies. The client's requests resume in the next turn.
     @inline(__always)
     func endRest(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         guard connection.pointee.isResting, !mustSendFirst(connection) else { return }
@@ -41,8 +41,8 @@ extension EventLoop {
         rested.removeAll(keepingCapacity: true)
     }
 
-    /// The connection's request goes on in bytes that have not come. Where it cannot be read on, the client is closed:
-    /// where its next request begins is unknown.
+    /// Checks an incomplete request. If it cannot be read to its end the client is closed, because the start of its
+    /// next request is unknown.
     @inline(__always)
     func checkUnfinished(_ connection: UnsafeMutablePointer<Connection>) {
         if connection.pointee.query.count >= Self.unfinishedBytesMin { checkLongUnfinished(connection) }
@@ -63,7 +63,7 @@ extension EventLoop {
 
     // MARK: Replies
 
-    /// Holds the hard output limit and the limit on memory while a reply is being built.
+    /// Enforces the hard output limit and the memory limit while a reply is being built.
     func limitReplies(of connection: UnsafeMutablePointer<Connection>) {
         connection.reply.pointee.admits = { [unowned self] demand in
             let hardBytes = connection.pointee.outputLimit(limits.output).hardBytes
@@ -92,7 +92,7 @@ extension EventLoop {
         connection.pointee.closesAfterReply = true
     }
 
-    /// Messages come whether the client reads or not, so the hard limit holds before the next send.
+    /// Push messages arrive whether or not the client reads, so enforce the hard limit before the next send.
     @inline(__always)
     func checkPushes(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let limit = connection.pointee.outputLimit(limits.output).hardBytes
@@ -103,7 +103,7 @@ extension EventLoop {
         giveUp(slot, connection)
     }
 
-    /// The socket is full. Over the client's limits the connection ends; else epoll reports when it goes on.
+    /// Handles a full socket. A client over its limits is closed; otherwise epoll reports when it is writable again.
     func holdBack(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let pending = connection.pointee.unsentBytes
         connection.pointee.countMemory(on: node)
@@ -120,7 +120,7 @@ extension EventLoop {
         }
     }
 
-    /// By the tick, because a client that neither reads nor sends causes no event.
+    /// Called by the tick, because a client that neither reads nor sends causes no event.
     func closeUnread() {
         guard exchange(&hasClientOverSoftLimit, with: false) else { return }
         for (slot, place) in connections.slots.enumerated() {

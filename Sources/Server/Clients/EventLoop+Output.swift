@@ -1,4 +1,4 @@
-/// Writing: one send per connection and turn; what the socket does not take waits for it to become writable.
+/// Writes replies: one send per connection and turn. The remainder waits until the socket is writable.
 import Base
 import Commands
 import Core
@@ -11,7 +11,7 @@ import Synchronization
 
 extension EventLoop {
     private static var bufferBytesKept: Int { 64 * 1024 }
-    /// What one connection may take in one turn.
+    /// The most output sent to one connection per turn.
     private static var turnBytesMax: Int { 256 * 1024 }
 
     @inline(__always)
@@ -39,14 +39,14 @@ extension EventLoop {
         return position > 0 && position > node.backlog.log?.durablePosition ?? .max
     }
 
-    /// Goes to the disk for what they wait for, or has the log thread go where that would keep this loop away for long.
+    /// Syncs the log for the withheld replies, or leaves that to the log thread if it would block this loop for long.
     func seeToWithheld() {
-        // From here on the thread that syncs the log tells this loop.
+        // From here on, the thread that syncs the log notifies this loop.
         counters.repliesWithheld.store(withheld.count, ordering: .sequentiallyConsistent)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let end = node.backlog.end
         if !withholds {
-            // Only replies of quotas wait, and the loop's other clients are not to wait with them.
+            // Only quota replies are waiting, and the loop's other clients must not wait with them.
             if node.diskGate == nil { shared.log?.mailbox.post(.sync) }
         } else if let pump, pump.isDiskQuick.load(ordering: .relaxed), node.diskGate == nil {
             counters.isAtDisk.store(true, ordering: .relaxed)
@@ -55,11 +55,11 @@ extension EventLoop {
             shared.log?.ringIfAsleep(node.backlog)
         }
         sendWithheld()
-        // Another was at the disk, and brought there what was waited for, but not what this turn wrote without a reply.
+        // Another thread's sync covered the withheld replies, but not this turn's writes that have no reply.
         if withheld.isEmpty, let log = shared.log, log.buffer.durablePosition < end { log.ringIfAsleep(node.backlog) }
     }
 
-    /// What waited for no more than the disk has now.
+    /// Sends the withheld replies whose writes are now durable.
     func sendWithheld() {
         var waiting = 0
         for position in withheld.indices {
@@ -109,7 +109,7 @@ extension EventLoop {
             connection.pointee.lastActiveMilliseconds = steadyMilliseconds
             LoopCounters.bump(counters.writes, 1)
             output.pointee.consume(sent) { ReplyWriter.release($0) }
-            // A fast reader of a large reply leaves room for the others; the socket will not report again.
+            // Make a fast reader of a large reply yield to others. Remember it, as the socket will not report again.
             if total >= Self.turnBytesMax, output.pointee.hasOutput {
                 unsent.append(slot)
                 return
@@ -128,7 +128,7 @@ extension EventLoop {
         return !connection.pointee.isHeld && !connection.pointee.isResting && !connection.pointee.runsOnceSent
     }
 
-    /// Goes on with replies that had more than their share of an earlier turn.
+    /// Continues sending replies that exceeded their share of an earlier turn.
     func scheduleUnsent() {
         for slot in unsent {
             if let connection = connections[slot] { schedule(slot, connection) }
@@ -136,7 +136,7 @@ extension EventLoop {
         unsent.removeAll(keepingCapacity: true)
     }
 
-    /// Closing edits the list being walked, so it waits until the walk is over.
+    /// Defers a close, because closing edits the list being iterated.
     func doom(_ slot: Int) {
         guard let connection = connections[slot] else { return }
         // Marked as scheduled so that the loop does not schedule it again; `close` takes it out of every list.
@@ -144,7 +144,7 @@ extension EventLoop {
         doomed.append(slot)
     }
 
-    /// Closes what this turn has given up.
+    /// Closes the connections that were marked for it in this turn.
     func closeDoomed() {
         let slots = doomed
         doomed.removeAll(keepingCapacity: true)

@@ -1,4 +1,4 @@
-/// Clients that wait for a peer's tokens, and replies that wait until the disk has what they have spent.
+/// Clients that wait for a peer's quota tokens, and replies that wait until their spending is durable.
 import Commands
 import Core
 import Engine
@@ -14,13 +14,13 @@ extension EventLoop {
         hold(
             slot, connection,
             .tokens(command, changeCount: wait.changeCount, untilMilliseconds: steadyMilliseconds + wait.milliseconds))
-        // The peer thread has not told this loop of what came before the client counted as waiting.
+        // The peer thread did not notify this loop of events from before the client was registered as waiting.
         if node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != wait.changeCount {
             nextDeadlineMilliseconds = steadyMilliseconds
         }
     }
 
-    /// Runs the command again where something has come, and for the last time when the wait is over.
+    /// Retries the command if something has changed, and one last time when the wait times out.
     func lookAfterTokens(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         guard case .tokens(let kept, let changeCount, let until) = connection.pointee.hold else { return }
         if connection.pointee.peerHasClosed {
@@ -52,7 +52,7 @@ extension EventLoop {
         }
     }
 
-    /// After commands of this client have run.
+    /// Call after running this client's commands.
     @inline(__always)
     func noteSpending(_ connection: UnsafeMutablePointer<Connection>) {
         guard executor.context.pointee.quotas.needsDisk else { return }

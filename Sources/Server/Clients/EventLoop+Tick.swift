@@ -1,4 +1,4 @@
-/// Ten times a second: timers, idle clients, and the upkeep of the partitions this loop looks after.
+/// The tick, ten times a second: timers, idle clients, and background work on this loop's share of the partitions.
 import Base
 import Commands
 import Core

@@ -1,4 +1,4 @@
-/// WAIT and WAITAOF: clients that wait until peers have what was written before; and clients that wait for a time.
+/// WAIT and WAITAOF: clients that wait until peers have the earlier writes. Also clients that wait for a timer.
 import Base
 import Commands
 import Core
@@ -8,10 +8,10 @@ import RESP
 import Replication
 import Synchronization
 
-/// What a client waits for.
+/// A client's pending WAIT or WAITAOF.
 struct PeerWait {
     let request: PeerWaitRequest
-    /// Where the backlog ended when it asked.
+    /// The backlog's end when the command ran.
     let position: UInt64
     let untilMilliseconds: Int64
 }
@@ -23,7 +23,7 @@ extension EventLoop {
         let wait = PeerWait(request: request, position: node.backlog.end, untilMilliseconds: until)
         if isSatisfied(wait) { return tell(wait, connection) }
         hold(slot, connection, .peers(wait))
-        // The peer thread has not told this loop of what peers acknowledged before the client counted as waiting.
+        // The peer thread did not notify this loop of acknowledgements from before the client began waiting.
         guard isSatisfied(wait) else { return }
         tell(wait, connection)
         letGo(slot, connection)
@@ -34,14 +34,14 @@ extension EventLoop {
             && (!wait.request.waitsForDisk || node.isOnDisk(wait.position))
     }
 
-    /// The reply, whether enough have acknowledged or the time is over.
+    /// Writes the reply, on success or timeout.
     func tell(_ wait: PeerWait, _ connection: UnsafeMutablePointer<Connection>) {
         let count = node.cluster.acknowledgements.count(wait.request.kind, upTo: wait.position)
         connection.reply.pointee.acknowledged(
             wait.request.kind, peers: count, isOnDisk: node.isOnDisk(wait.position))
     }
 
-    /// When a client's time is over, when peers have acknowledged something, and at every tick.
+    /// Called when a client's wait times out, when peers have acknowledged something, and at every tick.
     func lookAfterHeld() {
         guard !held.isEmpty || nextDeadlineMilliseconds < .max else { return }
         nextDeadlineMilliseconds = .max
@@ -63,7 +63,7 @@ extension EventLoop {
         }
     }
 
-    /// The connection is about to go on, or to end.
+    /// Call before the connection resumes or closes.
     func forgetWaiting(_ connection: UnsafeMutablePointer<Connection>) {
         if connection.pointee.countsAsBlocked { counters.blockedClients.subtract(1, ordering: .relaxed) }
         guard connection.pointee.hold.awaitsPeers else { return }

@@ -1,9 +1,9 @@
 /// One thread, one epoll, and the connections it owns.
 ///
-/// A turn is read all, execute all, write all: every ready socket is read, what arrived is executed, and only
-/// then the replies go out, so that a turn's work shares warm caches and no client waits for a send that another
-/// client caused. Between turns the loop gives slices to walks under way and to the upkeep of its partitions.
-/// Nothing here may block, but for the sync of the log that its clients wait for: see `LogPump`.
+/// A turn (one iteration) reads every ready socket, executes what arrived, and only then sends the replies. A turn's
+/// work thus shares warm caches, and no client waits for another client's send. Between turns the loop runs slices of
+/// scans and of its partitions' background work. Nothing here may block, except for the log sync that its clients are
+/// waiting for; see `LogPump`.
 import Base
 import Commands
 import Core
@@ -22,8 +22,7 @@ final class EventLoop {
     let node: Node
     let poller: Poller
     var executor: Executor<PartitionLocks>
-    /// Of the monotonic clock, read once a turn: whatever waits goes by it. Stamps, and what becomes of keys, go by
-    /// the time of day, which the executor has.
+    /// The monotonic clock, read once per turn, for all timeouts. Stamps and expiry use the executor's wall clock.
     private(set) var steadyMilliseconds: Int64 = 0
     var connections = ConnectionTable()
     let batch = Batch()
@@ -43,24 +42,24 @@ final class EventLoop {
     var rested: [Int] = []
     /// Slots with output that the socket would take.
     var unsent: [Int] = []
-    /// Slots with a walk under way, and slots held for another reason that the tick looks after.
+    /// Slots with a scan in progress, and slots held for another reason that the tick checks.
     var walking: [Int] = []
-    /// All walks under way write, and must not now.
+    /// All scans in progress need to write, and writes are currently held.
     var walksWait = false
     var held: [Int] = []
-    /// When the first of the held may go on; later than it where that one has gone already.
+    /// The earliest deadline of the held connections. It may be stale if that connection has gone.
     var nextDeadlineMilliseconds = Int64.max
     var monitors: MonitorFeed
     var blocked = BlockedClients()
     var subscribers: Subscribers
-    /// Slots with messages that have not been offered to their socket.
+    /// Slots with push messages that have not been written to their socket yet.
     var pushed: [Int] = []
     var hasClientOverSoftLimit = false
     /// Slots with replies that wait for the disk: `fsync always`.
     var withheld: [Int] = []
-    /// Nothing is answered before what it may tell of is on the disk. Looked at once a turn.
+    /// Replies are sent only once everything that they may reveal is durable. Updated once per turn.
     var withholds = false
-    /// The log cannot take what this turn would write.
+    /// The log cannot accept this turn's writes.
     var holdsWrites = false
     var reservations = Reservations()
     /// Slots to close at the end of the turn.
@@ -72,12 +71,12 @@ final class EventLoop {
     var handshakes = Handshakes()
     /// Clients whose protocol has timeouts of its own. Closed ones are removed at the next tick.
     var timedClients: [ClientAddress] = []
-    /// Of the users, when the loop last gave its sessions their rights.
+    /// The generation of the users when the loop last updated its sessions' permissions.
     var usersGeneration: UInt64 = 0
-    /// At the last tick.
+    /// The node's loading state at the last tick.
     var wasLoading = true
 
-    /// For how long sockets are left alone at most.
+    /// The longest time for which sockets are not polled.
     private static let disregardMillisecondsMax = 2
     static let mailboxToken = UInt64.max
 
@@ -107,7 +106,7 @@ final class EventLoop {
         try acceptor.watch(poller)
     }
 
-    /// Turns until told to stop and everything owed has been sent.
+    /// Runs until told to stop and all pending replies have been sent.
     func run() {
         readClock()
         if index == 0 { executor.loadUsers() }
@@ -115,10 +114,10 @@ final class EventLoop {
             let count = awaitEvents()
             readClock()
             lookAtLog()
-            // What another has brought to the disk does not wait for what this turn will write.
+            // Send the replies that another thread's sync has made durable, before this turn writes more.
             if !withheld.isEmpty { sendWithheld() }
             LoopCounters.bump(counters.turns, 1)
-            // Behind the count, which the watchdog reads after it.
+            // Clear this after incrementing the turn count, because the watchdog reads them in the opposite order.
             if counters.isAtDisk.load(ordering: .relaxed) { counters.isAtDisk.store(false, ordering: .releasing) }
             for position in 0..<count { take(poller[position]) }
             if !rested.isEmpty { runRested() }
@@ -153,9 +152,9 @@ final class EventLoop {
         if node.listeners.interest.hasNews || node.quotas.hasCalls { shared.peers.wakeUp.signal() }
     }
 
-    /// While replies wait for the disk, nothing that arrives can be answered before those are. What the sockets get until
-    /// then is for one turn, and one sync, instead of a turn for each: unless that takes long, or a client has to be
-    /// told that the disk is full.
+    /// While replies wait for the disk, nothing that arrives can be answered before them. So input is left to
+    /// accumulate for one turn and one sync (group commit), unless that takes long or a client must be told that the
+    /// disk is full.
     private func awaitEvents() -> Int {
         let pause = waitMilliseconds
         if withheld.isEmpty || !withholds || pause == 0 || node.diskGate != nil {
@@ -165,7 +164,7 @@ final class EventLoop {
         return poller.wait(timeoutMilliseconds: 0)
     }
 
-    /// What this turn may write, and whether its replies wait.
+    /// Determines whether this turn may write, and whether its replies wait for the disk.
     @inline(__always)
     func lookAtLog() {
         guard let log = shared.log else { return }
@@ -173,7 +172,7 @@ final class EventLoop {
         holdsWrites = log.mustHold(node.backlog, nowMilliseconds: executor.context.pointee.nowMilliseconds)
     }
 
-    /// Not at all while there is work, which the tick may have left; else until the next tick, or the end of a wait.
+    /// The poll timeout: zero while there is work, which the tick may have left; else until the next tick or deadline.
     private var waitMilliseconds: Int {
         let hasWork =
             !ready.isEmpty || !rested.isEmpty || !unread.isEmpty || !unsent.isEmpty || !walking.isEmpty && !walksWait
@@ -221,7 +220,7 @@ final class EventLoop {
         ready.append(slot)
     }
 
-    /// Executes what has arrived whole on every ready connection.
+    /// Executes the complete requests on every ready connection.
     @inline(__always)
     func executeReady() {
         var position = 0
@@ -248,9 +247,9 @@ final class EventLoop {
             executeDecoded(slot, connection)
         }
         noteSpending(connection)
-        // One of them may have made it `always`.
+        // One of the commands may have set the fsync policy to `always`.
         if let log = shared.log { withholds = log.buffer.isSynchronous.load(ordering: .relaxed) }
-        // On a full disk nothing is written here, and what peers' frames wait for is not to be waited for by readers.
+        // On a full disk there are no local writes, and readers must not wait for peers' frames to become durable.
         if withholds, executor.context.pointee.framesWritten != framesBefore || node.diskGate == nil {
             connection.pointee.replyPosition = node.backlog.end
         }
@@ -299,7 +298,7 @@ final class EventLoop {
         }
     }
 
-    /// Ends a connection: its watches, its place in the lists, its socket.
+    /// Closes a connection, and removes its watches and its entries in the loop's lists.
     func close(_ slot: Int) {
         guard let connection = connections[slot] else { return }
         stopListening(slot, connection)

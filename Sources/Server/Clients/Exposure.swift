@@ -1,4 +1,4 @@
-/// Who could reach the node without a password: what a start warns of.
+/// The startup warning for listeners that are reachable without a password.
 import Options
 
 struct Exposure {

@@ -1,7 +1,7 @@
-/// Large arguments: each goes straight from the socket into a block of its own, which SET can keep.
+/// Large arguments: each is read straight from the socket into a block of its own, which SET can keep.
 ///
-/// A block grows as its bytes come, so that an announcement alone costs nothing. Where there is no memory for more, the
-/// node reads the rest of the request, drops it, and refuses the command: the client learns why, and can go on.
+/// A block grows as its bytes arrive, so announcing a length alone costs nothing. If memory runs out, the node discards
+/// the rest of the request and rejects the command, so the client gets an error and can continue.
 import Base
 import Commands
 import Engine
@@ -10,11 +10,11 @@ import OS
 import RESP
 
 extension Connection {
-    /// From this size on the system moves a growing block without copying it.
+    /// From this size on the allocator remaps a growing block instead of copying it.
     private static var firstBlockBytesMax: Int { 32 << 20 }
     private static var receiveBytesMax: Int { 4 << 20 }
 
-    /// The parser has met a large argument: gives it a block of its own and moves what is here into it.
+    /// Allocates a block for a large argument that the parser has reached, and moves the bytes received so far into it.
     mutating func startBlock(length: Int, payloadOffset: Int, available: Int, on node: Node) {
         blockBytesMissing = length - available
         let capacity = min(length, max(Self.firstBlockBytesMax, available))
@@ -30,7 +30,7 @@ extension Connection {
         query.truncate(to: payloadOffset)
     }
 
-    /// Reads on in the last block, or past it where the command is refused.
+    /// Continues reading into the last block, or discards the bytes if the command is rejected.
     mutating func receiveArgument(on node: Node) -> (got: Int, wanted: Int) {
         if refusal == nil {
             if !node.memory.hasRoomForArguments {
@@ -62,7 +62,7 @@ extension Connection {
     }
 }
 
-/// Blocks by number, at an address that stays while a command runs.
+/// A list of blocks whose address is stable while a command runs.
 struct BlockList: ~Copyable {
     private(set) var start = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
     private var capacity = 1
@@ -75,7 +75,7 @@ struct BlockList: ~Copyable {
 
     var isEmpty: Bool { count == 0 }
 
-    /// What has arrived of them.
+    /// The bytes received so far.
     var bytes: Int {
         var sum = 0
         for index in 0..<count { sum += start[index].count }
@@ -96,8 +96,8 @@ struct BlockList: ~Copyable {
         count += 1
     }
 
-    /// Makes room in the last block if it is full: for as much again, or for the `missing` bytes if those are fewer.
-    /// False where the system has no memory for that.
+    /// Grows the last block if it is full: doubles it, or adds the `missing` bytes if those are fewer. Returns false if
+    /// the system is out of memory.
     mutating func growLast(by missing: Int) -> Bool {
         let block = start[count - 1]
         guard block.count == block.capacity else { return true }
@@ -111,7 +111,7 @@ struct BlockList: ~Copyable {
         count = 0
     }
 
-    /// The numbers stay, the bytes go.
+    /// Frees the blocks' bytes but keeps their indices.
     mutating func emptyAll() {
         for index in 0..<count where start[index].capacity > 0 {
             start[index].release()

@@ -14,13 +14,13 @@ enum LoopMessage: Sendable {
     case resumePaused
     /// The limits have changed: read them again.
     case reloadLimits
-    /// Peers have acknowledged more: look after the clients that wait for that.
+    /// Peers have acknowledged more: check the clients that wait for that.
     case peersAcknowledged
-    /// The log may be durable up to more: send the replies that wait for that, or see to it.
+    /// The log may have become more durable: send the replies that wait for that, or sync it.
     case logDurable
-    /// Keep out of these partitions while another thread holds them; nil when that has ended.
+    /// Avoid these partitions while another thread holds them; nil ends the reservation.
     case reserve(PartitionSet?, PartitionReserver)
     case scriptEnded(ScriptJob)
-    /// Serve what has arrived, send what is owed, then stop.
+    /// Serve what has arrived, send the pending replies, then stop.
     case drain
 }

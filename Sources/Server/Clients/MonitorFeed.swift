@@ -1,4 +1,4 @@
-/// MONITOR: every command of every client, as a line, to the clients that asked.
+/// MONITOR: sends every client's commands, one line each, to the monitoring clients.
 import Base
 import Commands
 import NodeState

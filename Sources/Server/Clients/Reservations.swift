@@ -1,7 +1,7 @@
-/// Partitions that another thread holds for long: for a script, a large copy, or a peer's state.
+/// Partitions that another thread locks for a long time: for a script, a large copy, or a peer's state.
 ///
-/// That thread tells the loops first. A loop then lets the commands wait that need these partitions, and serves all others,
-/// instead of sleeping on a lock with all its clients.
+/// That thread notifies the loops first. A loop then holds the commands that need these partitions and serves all
+/// others, instead of blocking on a lock with all its clients.
 import Base
 import Commands
 import Core
@@ -9,7 +9,7 @@ import NodeState
 import OS
 import Synchronization
 
-/// What one loop has been told; that loop owns it.
+/// The reservations known to one loop, which owns this value.
 struct Reservations {
     enum Holder: Sendable {
         case scriptThread, peerThread
@@ -17,7 +17,7 @@ struct Reservations {
 
     private var ofScripts: PartitionSet?
     private var ofPeers: PartitionSet?
-    /// Since when the script thread runs a command; nil while it runs none.
+    /// When the script thread started its current command; nil while it runs none.
     private var scriptSinceMilliseconds: Int64?
     private var copiedKeys: Set<[UInt8]> = []
 
@@ -39,11 +39,11 @@ struct Reservations {
     }
 }
 
-/// One holder's way of telling the loops.
+/// Broadcasts one holder's reservations to the loops.
 final class PartitionReserver: Sendable {
     private let holder: Reservations.Holder
     private let wakeUp: WakeUp
-    /// Messages that loops have not answered.
+    /// Messages that loops have not acknowledged.
     private let awaited = Atomic<Int>(0)
 
     init(_ holder: Reservations.Holder) throws(SystemError) {
@@ -51,7 +51,7 @@ final class PartitionReserver: Sendable {
         wakeUp = try WakeUp()
     }
 
-    /// Returns when all loops know, or when none has answered for so long. Once the process ends, they no longer answer.
+    /// Returns when all loops have acknowledged, or after the timeout. Once the process is stopping they no longer do.
     func reserve(_ partitions: PartitionSet?, at mailboxes: [Mailbox<LoopMessage>], patienceMilliseconds: Int = -1) {
         awaited.add(mailboxes.count, ordering: .relaxed)
         for mailbox in mailboxes { mailbox.post(.reserve(partitions, self)) }

@@ -8,7 +8,7 @@ import OS
 
 struct Upkeep {
     private(set) var nextTickMilliseconds: Int64 = 0
-    /// Work is left from the last tick: the loop goes on between turns, up to a quarter of the time.
+    /// Work is left from the last tick. The loop continues it between turns, for up to a quarter of the time.
     private(set) var isBehind = false
     private let loopIndex: Int
     private let loopCount: Int
@@ -24,7 +24,7 @@ struct Upkeep {
 
     mutating func beginTick(at nowMilliseconds: Int64) {
         (nextTickMilliseconds, spentMicroseconds, isBehind) = (nowMilliseconds + Self.tickMilliseconds, 0, true)
-        // A round that has run out of time goes on, or the last partitions would never be swept.
+        // Resume a round that ran out of time, or the last partitions would never be swept.
         if nextPartition >= Slots.partitionCount { nextPartition = loopIndex }
     }
 

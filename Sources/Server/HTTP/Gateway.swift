@@ -1,11 +1,11 @@
-/// Which commands a request stands for, and what becomes of their replies.
+/// Maps an HTTP request to commands, and their replies to a response.
 import Base
 import Commands
 import NodeState
 import RESP
 
 struct HTTPRoute {
-    /// The others run only once this has succeeded: behind a refused MULTI they would run one by one.
+    /// The other commands run only if this one succeeds: after a rejected MULTI they would run one by one.
     var opening: [[UInt8]]?
     let commands: [[[UInt8]]]
     /// It needs no password, and runs as `UserDirectory.observer`.
@@ -35,7 +35,7 @@ enum Gateway {
             throw HTTPResponse(.wrongMethod, error: "use GET, POST or PUT")
         }
         let route = try find(request, reads: reads, isHealthy: isHealthy())
-        // A link or an image makes a browser send a GET, but it cannot add an Authorization field.
+        // A link or an image makes a browser send a GET, but it cannot add an Authorization header.
         if reads, request.fields["authorization"] == nil, !route.isPublic, !route.commands.allSatisfy(onlyReads) {
             throw HTTPResponse(.wrongMethod, error: "a GET without Authorization can only read: use POST")
         }
@@ -106,7 +106,7 @@ enum Gateway {
         }
     }
 
-    /// As a3.store had it. Without a document it reads.
+    /// Compatible with a3.store. Without a document it reads.
     private static func keyValue(_ key: [UInt8], _ document: JSONValue?) throws(HTTPResponse) -> HTTPRoute {
         var command = words("GET") + [key]
         if let document {

@@ -1,4 +1,4 @@
-/// Who may run commands over HTTP. A page of any site can make a browser on this machine send a request.
+/// Authorization of commands over HTTP. A page of any site can make a browser on this machine send a request.
 import Base
 import Commands
 import NodeState
@@ -24,7 +24,7 @@ extension HTTPRequest {
                 return (Array(token[..<colon]), [])
             }
         }
-        // The Host tells a name that an attacker has pointed at this machine.
+        // Checking the Host defeats DNS rebinding.
         if user.admitsAll,
             !isLocal || !(host.hasPrefix("[::1]") || PeerOptions.isLoopback(String(host.prefix { $0 != ":" })))
         {

@@ -1,12 +1,12 @@
-/// Requests and responses of HTTP/1.1. The parser is strict, so that no proxy in front can read a request in another way.
+/// HTTP/1.1 requests and responses. The parser is strict, to prevent request smuggling through a proxy.
 import Base
 import RESP
 
 struct HTTPRequest {
     let method: String
-    /// Between the slashes, percent-decoded.
+    /// The path segments, percent-decoded.
     let path: [[UInt8]]
-    /// Names and values one behind the other, percent-decoded.
+    /// Alternating names and values, percent-decoded.
     let query: [[UInt8]]
     /// Names in lower case.
     private(set) var fields: [String: String] = [:]
@@ -19,7 +19,7 @@ struct HTTPRequest {
     private static let fieldsMax = 64
     private static let singleFields = ["content-length", "host", "authorization", "origin"]
 
-    /// Takes the head out of `input`; nil while it is not whole.
+    /// Consumes the request head from `input`; nil while it is incomplete.
     static func takeHead(_ input: inout ByteBuffer) throws(HTTPResponse) -> HTTPRequest? {
         var (rest, lines) = (input.view, [ByteView]())
         while true {

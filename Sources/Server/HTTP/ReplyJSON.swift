@@ -3,7 +3,7 @@ import Base
 import RESP
 
 struct ReplyJSON {
-    /// `Upstash-Encoding: base64`. Without it, bytes that are no UTF-8 become U+FFFD.
+    /// `Upstash-Encoding: base64`. Without it, invalid UTF-8 becomes U+FFFD.
     var usesBase64 = false
 
     /// {"result":…} or {"error":…}.

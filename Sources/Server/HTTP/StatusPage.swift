@@ -1,4 +1,4 @@
-/// The status page: one file that only reads, and tells nothing itself. Its script asks /v1/status.
+/// The status page: one static, read-only file that holds no data itself. Its script queries /v1/status.
 import Base
 
 enum StatusPage {

@@ -1,4 +1,4 @@
-/// A loop's blocked clients: their timeouts, their replies, and what was popped for one that has gone.
+/// A loop's blocked clients: their timeouts, their replies, and elements popped for a client that has disconnected.
 import Base
 import Commands
 import Core
@@ -8,11 +8,11 @@ import Replication
 import Synchronization
 
 struct BlockedClients {
-    /// Those that wait, and those that have gone while another thread served them.
+    /// Includes clients that disconnected while another thread was serving them.
     var count = 0
-    /// A binary heap, the earliest first. A client that is served leaves its entry behind.
+    /// A binary heap, earliest first. A served client's entry is not removed.
     fileprivate var deadlines: [(milliseconds: Int64, waiter: Waiter)] = []
-    /// Served in vain: their elements go back as soon as the node takes writes.
+    /// Served but disconnected: their elements are pushed back as soon as the node accepts writes.
     var unreached: [Waiter] = []
 
     var nextDeadlineMilliseconds: Int64 { deadlines.first?.milliseconds ?? .max }
@@ -54,7 +54,7 @@ extension EventLoop {
         hold(slot, connection, .blocked(waiter))
         if connection.pointee.peerHasClosed || connection.pointee.hasEnded { return abandonWait(slot, connection) }
         guard waiter.timeoutMilliseconds > 0 else { return }
-        // The clock's millisecond is partly over.
+        // Add one, because the current millisecond is partly over.
         blocked.add(waiter, until: steadyMilliseconds + min(waiter.timeoutMilliseconds, 1 << 60) + 1)
     }
 
@@ -67,7 +67,7 @@ extension EventLoop {
         return true
     }
 
-    /// The client has gone, and must not be served any more.
+    /// The client has disconnected, and must not be served any more.
     func abandonWait(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         guard case .blocked(let waiter) = connection.pointee.hold else { return }
         withdraw(waiter)
@@ -106,7 +106,7 @@ extension EventLoop {
         blocked.unreached = blocked.unreached.filter { !executor.giveBack($0) }
     }
 
-    /// Whether a write that no request has brought may happen now.
+    /// Whether a write that no request caused may happen now.
     var takesWrites: Bool {
         !holdsWrites && shared.pause(steadyMilliseconds) == .off
             && (node.admitsPlainly(.write) || node.shutGate == nil)

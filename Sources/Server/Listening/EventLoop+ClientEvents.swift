@@ -8,7 +8,7 @@ import RESP
 import Replication
 
 extension EventLoop {
-    /// A send takes about 4 µs: the loop sends to so many listeners, and then looks at its other clients again.
+    /// A send takes about 4 µs. The loop sends to this many listeners, and then serves its other clients again.
     private static var pushesPerTurnMax: Int { 256 }
 
     private struct Broadcast: Hashable {
@@ -16,7 +16,7 @@ extension EventLoop {
         let prefix: [UInt8]
     }
 
-    /// Only between two commands.
+    /// Call only between two commands.
     @inline(__always)
     func deliverClientEvents() {
         guard node.clientEvents.hasEvents(for: index) else { return followUsers() }
@@ -31,7 +31,7 @@ extension EventLoop {
         for event in events {
             switch event {
             case .served(let waiter, let reply): answer(waiter, reply)
-            // Otherwise the key's tick asks again.
+            // Otherwise the key's tick retries.
             case .look(let key, let partitions): if takesWrites { executor.look(at: key, with: partitions) }
             case .message(let publication): deliver(publication)
             case .invalidate(let client, let key, let prefix?):
@@ -103,7 +103,7 @@ extension EventLoop {
         checkPushes(slot, connection)
     }
 
-    /// The reply that they waited for is whole, or sent.
+    /// Call when the reply that delayed them is complete or sent.
     func sendDeferredPushes(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         guard !connection.pointee.deferredPushes.isEmpty, !connection.pointee.defersPushes else { return }
         let bytes = exchange(&connection.pointee.deferredPushes, with: [])

@@ -8,7 +8,7 @@ import RESP
 import Replication
 import Synchronization
 
-/// What one connection listens to.
+/// The subscriptions of one connection.
 struct Subscriptions {
     private var channels: Set<[UInt8]> = []
     private var patterns: Set<[UInt8]> = []
@@ -29,13 +29,13 @@ struct Subscriptions {
 
     var isEmpty: Bool { channels.isEmpty && patterns.isEmpty && shardChannels.isEmpty }
 
-    /// As a confirmation tells it.
+    /// The count in a subscription's confirmation.
     func count(beside kind: Topic.Kind) -> Int {
         kind == .shardChannel ? shardChannels.count : channels.count + patterns.count
     }
 }
 
-/// The slots that listen to each topic.
+/// The slots subscribed to each topic.
 struct Subscribers {
     fileprivate var channels: [Topic: Set<Int>] = [:]
     fileprivate var patterns: [Topic: Set<Int>] = [:]
@@ -90,10 +90,10 @@ struct Subscribers {
 }
 
 extension EventLoop {
-    /// From here on all subscribers share one copy of a payload.
+    /// From this size on, all subscribers share one copy of a payload.
     private static var sharedPayloadBytesMin: Int { 4096 }
 
-    /// RESET, and the end of a connection.
+    /// For RESET, and when a connection closes.
     func stopListening(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         let session = connection.session
         executor.unwatch(session)

@@ -1,4 +1,4 @@
-/// Wakes a thread that follows the backlog, at the cost of one load a turn for the loops that write into it.
+/// Wakes a thread that follows the backlog. It costs the writing loops one atomic load per turn.
 import OS
 import Replication
 import Synchronization
@@ -10,12 +10,12 @@ final class Bell: Sendable {
 
     init() throws(SystemError) { wakeUp = try WakeUp() }
 
-    /// Called at the end of a turn in which something may have been written: one load while the thread is awake or wants
-    /// nothing. It is not woken for what another thread has seen to, up to `donePosition`.
+    /// Call at the end of a turn that may have written. It is one load while the thread is awake or not interested. The
+    /// thread is not woken for entries up to `donePosition`, which another thread has handled.
     @inline(__always)
     func ringIfAsleep(_ backlog: Backlog, besides donePosition: @autoclosure () -> UInt64 = 0) {
         #if !arch(x86_64)
-            // The entries of this turn before the load; on x86 reserving space in the backlog has seen to that.
+            // Order this turn's entries before the load. On x86 reserving space in the backlog already does that.
             atomicMemoryFence(ordering: .sequentiallyConsistent)
         #endif
         if isAsleep.load(ordering: .relaxed) { ring(backlog, besides: donePosition()) }
@@ -25,11 +25,11 @@ final class Bell: Sendable {
     private func ring(_ backlog: Backlog, besides donePosition: UInt64) {
         let end = backlog.end
         guard end != seenPosition.load(ordering: .relaxed), end != donePosition else { return }
-        // Of several threads one rings.
+        // Only one of several threads signals.
         if isAsleep.exchange(false, ordering: .acquiringAndReleasing) { wakeUp.signal() }
     }
 
-    /// The thread is about to sleep, having looked at the backlog up to `position`. False when there is more already.
+    /// Call before sleeping, after reading the backlog up to `position`. Returns false if there is more already.
     func arm(_ backlog: Backlog, seen position: UInt64) -> Bool {
         seenPosition.store(position, ordering: .relaxed)
         isAsleep.store(true, ordering: .sequentiallyConsistent)

@@ -1,5 +1,5 @@
-/// The node's identity on its disk, written by the log thread (the lease) and the peer thread (who is a member, whom
-/// this node writes as): one after the other.
+/// Serializes writes of the node's identity file by the log thread (the lease) and the peer thread (the members and
+/// this node's replica id).
 import Base
 import Core
 import OS
@@ -8,25 +8,25 @@ import Storage
 import Synchronization
 
 final class IdentityKeeper: @unchecked Sendable {
-    /// Used under the lock alone.
+    /// Used only under the lock.
     private var file: IdentityFile<SystemDisk>
     private let lock = Guarded<Void>(())
     private var kept: KeptReplication
-    /// The directory was written somewhere else than here: a node on the original may have written since.
+    /// The directory is a copy, so a node on the original may have written since.
     let isCopy: Bool
-    /// A copy counts as one until no peer knows more of its past than it does.
+    /// A copy stays marked as one until no peer has more of its writes than it does.
     private var isAtHome: Bool
     private var lastResumePoints: [HandshakeFacts.ResumePoint]?
 
-    /// Stamps may be handed out this far ahead of the time the disk was last told.
+    /// How far ahead of the wall clock the persisted lease extends.
     private static let leaseMilliseconds: Int64 = 3000
-    /// The same where stamps lead the clock. Less, because the next start begins where the lease ends: a node that is
-    /// restarted again and again would get further and further ahead.
+    /// The lease's extent when stamps are ahead of the clock. It is shorter because the next start resumes at the
+    /// lease's end, so a node that restarts repeatedly would get further and further ahead.
     private static let leaseMillisecondsAhead: Int64 = 500
 
     init(_ file: consuming IdentityFile<SystemDisk>) {
         self.file = file
-        // What cannot be read is refused before anything is written.
+        // Unreadable contents are rejected elsewhere, before anything is written.
         kept = KeptReplication(self.file.identity.members) ?? KeptReplication()
         kept.hasBookedMeters = false
         let home = self.file.home
@@ -34,15 +34,14 @@ final class IdentityKeeper: @unchecked Sendable {
         isAtHome = !isCopy
     }
 
-    /// Stamps up to `latest` are in use. `logPosition` is how far the log is on the disk, `ending` what a crash from here
-    /// on would be; nil for what it is. Returns up to when stamps may be handed out from here on; written twice as often
-    /// as needed.
+    /// Renews the clock lease, twice as often as needed, and returns its end. Stamps up to `latest` are in use.
+    /// `logPosition` is how far the log is durable. `ending` is what a crash would mean from now on; nil keeps it.
     func renewLease(
         latestMilliseconds latest: Int64, logPosition: UInt64, ending: Identity.Ending? = nil
     ) throws(StorageError) -> Int64 {
         try lock.withLock { (_) throws(StorageError) in
             let (lease, now) = (Int64(file.identity.leaseUnixMilliseconds), SystemClock.wallMilliseconds)
-            // Where stamps go on by a peer's clock that is ahead, most of it is used up between two looks.
+            // If stamps follow a peer's clock that is ahead, most of the lease is used up between two checks.
             let isEnough =
                 lease >= now + Self.leaseMilliseconds / 2 && lease >= latest + Self.leaseMillisecondsAhead * 3 / 4
             if isEnough, ending == nil || ending == file.identity.ending { return lease }
@@ -60,7 +59,7 @@ final class IdentityKeeper: @unchecked Sendable {
         try change { _ in kept.members = members }
     }
 
-    /// Written with what is written next; those that hold once everything is synced, with the mark of a clean end.
+    /// The points are persisted with the next write; `onceSynced` ones with the mark of a clean stop.
     func note(_ points: [HandshakeFacts.ResumePoint], onceSynced: Bool) {
         lock.withLock { _ in
             if onceSynced { lastResumePoints = points } else { kept.resumePoints = points }
@@ -103,14 +102,14 @@ final class IdentityKeeper: @unchecked Sendable {
         try lock.withLock { (_) throws(StorageError) in try write(body) }
     }
 
-    /// With the lock. What is said of the directory is said of where it lies.
+    /// Needs the lock. Also records the file's location, by which a copy is detected.
     private func write(_ body: (inout Identity) -> Void) throws(StorageError) {
         var identity = file.identity
         body(&identity)
         if isAtHome { kept.home = file.home }
         identity.members = kept.encoded
         if isAtHome, !file.hasRoom(for: identity) {
-            // It is made anew, and lies somewhere else then: the place is unknown until the file is written.
+            // The file is recreated, so its location is unknown until it has been written.
             kept.home = 0
             identity.members = kept.encoded
             try file.write(identity)

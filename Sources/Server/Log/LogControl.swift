@@ -1,4 +1,4 @@
-/// The log thread as other threads see it: its bell, what it is asked for, and whether clients' writes must wait.
+/// The log thread's interface to other threads: its wake-up, its requests, and whether client writes must wait.
 import Base
 import Commands
 import Core
@@ -18,13 +18,13 @@ enum FsyncPolicy: String, Sendable {
 
 final class LogControl: Sendable {
     enum Request: Sendable {
-        /// No snapshot that is kept needs what lies before this position of the log.
+        /// No retained snapshot needs the log before this position.
         case dropBefore(UInt64)
-        /// A peer that lacks what lies before this position gets states: they are shorter than a day of frames.
+        /// A peer that is behind this position gets state transfer, which is smaller than a day of frames.
         case servePeersFrom(UInt64)
         /// Sync now: a client waits for it.
         case sync
-        /// The last: write everything, sync, and say that the end is clean.
+        /// The last request: write everything, sync, and mark the stop as clean.
         case end
 
         var isEnd: Bool { if case .end = self { true } else { false } }
@@ -36,29 +36,29 @@ final class LogControl: Sendable {
     let snapshots: SnapshotRequests
     let keeper: IdentityKeeper
     private let logger: Logger
-    /// Clients' writes are held back: so much waits to be written, or it waits so long, that more would be lost; or the
-    /// disk knows of no stamps that could be given to them.
+    /// Client writes are held, because too much data or too old data is waiting for the disk, or the clock lease has
+    /// run out.
     let holdsWrites = Atomic<Bool>(false)
     /// Monotonic time of the oldest unsynced batch; 0 if there is none.
     let unsyncedSinceMilliseconds = Atomic<Int64>(0)
-    /// Nothing is promised of the disk: `fsync no`. Syncs are far apart, and no client waits for one.
+    /// `fsync no`: there is no durability guarantee. Syncs are rare, and no client waits for one.
     let syncsLazily = Atomic<Bool>(false)
     /// Where the next batch of the log begins.
     let endPosition = Atomic<UInt64>(0)
-    /// Of the log: everything before is on the disk. Told before the backlog's is.
+    /// The log position up to which everything is durable. Published before the backlog's.
     let durableEnd = Atomic<UInt64>(0)
     let isRunning = Atomic<Bool>(false)
     /// The settings say `fsync always`. The buffer follows at once, or once the identity no longer promises it.
     /// Its lock also orders the changes of `buffer.isSynchronous`.
     private let isAlways = Guarded(false)
-    /// Since the backlog ended here peers and clients have been told only what was on the disk; .max while that is not so.
+    /// Since this backlog position, peers and clients have seen only durable writes; .max while that is not so.
     private let synchronousFrom = Atomic<UInt64>(.max)
-    /// Whether this node has all that it ever wrote under its name, or still asks its peers for it.
+    /// Whether this node has all the writes that it ever made under its replica id, or is still recovering them.
     let hasAllOwnWrites = Atomic<Bool>(true)
-    /// What the identity says of a crash may not be so any more.
+    /// The identity's crash classification (`Identity.Ending`) may be out of date.
     let isEndingStale = Atomic<Bool>(false)
 
-    /// With `everysec` no more than this may be lost, so no more is taken while the disk stands still.
+    /// The most that `everysec` may lose. Beyond it, writes are held while the disk stalls.
     static let unsyncedMillisecondsMax: Int64 = 2000
 
     init(_ buffer: LogBuffer, _ keeper: IdentityKeeper, _ bell: Bell, _ logger: Logger) throws(SystemError) {
@@ -70,11 +70,11 @@ final class LogControl: Sendable {
         snapshots = try SnapshotRequests()
     }
 
-    /// Called by every thread that may have written. What is on the disk already is no reason to wake the log thread.
+    /// Called by every thread that may have written. Entries that are already durable do not wake the log thread.
     @inline(__always)
     func ringIfAsleep(_ backlog: Backlog) { bell.ringIfAsleep(backlog, besides: buffer.durablePosition) }
 
-    /// Return when the disk has it.
+    /// These return once the change is durable.
     func keep(_ members: [MemberEntry]) {
         do throws(StorageError) { try keeper.keep(members) } catch { die(error) }
     }
@@ -95,7 +95,7 @@ final class LogControl: Sendable {
         do throws(StorageError) { try keeper.keepHome() } catch { die(error) }
     }
 
-    /// A disk that fails is told of, and then nothing is promised any more.
+    /// Logs a disk failure and exits, because durability can no longer be guaranteed.
     func die(_ error: StorageError) -> Never { Self.die(error, logger) }
 
     static func die(_ error: StorageError, _ logger: Logger) -> Never {
@@ -105,7 +105,7 @@ final class LogControl: Sendable {
         ProcessEnd.now(ExitStatus.corruptData)
     }
 
-    /// By the peer thread, whenever that may have changed.
+    /// Called by the peer thread whenever that may have changed.
     func note(hasAllOwnWrites: Bool) {
         guard self.hasAllOwnWrites.exchange(hasAllOwnWrites, ordering: .acquiringAndReleasing) != hasAllOwnWrites else {
             return
@@ -114,8 +114,8 @@ final class LogControl: Sendable {
         bell.wakeUp.signal()
     }
 
-    /// At the start, and as soon as it is changed: a client that is told that it is `always` is owed that from its next
-    /// write on.
+    /// Call at startup and on every change: once a client is told that the policy is `always`, its next write must get
+    /// it.
     func follow(_ policy: FsyncPolicy) {
         isAlways.withLock {
             $0 = policy == .always
@@ -126,11 +126,11 @@ final class LogControl: Sendable {
         bell.wakeUp.signal()
     }
 
-    // MARK: Holding writes back
+    // MARK: Delaying writes
 
-    /// Ahead of the clocks of all partitions, which peers may have driven ahead of this machine's. It waits for no lock: a
-    /// thread that holds a partition may be waiting for room in the ring, for which the pump has to be turned. False where
-    /// one was held, whose clock is to be looked at a little later.
+    /// Renews the lease beyond the clocks of all partitions, which peers may have advanced past this machine's. It
+    /// never waits for a lock: the holder of a partition may be waiting for room in the ring, which needs the pump to
+    /// run. Returns false if a partition was locked, so its clock must be checked again soon.
     func renewLease(_ shared: ProcessState, logPosition: UInt64, _ now: Int64) throws(StorageError) -> Bool {
         var latest = now
         var hasSeenAll = true
@@ -150,7 +150,7 @@ final class LogControl: Sendable {
         return hasSeenAll
     }
 
-    /// What a crash would be from here on. What was told before the policy was `always` has to be on the disk as well.
+    /// What a crash would mean from now on. Writes acknowledged before the policy became `always` must be durable too.
     private func ending(_ isAlways: Bool, _ backlog: Backlog) -> Identity.Ending {
         if !isAlways {
             synchronousFrom.store(.max, ordering: .relaxed)
@@ -163,9 +163,9 @@ final class LogControl: Sendable {
         return isWhole ? .lostNothing : .mayHaveLost
     }
 
-    /// By every loop in every turn, before it runs a request. At half of the ring: what is under way when it is noticed
-    /// fits into the other half. At the end of the lease: the disk may stand still, and a stamp behind it may be given
-    /// again after a crash.
+    /// Called by every loop in each turn, before it runs a request. Writes are held when the ring is half full, so that
+    /// those in progress fit into the other half. They are also held at the end of the lease: the disk may be stalled,
+    /// and a later stamp could be issued again after a crash.
     @inline(__always)
     func mustHold(_ backlog: Backlog, nowMilliseconds: Int64) -> Bool {
         if nowMilliseconds >= buffer.leaseMilliseconds {
@@ -176,15 +176,15 @@ final class LogControl: Sendable {
         return holdsWrites.load(ordering: .relaxed)
     }
 
-    /// The log thread renews it; it may be asleep, with a clock that has been set forward since, or have renewed it for
-    /// the last time before it waited for the disk.
+    /// Wakes the log thread to renew the lease. It may have slept through a forward clock step, or be waiting for the
+    /// disk.
     @inline(never)
     private func holdForLease() {
         holdsWrites.store(true, ordering: .sequentiallyConsistent)
         bell.wakeUp.signal()
     }
 
-    /// Another thread may just have removed the reason for the hold, and no later one would lift it.
+    /// Wake the log thread: another thread may just have removed the reason for the hold, and none would lift it later.
     @inline(never)
     private func hold() {
         if !holdsWrites.exchange(true, ordering: .sequentiallyConsistent) { bell.wakeUp.signal() }
@@ -192,12 +192,12 @@ final class LogControl: Sendable {
 
     func isBehind(_ backlog: Backlog) -> Bool { buffer.pendingBytes(end: backlog.end) > backlog.capacity / 2 }
 
-    /// By every loop, because the thread that is at the disk may stand still there.
+    /// Called by every loop, because the syncing thread may be stalled on the disk.
     func lookAtAge(_ steadyMilliseconds: Int64) {
         if isTooOld(steadyMilliseconds) { hold() }
     }
 
-    /// Whether more would be lost now than the policy says.
+    /// Whether a crash now would lose more than the policy allows.
     func isTooOld(_ steadyMilliseconds: Int64) -> Bool {
         let since = unsyncedSinceMilliseconds.load(ordering: .relaxed)
         return since > 0 && steadyMilliseconds - since > Self.unsyncedMillisecondsMax
@@ -205,7 +205,7 @@ final class LogControl: Sendable {
     }
 }
 
-/// What the snapshot thread is asked for.
+/// Requests to the snapshot thread.
 final class SnapshotRequests: Sendable {
     private struct Wanted {
         var isWanted = false
@@ -234,7 +234,7 @@ final class SnapshotRequests: Sendable {
 
     var isEnding: Bool { wanted.withLock { $0.isEnding } }
 
-    /// What was asked for until now, in one.
+    /// Takes all pending requests, merged into one.
     func take() -> (isWanted: Bool, replies: [PendingReply]) {
         wakeUp.clear()
         return wanted.withLock { wanted in

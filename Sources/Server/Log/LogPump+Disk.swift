@@ -1,4 +1,4 @@
-/// What the log's pump has of the disk: when it syncs, what a full disk and a slow one hold up, and what INFO is told.
+/// The log pump's disk handling: when it syncs, how a full or slow disk holds writes, and its INFO figures.
 import Base
 import Commands
 import Engine
@@ -11,14 +11,14 @@ import Synchronization
 
 extension LogPump {
     private static var syncMilliseconds: Int64 { 1000 }
-    /// With the policy `no` snapshots still want to know what is on the disk,
+    /// The sync interval under the policy `no`. Snapshots still need the log to become durable.
     private static var lazySyncMilliseconds: Int64 { 10_000 }
-    /// and peers, which take a node for gone that says nothing for five seconds: a newcomer waits until the disk has what
-    /// it has renamed.
+    /// Shorter with peers, which drop a node that is silent for five seconds: a joiner waits until its new id is
+    /// durable.
     private static var lazySyncMillisecondsWithPeers: Int64 { 2000 }
 
-    /// Measured with syncs made slower: where they take this long it is the same whether the loop waits for the disk or
-    /// wakes a thread that does.
+    /// Measured with artificially slow syncs: at this duration, syncing on the loop costs as much as waking a thread to
+    /// sync.
     private static var quickSyncMicroseconds: Int64 { 1000 }
 
     // MARK: Syncing
@@ -51,11 +51,11 @@ extension LogPump {
         return hasPeers ? Self.lazySyncMillisecondsWithPeers : Self.lazySyncMilliseconds
     }
 
-    // MARK: A disk that is full, a disk that is slow
+    // MARK: Full and slow disks
 
-    /// The segment after the current one is always there; where it cannot be, nothing more is taken.
+    /// Keeps the next segment preallocated. If that fails, no more writes are accepted.
     func lookForRoom(_ now: Int64) throws(StorageError) {
-        // What waited for room may have found it by itself, and the segment after that.
+        // A batch that waited for room may have found it by itself, and allocated the following segment too.
         if writer.isNextReady, batch.isEmpty { return noteRoom() }
         guard !writer.isNextReady, now >= nextRoomMilliseconds else { return }
         nextRoomMilliseconds = now + 500
@@ -84,7 +84,7 @@ extension LogPump {
         publish(now)
     }
 
-    /// What was held back because the log was behind.
+    /// Resumes the writes that were held because the log was behind.
     func letWritesGoOn() {
         guard control.holdsWrites.load(ordering: .relaxed) else { return }
         let hasLease = SystemClock.wallMilliseconds < control.buffer.leaseMilliseconds

@@ -1,12 +1,12 @@
-/// Moves what the backlog gets to the disk, in batches. A thread that needs that turns it, one at a time.
+/// Moves backlog entries to the write-ahead log in batches. Any thread that needs that runs it, one at a time.
 ///
-/// The log thread does at its pace. With `fsync always` a loop whose replies wait for the disk goes there itself, where
-/// the disk is quick: to wake a thread, and to be woken by it, would take as long as the sync. A loop that finds
-/// another thread here does not wait. It is told when to come again, and its writes may be on the disk by then.
+/// The log thread runs it periodically. With `fsync always` and a fast disk, a loop whose replies are waiting runs it
+/// itself, because waking a thread and being woken by it would take as long as the sync. A loop that finds another
+/// thread here does not wait. It is notified when that thread leaves, and its writes may be durable by then.
 ///
-/// A failed write or sync is the end of the process: what the system still holds in memory may not be what is on the
-/// disk, and the process cannot find out. A full disk is not: that shows while a whole segment is still free, and until
-/// there is room again clients' writes are refused and peers' frames wait.
+/// A failed write or sync ends the process: the page cache may differ from the disk, and the process cannot find out. A
+/// full disk does not. It is detected while a whole segment is still free, and until there is room again client writes
+/// are rejected and peers' frames wait.
 import Base
 import Commands
 import Engine
@@ -21,34 +21,34 @@ final class LogPump: @unchecked Sendable {
     let shared: ProcessState
     let control: LogControl
     let backlog: Backlog
-    /// Guards everything below that changes and is not atomic.
+    /// Guards all mutable, non-atomic state below.
     private let lock = Lock()
-    /// A thread has come while another was here.
+    /// A thread tried to enter while another held the lock.
     private let isWanted = Atomic<Bool>(false)
-    /// The last sync was over sooner than another thread would have seen to it.
+    /// The last sync was faster than handing it to another thread would have been.
     let isDiskQuick = Atomic<Bool>(true)
     var writer: LogWriter<SystemDisk>
-    /// Of the backlog: everything before is in the batch, or written.
+    /// The backlog position up to which everything is in the batch or written.
     private var position: UInt64
     var batch = ByteBuffer(capacity: 1 << 20)
     private var batchEntries = 0
-    /// Transactions of which the batch has the beginning and not the end: they are not to be torn.
+    /// Transactions that the batch has begun but not ended. They must not be split across batches.
     private var openGroups = 0
-    /// Of the backlog: everything before has been handed to the system.
+    /// The backlog position up to which everything has been written to the kernel.
     var writtenPosition: UInt64
     private(set) var lastWriteMilliseconds: Int64 = 0
     var lastSyncMilliseconds: Int64 = 0
     var nextRoomMilliseconds: Int64 = 0
     private var nextFlushMilliseconds: Int64 = 0
     var nextReportMilliseconds: Int64 = 0
-    /// There is more on the disk than has been told.
+    /// The durable position has advanced, and waiters have not been notified yet.
     private var hasNews = false
-    /// The end has been marked as clean: nothing comes behind it.
+    /// The stop has been marked as clean, so nothing more may be written.
     private var isFinished = false
     var counts = PersistenceReport()
 
     private static let batchBytesMax = 1 << 20
-    /// Between tries to write a batch for which there was no room.
+    /// The retry interval for a batch that found the disk full.
     private static let roomlessMilliseconds: Int64 = 50
 
     init(_ shared: ProcessState, _ control: LogControl, _ store: Store) {
@@ -64,11 +64,11 @@ final class LogPump: @unchecked Sendable {
         control.buffer.note(LogPlace(backlog: position, log: writer.endPosition))
     }
 
-    // MARK: The threads that turn it
+    // MARK: Driving threads
 
-    /// What the log thread goes by when it rests.
+    /// The state from which the log thread decides how long to sleep.
     struct Rest {
-        /// Of the backlog: how far it has been read.
+        /// How far the backlog has been read.
         let position: UInt64
         let hasBatch: Bool
         let hasOpenGroup: Bool
@@ -77,16 +77,16 @@ final class LogPump: @unchecked Sendable {
         let lastWriteMilliseconds: Int64
     }
 
-    /// By the log thread.
+    /// Called by the log thread.
     func turn(_ requests: [LogControl.Request], isEnding: Bool) -> Rest {
         lock.lock()
         defer { leave(for: nil) }
-        // Pauses go by the monotonic clock.
+        // Pauses use the monotonic clock.
         let now = SystemClock.monotonicMilliseconds
         do throws(StorageError) {
             try obey(requests, isEnding: isEnding, now)
         } catch {
-            // Before another thread comes in and finds only that the log is closed.
+            // Exit here, before another thread enters and sees only that the log is closed.
             control.die(error)
         }
         letWritesGoOn()
@@ -115,23 +115,23 @@ final class LogPump: @unchecked Sendable {
         try syncIfDue(atOnce: wantsSync)
     }
 
-    /// By a loop whose replies wait: all that is whole in the backlog now goes to the disk. Returns at once if another
-    /// thread is here; that thread tells the loop when it leaves.
+    /// Called by a loop whose replies wait: makes all complete backlog entries durable. Returns at once if another
+    /// thread holds the lock; that thread notifies the loop when it leaves.
     func commit(for loop: Int) {
         guard tryEnter() else { return }
         defer { leave(for: loop) }
         if isFinished { return }
         let now = SystemClock.monotonicMilliseconds
-        // What others write from here on they see to themselves.
+        // Other threads commit their own later writes.
         let end = backlog.end
         do throws(StorageError) {
             try lookForRoom(now)
-            // What another thread was just writing before this loop did is whole after a sync.
+            // An earlier entry that another thread was still writing is complete after one sync, so try twice.
             for _ in 0..<2 where writtenPosition < end {
                 try writeAll(upTo: end, now)
                 try syncIfDue(atOnce: true)
             }
-            // What was written before the policy was this one.
+            // Sync what was written under a previous policy.
             try syncIfDue(atOnce: true)
         } catch {
             control.die(error)
@@ -140,7 +140,7 @@ final class LogPump: @unchecked Sendable {
         if now >= nextReportMilliseconds { publish(now) }
     }
 
-    /// By the log thread, as the last.
+    /// Called last, by the log thread.
     func finish() -> UInt64 {
         lock.lock()
         defer { leave(for: nil) }
@@ -157,26 +157,26 @@ final class LogPump: @unchecked Sendable {
 
     private func tryEnter() -> Bool {
         if lock.tryLock() { return true }
-        // Before the second try: a thread that leaves after that sees it.
+        // Set this before the second attempt, so that a thread that leaves afterwards sees it.
         isWanted.store(true, ordering: .sequentiallyConsistent)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         return lock.tryLock()
     }
 
-    /// Others are told behind the lock: a loop that is woken comes here next. `loop` looks for itself.
+    /// Notifies after unlocking, because a woken loop enters next. `loop` is not notified; it checks for itself.
     private func leave(for loop: Int?) {
         let hasNews = hasNews
         self.hasNews = false
         lock.unlock()
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let isWanted = isWanted.load(ordering: .sequentiallyConsistent)
-        // Before they are told, so that a loop that comes now is told by the next.
+        // Clear it before notifying, so that a loop that arrives now is notified by the next thread to leave.
         if isWanted { self.isWanted.store(false, ordering: .sequentiallyConsistent) }
         if hasNews || isWanted { tellLoops(but: loop) }
         if hasNews { tellThoseWhoWaitForPeers() }
     }
 
-    /// Those with replies that wait look again at what is on the disk.
+    /// Makes the loops with withheld replies check the durable position again.
     private func tellLoops(but loop: Int?) {
         for (index, counters) in shared.counters.enumerated()
         where index != loop && counters.repliesWithheld.load(ordering: .sequentiallyConsistent) > 0 {
@@ -184,7 +184,7 @@ final class LogPump: @unchecked Sendable {
         }
     }
 
-    /// WAITAOF, and what peers wait for: frames under `fsync always`, and the word that theirs are on this disk.
+    /// Wakes WAITAOF clients, and the peer thread, which sends durability acks and, under `fsync always`, frames.
     private func tellThoseWhoWaitForPeers() {
         for (index, counters) in shared.counters.enumerated()
         where counters.clientsWaiting.load(ordering: .sequentiallyConsistent) > 0 {
@@ -193,7 +193,7 @@ final class LogPump: @unchecked Sendable {
         if shared.peers.linkCount.load(ordering: .relaxed) > 0 { shared.peers.wakeUp.signal() }
     }
 
-    /// Everything that has been written is on the disk.
+    /// Call when everything written is durable.
     func noteDurable() {
         control.durableEnd.store(writer.durablePosition, ordering: .releasing)
         control.buffer.noteDurable(upTo: writtenPosition)
@@ -203,14 +203,14 @@ final class LogPump: @unchecked Sendable {
 
     // MARK: Writing
 
-    /// Everything that is in the backlog before `end`, in batches. Leaves the last where the disk has no room for it, or
-    /// where a transaction is still being entered.
+    /// Writes the backlog up to `end`, in batches. The last batch is kept if the disk is full, or if a transaction is
+    /// still being appended.
     private func writeAll(upTo end: UInt64 = .max, _ now: Int64) throws(StorageError) {
         if try !flushWhole(now) { return }
         while position < end, let entry = backlog.entryForLog(at: position) {
             if let kind = LogRecordKind(entry.kind)?.rawValue {
                 if let beside = control.buffer.takeBeside(position) {
-                    // By itself, if there is room for what came before it.
+                    // Give a large entry its own batch, if the preceding one can be written.
                     _ = try flushWhole(now)
                     try take(entry.length, kind, beside)
                 } else {
@@ -228,7 +228,7 @@ final class LogPump: @unchecked Sendable {
         if try flushWhole(now), openGroups == 0 { batch.shrink(to: 4 * Self.batchBytesMax) }
     }
 
-    /// Writes the batch, if there is one that may be. False where the disk has no room for it.
+    /// Writes the batch, if it is nonempty and has no open transaction. Returns false if the disk is full.
     private func flushWhole(_ now: Int64) throws(StorageError) -> Bool {
         if batch.isEmpty || openGroups > 0 { return true }
         return try flush(now)
@@ -249,7 +249,7 @@ final class LogPump: @unchecked Sendable {
         } catch {
             guard error.isFull else { throw error }
             noteFull(error, now)
-            // A writer who waits for room in the backlog would have it tried all the time.
+            // Otherwise a writer that waits for room in the backlog would cause constant retries.
             nextFlushMilliseconds = now + Self.roomlessMilliseconds
             return false
         }

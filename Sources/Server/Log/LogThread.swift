@@ -1,5 +1,5 @@
-/// The thread that turns the log's pump: at a pace, or when the bell rings. Besides it renews the stamp lease, and asks
-/// for snapshots.
+/// The thread that runs the log pump, periodically or when woken. It also renews the clock lease and requests
+/// snapshots.
 import Base
 import Commands
 import Engine
@@ -17,19 +17,19 @@ final class LogThread {
     let poller: Poller
     private var nextLeaseMilliseconds: Int64 = 0
     private var lastSavingMilliseconds: Int64 = 0
-    /// A partition was held when the lease was renewed: its clock is to be looked at soon.
+    /// A partition was locked when the lease was renewed, so its clock must be checked soon.
     private var hasMissedPartition = false
     private var isEnding = false
-    /// When the end began to wait for room on a full disk.
+    /// When the shutdown began to wait for room on a full disk.
     private var roomlessSinceMilliseconds: Int64?
 
-    /// While there is something to write: longer pauses make larger batches.
+    /// The interval while there are writes. Longer pauses make larger batches.
     private static let paceMilliseconds = 5
     private static let leaseCheckMilliseconds: Int64 = 250
     private static let leaseRetryMilliseconds: Int64 = 10
-    /// After a snapshot that failed.
+    /// The delay after a failed snapshot.
     private static let retryMilliseconds: Int64 = 60_000
-    /// An orderly end waits this long for room on a full disk.
+    /// A clean shutdown waits this long for room on a full disk.
     private static let roomMillisecondsMax: Int64 = 1000
 
     init(_ shared: ProcessState, _ control: LogControl, _ pump: LogPump) throws(SystemError) {
@@ -40,7 +40,7 @@ final class LogThread {
         try poller.add(control.bell.wakeUp.descriptor, token: 0, for: .read)
     }
 
-    /// Turns until told to end.
+    /// Runs until told to stop.
     func run() {
         do throws(StorageError) {
             while true {
@@ -53,7 +53,7 @@ final class LogThread {
                 if rest.isDiskFull, !hopesForRoom() { return endWithoutRoom() }
             }
             let end = pump.finish()
-            // A node that still asks for its past has to ask again.
+            // A node that is still recovering its own writes must do so again after the restart.
             control.keeper.note(control.buffer.placesNow.sample)
             if control.hasAllOwnWrites.load(ordering: .acquiring) { try control.keeper.markClean(logPosition: end) }
         } catch {
@@ -69,9 +69,9 @@ final class LogThread {
         return now - since < Self.roomMillisecondsMax
     }
 
-    /// What does not fit came from peers: the node refuses its clients' writes before the last segment is full. The peers
-    /// have not heard that it is on this disk, so they send it again. Without the mark of a clean end the next start asks
-    /// them.
+    /// The entries that do not fit came from peers, since client writes are rejected before the last segment is full.
+    /// They were not acknowledged as durable, so the peers resend them. Without the mark of a clean stop, the next
+    /// start asks them.
     private func endWithoutRoom() {
         _ = pump.finish()
         shared.logger.warning(
@@ -83,7 +83,7 @@ final class LogThread {
         let requests = control.mailbox.takeAll()
         if requests.contains(where: { $0.isEnd }) { isEnding = true }
         let now = SystemClock.monotonicMilliseconds
-        // The pump may be turned meanwhile: no client's replies wait for this.
+        // Other threads may run the pump meanwhile, so no client's replies wait for this.
         try renewLease(now)
         let rest = pump.turn(requests, isEnding: isEnding)
         askForSnapshot(now)
@@ -100,7 +100,7 @@ final class LogThread {
         nextLeaseMilliseconds = now + (hasMissedPartition ? Self.leaseRetryMilliseconds : Self.leaseCheckMilliseconds)
     }
 
-    /// When the log has grown by what the settings say, and by the size of the last snapshot.
+    /// Requests a snapshot once the log has grown by both the configured amount and the size of the last snapshot.
     private func askForSnapshot(_ now: Int64) {
         let report = shared.node.persistence.withLock {
             (
@@ -117,7 +117,7 @@ final class LogThread {
     }
 
     private func sleep(_ rest: LogPump.Rest) {
-        // Its rest is a moment away; where that waits for room, it says so.
+        // The rest of the transaction follows shortly; if its writer waits for room, it wakes this thread.
         if rest.hasOpenGroup { return pause(milliseconds: 1) }
         if rest.hasBatch { return pause(milliseconds: 50) }
         let hasWritten = SystemClock.monotonicMilliseconds - rest.lastWriteMilliseconds < 200
@@ -126,7 +126,7 @@ final class LogThread {
             return pause(milliseconds: hasWritten ? Self.paceMilliseconds : 50)
         }
         guard control.bell.arm(shared.node.backlog, seen: rest.position) else {
-            // The loops see to it by themselves, and this thread would be in their way.
+            // The loops sync by themselves, and this thread would only contend with them.
             if isSynchronous, pump.isDiskQuick.load(ordering: .relaxed) { pause(milliseconds: 1) }
             return
         }
@@ -134,6 +134,6 @@ final class LogThread {
         control.bell.disarm()
     }
 
-    /// Unless another thread asks for something, or waits for room in the backlog.
+    /// Ends early if another thread posts a request, or waits for room in the backlog.
     private func pause(milliseconds: Int) { _ = poller.wait(timeoutMilliseconds: milliseconds) }
 }

@@ -1,7 +1,7 @@
 /// The thread that writes snapshots while the loops serve clients: partition by partition, in slices.
 ///
-/// The log is replayed from where it stood when the walk began, so nothing has to stand still. A snapshot counts once
-/// the log is on the disk up to the walk's end: until then it may hold what the log would lose in a crash.
+/// Recovery replays the log from where the snapshot began, so writes need not pause. A snapshot is committed once the
+/// log is durable up to its end; until then it may hold writes that a crash would remove from the log.
 import Base
 import Commands
 import Core
@@ -28,7 +28,7 @@ final class SnapshotThread {
         try poller.add(log.snapshots.wakeUp.descriptor, token: 0, for: .read)
     }
 
-    /// Until told to end.
+    /// Runs until told to stop.
     func run() {
         Thread.giveWay()
         while !log.snapshots.isEnding {
@@ -43,8 +43,8 @@ final class SnapshotThread {
         }
     }
 
-    /// Deletes the oldest snapshot and its log, where the settings no longer keep them. One at a time: the log stands
-    /// still while it deletes segments, and the disk shows the room only afterwards.
+    /// Deletes the oldest snapshot and its log if the settings no longer retain them. One at a time, because the log
+    /// stalls while it deletes segments, and the free space shows only afterwards.
     private func dropOldest() {
         let settings = shared.node.settings
         let hours = Int64(settings.integer(.snapshotKeepHours))
@@ -66,7 +66,7 @@ final class SnapshotThread {
             shared.logger.error(
                 "cannot delete the oldest snapshot, so its disk space stays in use; check the data directory's permissions and free space",
                 ["reason": .text(error.description)])
-            // The log makes room for the next try.
+            // Deleting log segments makes room for the next attempt.
             guard error.isFull else { return }
         }
         log.mailbox.post(.dropBefore(shorter.logNeededFrom))
@@ -80,7 +80,7 @@ final class SnapshotThread {
         nextYieldNanoseconds = SystemClock.monotonicNanoseconds + 250_000
     }
 
-    /// Nil, or Redis' reply to a snapshot that failed.
+    /// Returns nil on success, or Redis' error reply for a failed snapshot.
     private func save() -> String? {
         let started = SystemClock.wallMilliseconds
         let steadyStart = SystemClock.monotonicMilliseconds
@@ -124,11 +124,11 @@ final class SnapshotThread {
         return nil
     }
 
-    /// Nil where the process ends first.
+    /// Returns nil if the process stops first.
     private func write(_ now: Int64) throws(StorageError) -> SnapshotFacts? {
         let walk = SnapshotWalk(shared.node, locking: shared.locks)
         let origin = walk.origin
-        // Whatever is not in the log yet at this moment comes behind this position.
+        // Any write not yet in the log will come after this position.
         let start = log.endPosition.load(ordering: .acquiring)
         let settings = shared.node.settings
         let clusterKey = Array(settings.text(.cluster).utf8).withView { Fingerprint.key(named: $0) }
@@ -142,8 +142,8 @@ final class SnapshotThread {
             try walk.write(partition) { (bytes, isSlice) throws(StorageError) in
                 if isSlice { try? digest.add(slice: bytes, databases: shared.node.databaseCount) }
                 try writer.append(partition: partition, bytes)
-                // The partition's lock comes next, and a loop that has to wait for that waits for this thread's core,
-                // too.
+                // Yield before taking the partition lock, or a loop waiting for that lock would also wait for this
+                // thread's core.
                 yieldIfDue()
             }
             try writer.end(partition: partition)
@@ -163,8 +163,8 @@ final class SnapshotThread {
         return facts
     }
 
-    /// Until all that the walk may have seen is on the disk. Returns where the log is durable then; nil where the
-    /// process ends first.
+    /// Waits until every write that the snapshot may have seen is durable. Returns the log's durable position, or nil
+    /// if the process stops first.
     private func waitForDisk() -> UInt64? {
         let walked = shared.node.backlog.end
         log.mailbox.post(.sync)

@@ -1,5 +1,5 @@
-/// A node's data directory as the server holds it: opened and locked before anything else, read back into memory,
-/// then shared by the threads that write the log, the snapshots and the identity.
+/// The server's handle on a node's data directory. It is opened and locked first, loaded into memory, and then shared
+/// by the threads that write the log, the snapshots and the identity.
 import Base
 import Commands
 import Core
@@ -10,7 +10,7 @@ import Replication
 import Storage
 import Synchronization
 
-/// What cannot be copied, behind what can be shared: nothing of a directory's own ever changes.
+/// Makes the noncopyable directory shareable. That is safe because its own fields never change.
 private final class DirectoryBox: @unchecked Sendable {
     let value: DataDirectory<SystemDisk>
     init(_ value: consuming DataDirectory<SystemDisk>) { self.value = value }
@@ -22,17 +22,17 @@ private struct Writing: ~Copyable {
 
 final class Store: Sendable {
     let keeper: IdentityKeeper
-    /// The replica that the node writes as, as far as its identity knows.
+    /// The node's replica according to its identity file.
     let replica: Replica
     let incarnation: UInt128
-    /// Positions of the backlog before this one belong to former lives of the node.
+    /// Backlog positions before this one belong to earlier runs of the node.
     let backlogStart: UInt64
     private let identity: Identity
     private let directory: DirectoryBox
     private let manifest: Guarded<Manifest>
     private let writing = Guarded<Writing>(Writing(writer: nil))
     private let isRepairing: Bool
-    /// It has stopped in order, and here: no process has written on since.
+    /// The node stopped cleanly and the directory is not a copy, so no process has written since.
     private var isAsLeft: Bool { identity.ending == .clean && !keeper.isCopy }
     private let logger: Logger
 
@@ -57,7 +57,7 @@ final class Store: Sendable {
         self.directory = DirectoryBox(directory)
     }
 
-    /// Locks the directory, and makes what is missing of a new one.
+    /// Locks the directory, and initializes it if it is new.
     static func open(_ settings: Settings, _ logger: Logger) throws(StoreFailure) -> Store {
         let path = settings.text(.dataDir)
         var refusal: String?
@@ -105,7 +105,7 @@ final class Store: Sendable {
         return nil
     }
 
-    /// Others were members when the node was last here.
+    /// Whether the node had peers when it last ran.
     var remembersPeers: Bool {
         KeptReplication(identity.members)?.members.contains {
             $0.replica.node != replica.node && !$0.status.isGone
@@ -114,7 +114,7 @@ final class Store: Sendable {
 
     // MARK: Loading
 
-    /// Reads the node back into the partitions, and makes the log ready to be written on.
+    /// Loads the node's data into the partitions, and prepares the log for writing.
     func load(into shared: ProcessState) throws(StoreFailure) -> RecoveredState {
         let settings = shared.node.settings
         let found: (start: StartingPoint, log: RecoveredLog)
@@ -151,7 +151,7 @@ final class Store: Sendable {
                 "a snapshot is unusable: recovering from an older one or from the write-ahead log; check the disk, then run BGSAVE",
                 ["reason": .text("\(error)")])
         }
-        // As far back as the newest snapshots need it, where it is there. What is kept for an undo must not slow a start.
+        // Check as far back as the newest snapshots need, if available. The log kept for undo must not slow startup.
         var files = try LogFiles(directory.value, from: min(manifest.logStart(ofNewest: snapshotsChecked), start.from))
         if !files.reachesBack { files = try LogFiles(directory.value, from: start.from) }
         let scans = Self.scan(files.segments, threads: threads)
@@ -161,7 +161,7 @@ final class Store: Sendable {
         return (start, log)
     }
 
-    /// Checks the segments, several at once.
+    /// Verifies the segments in parallel.
     private static func scan(_ segments: [LogSegment], threads count: Int) -> [LogSegmentScan] {
         guard segments.count > 1, count > 1 else { return segments.map { $0.scan() } }
         let found = Guarded<[Int: LogSegmentScan]>([:])
@@ -204,8 +204,8 @@ final class Store: Sendable {
         }
     }
 
-    /// Peers that were away since a former life of this node are served from what it wrote in its log. After a crash no
-    /// place of before counts: what it has lost has taken its place in the backlog with it.
+    /// Restores log places, so that peers absent since an earlier run can catch up from the log. After a crash none is
+    /// valid, because lost entries took their backlog positions with them.
     private func notePlaces(_ log: RecoveredLog, _ backlog: Backlog) {
         guard let kept = KeptReplication(identity.members), let first = log.firstPosition else { return }
         for place in LogPlaces.fitting(kept.places, backlog: backlog.start, log: first...log.end) {
@@ -219,7 +219,7 @@ final class Store: Sendable {
                 "the member table in the identity of \(directory.value.path) cannot be read: restore the directory from a backup, or start with an empty one to resync from the peers"
             )
         }
-        // What was given up of the log may be what peers are told to be here.
+        // The dropped part of the log may include frames that the resume points claim are here.
         if log.repair != nil { keeper.note([], onceSynced: false) }
         return RecoveredState(
             members: kept.members, cut: load.cut, settleCut: load.settleCut,
@@ -276,7 +276,7 @@ final class Store: Sendable {
 
     // MARK: Writing
 
-    /// For the log's pump, through which alone is written from then on.
+    /// Hands the writer to the log pump, which does all writing from then on.
     func takeWriter() -> LogWriter<SystemDisk> {
         let taken = writing.withLock { $0.writer.take() }
         guard let taken else { preconditionFailure("the log's writer is taken twice, or before the log was read") }
@@ -302,7 +302,6 @@ final class Store: Sendable {
         }
     }
 
-    /// For the next snapshot's file.
     var nextSnapshotNumber: UInt64 { manifest.withLock { $0.nextNumber } }
 
     func beginSnapshot(
@@ -317,14 +316,14 @@ final class Store: Sendable {
         return try SnapshotWriter(number: number, in: directory.value, header)
     }
 
-    /// The snapshot counts from here on.
+    /// Commits the snapshot to the manifest.
     func keep(_ facts: SnapshotFacts, durablePosition: UInt64) throws(StorageError) {
         try manifest.withLock { (manifest) throws(StorageError) in
             _ = try directory.value.keep(facts, in: &manifest, keeping: .max, durablePosition: durablePosition)
         }
     }
 
-    /// By the snapshot thread, which alone changes the manifest.
+    /// Called by the snapshot thread, the only one that changes the manifest.
     func shorten(to shorter: Manifest) throws(StorageError) {
         try manifest.withLock { (manifest) throws(StorageError) in try directory.value.shorten(&manifest, to: shorter) }
     }

@@ -1,5 +1,5 @@
-/// Reading a node back into memory at the start: the newest snapshot that is whole, then the log behind it, on every
-/// core. Each thread has its share of the partitions; all of them go through the whole log.
+/// Loads a node's data at startup, on every core: the newest intact snapshot, then the log after it. Each thread
+/// handles its share of the partitions, and reads the whole log.
 import Base
 import Commands
 import Core
@@ -12,7 +12,7 @@ import Replication
 import Storage
 import Synchronization
 
-/// What a load has come to.
+/// The result of a load.
 struct StoreLoad: Sendable {
     var cut = Stamp.zero
     var settleCut = Stamp.zero
@@ -25,10 +25,10 @@ struct StoreLoader {
     let cluster: String
     let snapshot: SnapshotReader?
     let log: RecoveredLog
-    /// From where on the log is replayed.
+    /// The log position at which replay starts.
     let start: UInt64
     let origin: SnapshotOrigin?
-    /// The replica that the identity says that this node is.
+    /// The node's replica according to its identity file.
     let replica: Replica
     let leaseMilliseconds: Int64
 
@@ -82,7 +82,7 @@ struct StoreLoader {
                 }
             }
         }
-        // The identity has a name before anything is written under it, and one that only the log tells of never was.
+        // A replica id is in the identity before any write under it, so one that is only in the log was never used.
         replayer.finish(as: replica, leaseMilliseconds: leaseMilliseconds)
         var result = StoreLoad()
         (result.cut, result.settleCut) = replayer.cuts
@@ -111,14 +111,14 @@ struct StoreLoader {
     }
 }
 
-/// Why a node cannot be made again out of its directory.
+/// Why a node cannot be recovered from its directory.
 enum StoreFailure: Error, CustomStringConvertible {
     case storage(StorageError)
     case system(SystemError)
     case log(String, offset: Int, ReplayFailure)
     case snapshot(String, partition: Int, ReplayFailure)
     case otherNode(String)
-    /// The process ends.
+    /// The process is stopping.
     case stopped
 
     var description: String {
@@ -146,7 +146,7 @@ enum StoreFailure: Error, CustomStringConvertible {
 
     private static func exitStatus(_ error: StorageError) -> Int32 {
         if error.isCorruption { return ExitStatus.corruptData }
-        // No directory, or one that is not ours to use: the settings name the wrong one.
+        // A missing or inaccessible directory is a configuration error.
         guard case .system(let errno) = error.kind, [ENOTDIR, EACCES, EPERM, EROFS, ENOENT, EEXIST].contains(errno)
         else { return ExitStatus.negative }
         return ExitStatus.configuration

@@ -1,9 +1,8 @@
-/// The thread that reads the log for peers that have fallen behind the backlog; what it reads the peer thread sends.
+/// The thread that reads the log for peers that have fallen out of the backlog. The peer thread sends what it reads.
 ///
-/// Nothing is read that the other side has not asked for, and it asks for one piece of a link at a time, so that the
-/// memory is bounded by a piece for each such peer and one batch here. Segments are opened to be read and stay open
-/// while they are: a snapshot may remove them meanwhile. Whatever goes wrong here ends the reading for that peer, who is
-/// then helped with states, and nothing else.
+/// It reads only on request, and each link requests one chunk at a time, so memory is bounded by one chunk per peer and
+/// one batch. A segment stays open while it is read, since a snapshot may remove it meanwhile. Any failure only ends
+/// the reading for that peer, which then catches up by state transfer.
 import Base
 import Core
 import OS

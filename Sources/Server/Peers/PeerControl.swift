@@ -1,4 +1,4 @@
-/// The peer thread as other threads see it: a mailbox, and a bell for frames that have been written.
+/// The peer thread's interface to other threads: a mailbox, and a wake-up for newly written frames.
 import Base
 import Commands
 import Core
@@ -8,19 +8,19 @@ import Synchronization
 
 enum PeerThreadMessage: Sendable {
     case request(PeerRequest)
-    /// Where the name leads that a link is to be dialled to.
+    /// The resolved addresses for a link that is being dialled.
     case resolved(link: Int, [SocketAddress], failure: String?)
-    /// What was asked for of the log, or why it cannot be had.
+    /// The result of a log read.
     case logRead(link: Int, LogReadOutcome)
-    /// Say goodbye, send what is owed, end.
+    /// Shut down: send the pending output, close the links, and exit.
     case end
 }
 
 final class PeerControl: Sendable {
-    /// Rung while the thread sleeps and has peers to send to.
+    /// Signalled while the thread sleeps and has peers to send to.
     let bell: Bell
     let mailbox: Mailbox<PeerThreadMessage>
-    /// Until the thread has ended.
+    /// True until the thread has ended.
     let isRunning = Atomic<Bool>(false)
     let linkCount = Atomic<Int>(0)
     let inputBytes = Atomic<UInt64>(0)

@@ -1,7 +1,7 @@
-/// What the peer thread obeys: a node's replication as a state machine without sockets, clocks or threads.
+/// The interface between the peer thread and a node's replication, a state machine without sockets, clocks or threads.
 ///
-/// Everything is called on the peer thread. Link numbers are given by the thread and never used again. For every link
-/// that was dialled or accepted `closed` is called exactly once, whichever side ended it.
+/// Everything is called on the peer thread, which assigns link numbers and never reuses them. For every link that was
+/// dialled or accepted `closed` is called exactly once, whichever side ended it.
 import Base
 import Commands
 import Core
@@ -20,27 +20,27 @@ protocol PeerMachine: ~Copyable {
     mutating func receive(link: Int, _ bytes: inout ByteBuffer, _ now: Moment)
     mutating func closed(link: Int, reason: String, _ now: Moment)
     mutating func request(_ request: PeerRequest, _ now: Moment)
-    /// Timers and output. Returns the monotonic milliseconds at which it wants to be called again; it is called
-    /// earlier when something has happened, and when a link with much to send has sent it.
+    /// Runs timers and produces output. Returns the monotonic deadline for the next call. It is called earlier when an
+    /// event occurs, and when a link has drained a large output.
     mutating func turn(_ now: Moment) -> Int64
-    /// What is to be sent over a link; the thread consumes what it has sent. Nil once the link is closed.
+    /// The bytes to send on a link; the thread consumes what it has sent. Nil once the link is closed.
     func output(link: Int) -> UnsafeMutablePointer<ByteBuffer>?
-    /// The connection was offered a link's output, and took so much of it.
+    /// The connection accepted `byteCount` bytes of a link's output.
     func noteSent(link: Int, byteCount: Int, _ now: Moment)
-    /// What a peer has asked for and not taken yet. While that is too much, nothing more is read from it.
+    /// The size of the unsent answers to a peer's requests. While it is too large, the peer is not read.
     func waitingByteCount(link: Int) -> Int
     mutating func takeActions() -> [PeerAction]
     /// The other end of a link has proved that it belongs to the cluster.
     func isProved(link: Int) -> Bool
-    /// What it has asked for of the log.
+    /// Delivers the result of a log read that the machine requested.
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment)
-    /// What it has written into the log so far.
+    /// The number of log entries that the machine has written so far.
     var logEntriesWritten: UInt64 { get }
-    /// Whether it is sure of all that it ever wrote.
+    /// Whether the node is sure to have all its own writes.
     var hasAllOwnWrites: Bool { get }
     /// After the request `handOver`: whether the request `goodbye` may follow.
     func hasHandedOver(_ now: Moment) -> Bool
-    /// How much later than it came what comes over this link is to be received: A2.LINK DELAY.
+    /// The artificial receive delay of a link, set by A2.LINK DELAY.
     func deliveryDelayMilliseconds(link: Int) -> Int
 }
 

@@ -1,4 +1,4 @@
-/// What replication is told at the start, out of the settings.
+/// Derives the replication settings from the options.
 import OS
 import Options
 import Replication
@@ -21,7 +21,7 @@ extension PeerOptions {
         result.timing.antiEntropyMilliseconds = Int64(repairIntervalSeconds) * 1000
         result.timing.stabilityMilliseconds = Int64(stabilityTimeoutSeconds) * 1000
         result.timing.quotaIsolationMilliseconds = Int64(settings.integer(.quotaIsolation)) * 1000
-        // Frames take half of it, so that a link full of them is still read: see PeerThread+Transfer.
+        // Frames may take only half of it, so that a link full of frames is still read.
         result.bounds.linkOutputBytesMax = bufferBytes / 2
         return result
     }

@@ -1,8 +1,7 @@
-/// What the settings say about links between nodes, checked before anything is opened.
+/// The settings for links between nodes, validated before anything is opened.
 ///
-/// A peer that may link reads and writes everything. So nothing leaves this machine, and nothing from outside is let in,
-/// unless a secret is given; with one, links are encrypted. And
-/// no node is let in at all where the settings speak of none, or where only clients need a password.
+/// A linked peer can read and write everything. So links to or from other machines need a secret, and with one they are
+/// encrypted. No peer is accepted at all if the settings mention none, or if only clients need a password.
 import OS
 import Options
 import Replication
@@ -11,7 +10,7 @@ public struct PeerOptions: Sendable {
     /// Whether this node links with others.
     public enum Access: Equatable, Sendable {
         case open
-        /// Nothing says that there are to be others.
+        /// No option mentions peers.
         case unasked
         /// Clients need a password, and peers would need nothing: any process of this machine could be one.
         case unguarded
@@ -26,23 +25,23 @@ public struct PeerOptions: Sendable {
     }
 
     public internal(set) var access = Access.open
-    /// Dialled from the start; the rest of the cluster is learned from them.
+    /// Dialled at startup; the rest of the cluster is learned from them.
     public internal(set) var seeds: [PeerAddress] = []
-    /// Nil: where this node listens.
+    /// Nil to advertise the listening address.
     public internal(set) var advertise: PeerAddress?
     /// Empty: none.
     public internal(set) var secret: [UInt8] = []
-    /// Accepted, and never offered: while the cluster changes its secret.
+    /// Accepted but never offered, for rotating the cluster's secret.
     public internal(set) var otherSecrets: [[UInt8]] = []
     /// The node dials with TLS, and accepts nothing else.
     public internal(set) var encrypts = false
     /// Links with other machines are allowed, in both directions.
     public internal(set) var allowsOutside = false
-    /// What to listen on, as the bind option has it; empty where this node links with no other.
+    /// The addresses to listen on, in the form of the bind option; empty if this node has no peers.
     public internal(set) var addresses = ["127.0.0.1", "-::1"]
     public internal(set) var port: UInt16 = 0
     public internal(set) var bufferBytes = 64 << 20
-    /// Connections at a time that have not proved yet that they come from a member.
+    /// The most simultaneous unauthenticated connections.
     var unauthenticatedMax = 512
     /// 0: never.
     public internal(set) var stabilityTimeoutSeconds = 0
@@ -59,7 +58,7 @@ public struct PeerOptions: Sendable {
         for text in settings.list(.peer) { seeds.append(try Self.address(text, .peer, settings)) }
         let advertised = settings.text(.advertise)
         if !advertised.isEmpty { advertise = try Self.address(advertised, .advertise, settings) }
-        // Members assign node ids by the name as a message carries it.
+        // Members assign node ids by name, so the name must pass through a message unchanged.
         let name = settings.text(.name).utf8
         if name.count > MessageEnvelope.nameBytesMax || name.contains(where: { $0 < 0x20 || $0 == 0x7F }) {
             throw SettingsError(
@@ -75,7 +74,7 @@ public struct PeerOptions: Sendable {
         addresses = access == .open ? listening(bind: settings.list(.bind)) : []
     }
 
-    /// One option that speaks of peers opens the port: --peer-secret-file, --peer, --peer-port or --advertise.
+    /// Any peer option opens the port: --peer-secret-file, --peer, --peer-port or --advertise.
     private static func access(_ settings: Settings, _ seeds: [PeerAddress]) throws(SettingsError) -> Access {
         if !settings.text(.peerSecretFile).isEmpty { return .open }
         if [.requirepass, .passwordFile, .aclfile, .tlsCACertFile, .tlsCACertDir].contains(where: {
@@ -95,7 +94,7 @@ public struct PeerOptions: Sendable {
                 + "add --peer-secret-file FILE (a secret that all nodes share)")
     }
 
-    /// The node's directory remembers peers: it goes on with them, whatever is said of peers now.
+    /// The data directory lists peers, so the node keeps linking with them even without peer options.
     mutating func goOnWithPeers(_ settings: Settings) throws(SettingsError) {
         switch access {
         case .open: return
@@ -126,7 +125,7 @@ public struct PeerOptions: Sendable {
         let lines = contents.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
             .map { Array($0.last == UInt8(ascii: "\r") ? $0.dropLast() : $0) }
         secret = lines.first ?? []
-        // A comment is no secret.
+        // Skip comment lines.
         otherSecrets = lines.dropFirst().filter {
             (try? Self.checkStrength($0, path)) != nil && $0.first != UInt8(ascii: "#")
         }
@@ -152,7 +151,7 @@ public struct PeerOptions: Sendable {
         }
     }
 
-    /// Says exactly what is missing.
+    /// Rejects peers on other machines if there is no secret, and names the missing option.
     private func refuseOutside(_ settings: Settings) throws(SettingsError) {
         let advertised = advertise.map { (Option.advertise, $0) }
         let outside = (seeds.map { (Option.peer, $0) } + [advertised].compactMap { $0 }).first {
@@ -166,8 +165,8 @@ public struct PeerOptions: Sendable {
         )
     }
 
-    /// Peers are listened for where clients are, as far as that is allowed. Clients being served on the loopback
-    /// only does not keep out peers of other machines that are meant to link.
+    /// Listens for peers on the client addresses, as far as allowed. Serving clients on loopback only does not exclude
+    /// configured peers on other machines.
     private func listening(bind: [String]) -> [String] {
         let inside = bind.filter { Self.isLoopback($0.hasPrefix("-") ? String($0.dropFirst()) : $0) }
         if !allowsOutside { return inside.isEmpty ? ["127.0.0.1", "-::1"] : inside }
@@ -176,13 +175,13 @@ public struct PeerOptions: Sendable {
         return isLinkedOutside ? ["*", "-::*"] : bind
     }
 
-    /// By its spelling: what another name stands for may change at any time.
+    /// Judges by the spelling alone, because what any other name resolves to may change.
     static func isLoopback(_ host: String) -> Bool {
         host == "localhost" || host == "::1" || host.hasPrefix("::ffff:127.")
             || host.hasPrefix("127.") && host.utf8.allSatisfy { $0 &- 48 < 10 || $0 == UInt8(ascii: ".") }
     }
 
-    /// Under which address others dial this node; `listeners` are those of the peer port, "127.0.0.1:16379".
+    /// The address at which others dial this node. `listeners` are those of the peer port, "127.0.0.1:16379".
     func advertised(listeners: [String]) -> PeerAddress? {
         if let advertise { return advertise }
         let addresses = listeners.compactMap { try? PeerAddress($0) }
@@ -195,6 +194,6 @@ public struct PeerOptions: Sendable {
 }
 
 extension Launch {
-    /// Refuses what would open the node to strangers.
+    /// Rejects settings that would expose the node to unauthenticated peers.
     public func peerOptions() throws(SettingsError) -> PeerOptions { try PeerOptions(settings) }
 }

@@ -1,4 +1,4 @@
-/// One link as the peer thread sees it: a socket, what has come over it, and how far its life has got.
+/// The peer thread's state for one link: its socket, its input, and its life-cycle state.
 import Base
 import OS
 import Replication
@@ -6,13 +6,13 @@ import TLS
 
 final class PeerSocket {
     enum State {
-        /// A name is being resolved, or a connection is on its way.
+        /// A name is being resolved, or a connect is in progress.
         case dialling(Dial)
         case open
-        /// What is owed is still sent; then, or when the time is over, the link is closed.
+        /// Pending output is still sent. The link closes after that, or at the deadline.
         case closing(untilMilliseconds: Int64, reason: String)
-        /// The machine has been told that it is closed. The other end reads the last bytes in peace: closing with
-        /// something unread would make the system take them back.
+        /// The machine considers it closed. The socket stays open so that the other end can read the last bytes:
+        /// closing with unread input would reset the connection and discard them.
         case lingering(untilMilliseconds: Int64)
     }
 
@@ -28,7 +28,7 @@ final class PeerSocket {
     let link: Int
     var descriptor: Int32
     var tls: TLSStream?
-    /// Nil once it is known that the link is plain, or its TLS session stands.
+    /// Nil once the link is known to be plaintext, or its TLS session is established.
     var handshake: HandshakeStage?
     var state: State
     /// "ip:port" of the other end.
@@ -38,9 +38,9 @@ final class PeerSocket {
     var hasRoom = false
     /// It was accepted, and has proved nothing yet: one of `UnauthenticatedLinks`.
     var isUnauthenticated = false
-    /// Not read before its output has shrunk.
+    /// Not read until its output has shrunk.
     var isPaused = false
-    /// Why nothing more will come, once nothing more does.
+    /// Why the input has ended, once it has.
     var endReason: String?
     var input = ByteBuffer(capacity: PeerSocket.inputBytesKept)
     var delayed = DelayedBytes()
@@ -71,7 +71,7 @@ final class PeerSocket {
         return false
     }
 
-    /// Something waits in the socket and is wanted.
+    /// The socket has input, and it should be read.
     var wantsReading: Bool {
         switch state {
         case .open: mayHaveInput && !isPaused
@@ -98,7 +98,7 @@ final class PeerSocket {
     }
 }
 
-/// Bytes that have come and are to be received later: what A2.LINK DELAY makes of a network.
+/// Received bytes whose delivery is postponed, to simulate latency for A2.LINK DELAY.
 struct DelayedBytes {
     private var waiting: [(dueMilliseconds: Int64, bytes: [UInt8])] = []
     private(set) var count = 0
@@ -107,7 +107,7 @@ struct DelayedBytes {
 
     var nextMilliseconds: Int64? { waiting.first?.dueMilliseconds }
 
-    /// What came earlier stays earlier, also when the delay has become shorter.
+    /// Preserves the order of arrival, even if the delay has become shorter.
     mutating func append(_ bytes: ByteView, dueMilliseconds: Int64) {
         if let last = waiting.last, last.dueMilliseconds >= dueMilliseconds {
             waiting[waiting.count - 1].bytes += bytes.raw

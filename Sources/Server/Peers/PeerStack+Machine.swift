@@ -29,7 +29,7 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
 }
 
 extension PeerStack where Locking == PartitionLocks {
-    /// To be made on the peer thread, which alone ever sees it.
+    /// Must be called on the peer thread, the only thread that ever uses it.
     convenience init(
         _ shared: ProcessState, _ options: PeerOptions, listeners: [String], incarnation: UInt128? = nil,
         recovered: RecoveredState = RecoveredState()

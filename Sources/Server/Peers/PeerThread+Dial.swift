@@ -1,4 +1,4 @@
-/// How links come about: dialled one address after the other, or accepted on the peer port.
+/// Establishes links: dials a peer's addresses in turn, and accepts on the peer port.
 import Base
 import Core
 import OS
@@ -12,11 +12,11 @@ extension PeerThread where Machine: ~Copyable {
     private static var resolveMillisecondsMax: Int64 { 30_000 }
     private static var deafMilliseconds: Int64 { 100 }
     private static var keepAliveSeconds: Int { 15 }
-    /// Sent and not acknowledged by the other system for so long: it is gone.
+    /// If sent data stays unacknowledged by TCP for this long, the other host is considered gone.
     private static var userTimeoutMilliseconds: Int { 15_000 }
-    /// What the system holds and has not sent: small messages wait behind it on a slow link.
+    /// Limits the kernel's unsent bytes, because small messages queue after them on a slow link.
     private static var unsentBytesMax: Int { 128 * 1024 }
-    /// In one turn: what they say is heard before so many others have come that they would have to go.
+    /// Per turn, so that accepted connections are read before newer ones can evict them.
     private static var acceptsMax: Int { 32 }
 
     private func newLink() -> Int {
@@ -52,13 +52,13 @@ extension PeerThread where Machine: ~Copyable {
         connectNext(socket, dial)
     }
 
-    /// Begins with the next address that there is and that may be dialled.
+    /// Starts connecting to the next address that may be dialled.
     private func connectNext(_ socket: PeerSocket, _ dial: PeerSocket.Dial) {
         var dial = dial
         socket.closeDescriptor()
         while !dial.candidates.isEmpty {
             let candidate = dial.candidates.removeFirst()
-            // A name may lead elsewhere today than when the settings were checked, and members name others.
+            // A name may resolve differently than when the settings were checked, and members supply further addresses.
             guard options.allowsOutside || candidate.isLoopback else {
                 dial.failure = "\(candidate) is another machine: add --peer-secret-file FILE"
                 continue
@@ -94,7 +94,7 @@ extension PeerThread where Machine: ~Copyable {
             dial.failure = SystemError(operation: "connect to \(dial.address)", errno: -error).reason
             return connectNext(socket, dial)
         }
-        // Where no process listens on a port of the range that outgoing connections get, a socket may meet itself.
+        // A socket may connect to itself if nothing listens on a port in the ephemeral range.
         if address == Socket.localAddress(socket.descriptor) {
             dial.failure = "no process is listening"
             return connectNext(socket, dial)
@@ -130,11 +130,11 @@ extension PeerThread where Machine: ~Copyable {
         } catch { socket.endReason = error.description }
     }
 
-    /// The first bytes tell whether a node that dials speaks TLS. The machine refuses a plain link, so that both logs say why.
+    /// The first bytes show whether a dialling node uses TLS. The machine rejects plaintext, so both logs say why.
     func shakeHands(_ socket: PeerSocket) {
         if socket.handshake == .awaitsFirstBytes {
             guard Readiness.wait(socket.descriptor, writing: false, timeoutMilliseconds: 0) == .ready else { return }
-            // A look at the bytes would swallow the error.
+            // Peeking at the bytes would clear the error.
             let error = Socket.pendingError(socket.descriptor)
             if error < 0 { socket.endReason = SystemError(operation: "receive", errno: -error).reason }
             guard error == 0, let speaksTLS = TLSStream.beginsHandshake(socket.descriptor) else { return }
@@ -196,7 +196,7 @@ extension PeerThread where Machine: ~Copyable {
         {
             let reason = "more than \(options.unauthenticatedMax) connections are waiting to authenticate"
             refuse(socket.address, reason)
-            // It does not linger: its place is needed.
+            // Do not linger, because its slot is needed.
             socket.endReason = reason
             if socket.isLink { finish(socket, reason) } else { forget(socket) }
         }
@@ -209,7 +209,7 @@ extension PeerThread where Machine: ~Copyable {
             ["address": .text(address), "reason": .text(reason), "refused-before": .number(withheld)])
     }
 
-    /// A listener that cannot be served would report for ever: for a moment the thread accepts no links.
+    /// Stops accepting for a moment, because a listener that cannot be served would be reported forever.
     private func rest(_ failure: SystemError) {
         refuse("unknown", failure.description)
         for listener in listeners { poller.remove(listener) }

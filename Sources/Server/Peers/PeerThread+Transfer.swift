@@ -1,6 +1,6 @@
-/// Bytes in both directions, and how links end.
+/// Moves bytes in both directions, and closes links.
 ///
-/// A peer that takes nothing stops being read once what waits for it exceeds the bound: it can ask for no more.
+/// A peer that does not read is no longer read once its pending output exceeds the limit, so it cannot request more.
 import Base
 import Core
 import OS
@@ -9,7 +9,7 @@ import Synchronization
 import TLS
 
 extension PeerThread where Machine: ~Copyable {
-    /// What one link may bring, and take, in one turn.
+    /// The most bytes that one link may receive, and send, in one turn.
     private static var turnBytesMax: Int { 1 << 20 }
     private static var receiveBytesMin: Int { 64 * 1024 }
     /// A link that has sent this much at once may have more to send.
@@ -39,7 +39,7 @@ extension PeerThread where Machine: ~Copyable {
         let delay = Int64(machine.deliveryDelayMilliseconds(link: socket.link))
         if socket.mayHaveInput, !socket.isPaused {
             socket.mayHaveInput = false
-            // Into the buffer itself only where nothing has to wait first.
+            // Read directly into the input buffer only if nothing is delayed.
             if delay == 0, socket.delayed.isEmpty {
                 let before = socket.input.count
                 read(socket, into: &socket.input)
@@ -134,14 +134,14 @@ extension PeerThread where Machine: ~Copyable {
         }
         control.outputBytes.add(UInt64(total), ordering: .relaxed)
         machine.noteSent(link: socket.link, byteCount: total, now)
-        // The machine may have held back for want of room, or there is a rest that the socket takes at once.
+        // The machine may have paused for lack of room, or the socket can take the remainder at once.
         if total >= Self.bulkBytesMin, socket.hasRoom { needsTurn = true }
         if socket.isLink, output.pointee.isEmpty { output.pointee.shrink(to: Self.outputBytesKept) }
     }
 
     private func broken(_ socket: PeerSocket, _ result: Int) {
         socket.hasRoom = false
-        // What has come before is still to be read, the reason of a refusal perhaps.
+        // Earlier input must still be read; it may hold the reason for a refusal.
         if socket.isOpen {
             socket.endReason = socket.endReason ?? Self.reason(result, "send")
             socket.mayHaveInput = true
@@ -151,14 +151,14 @@ extension PeerThread where Machine: ~Copyable {
         }
     }
 
-    // MARK: Ending
+    // MARK: Closing
 
-    /// As the machine wants it: what is owed is sent first.
+    /// Closes a link at the machine's request, after sending its pending output.
     func close(_ link: Int, reason: String = "closed by this node") {
         guard let socket = sockets[link] else { return }
         switch socket.state {
         case .dialling:
-            // Only the end of the process comes here: the machine does not know the link yet.
+            // This happens only at shutdown, because the machine does not know the link yet.
             forget(socket)
         case .open:
             socket.state = .closing(
@@ -167,7 +167,7 @@ extension PeerThread where Machine: ~Copyable {
         }
     }
 
-    /// The machine hears of it; the socket lingers where that may help the other end.
+    /// Notifies the machine. The socket lingers if that may help the other end.
     func finish(_ socket: PeerSocket, _ reason: String) {
         control.linkCount.subtract(1, ordering: .relaxed)
         if case .closing = socket.state, socket.endReason == nil, socket.hasRoom {
@@ -187,7 +187,7 @@ extension PeerThread where Machine: ~Copyable {
         socket.closeDescriptor()
     }
 
-    /// What has taken too long ends.
+    /// Handles the timeouts that have passed.
     func expire() {
         let time = now.monotonicMilliseconds
         if let until = deafUntilMilliseconds, until <= time { listenAgain() }

@@ -14,7 +14,7 @@ import Replication
 import Synchronization
 import TLS
 
-/// How often new frames may get the thread out of bed: under load they travel in company instead.
+/// Limits how often new frames wake the thread, so that under load they are sent in batches.
 struct FramePace {
     private var position: UInt64 = 0
     private var milliseconds: Int64 = 0
@@ -22,14 +22,14 @@ struct FramePace {
 
     private static let turnsPerMillisecond = 4
 
-    /// A turn begins, with the backlog ending there.
+    /// Call at the start of a turn, with the backlog's end.
     mutating func note(_ position: UInt64, _ milliseconds: Int64) {
         if milliseconds != self.milliseconds { (self.milliseconds, turns) = (milliseconds, 0) }
         if position != self.position { turns += 1 }
         self.position = position
     }
 
-    /// No more before the next millisecond.
+    /// Whether this millisecond's wake-ups are used up.
     func isSpent(_ milliseconds: Int64) -> Bool {
         milliseconds == self.milliseconds && turns >= Self.turnsPerMillisecond
     }
@@ -47,15 +47,15 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     var machine: Machine
     var sockets: [Int: PeerSocket] = [:]
     var unauthenticated = UnauthenticatedLinks()
-    /// Made for the first link that needs it.
+    /// Created for the first link that needs it.
     var tlsContext: TLSContext?
     var nextLink = 1
     var now: Moment
     /// Something has happened since the machine's last turn.
     var needsTurn = true
-    /// Of the machine's: the log thread has been rung for these.
+    /// The machine's log entry count when the log thread was last woken.
     private var logEntriesSeen: UInt64 = 0
-    /// Accepting has failed for want of descriptors: until then the thread accepts no links.
+    /// Accepting failed for lack of descriptors, and is paused until this time.
     var deafUntilMilliseconds: Int64?
     var refusals = LogLimiter(intervalMilliseconds: 10_000)
     private var noteCountSeen: UInt64 = 0
@@ -64,9 +64,9 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
 
     private enum Phase: Equatable {
         case running
-        /// The process is about to end: the links carry what the peers still lack.
+        /// The process is stopping, and the links are sending what the peers still lack.
         case handingOver
-        /// By then all must have been said.
+        /// The deadline for sending the remaining output.
         case closing(untilMilliseconds: Int64)
     }
 
@@ -97,7 +97,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             unixMilliseconds: SystemClock.wallMilliseconds, monotonicMilliseconds: SystemClock.monotonicMilliseconds)
     }
 
-    /// Turns until told to end.
+    /// Runs until told to stop.
     func run() {
         machine.start(now)
         while true {
@@ -126,7 +126,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         needsTurn = true
     }
 
-    /// Where something was taken in from peers; the loops see to what they write.
+    /// Wakes the log thread if the machine has logged data from peers. The loops do that for their own writes.
     private func ringForLog() {
         guard machine.logEntriesWritten != logEntriesSeen else { return }
         logEntriesSeen = machine.logEntriesWritten
@@ -140,7 +140,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         }
         if let deafUntilMilliseconds { wake = min(wake, deafUntilMilliseconds) }
         if case .closing(let until) = phase { wake = min(wake, until) }
-        // Peers that take nothing wake the thread when they do; what the machine would send them must not keep it up.
+        // A blocked socket wakes the thread when it drains, so the machine's pending output must not keep it spinning.
         if sockets.values.contains(where: { $0.isLink && !$0.hasRoom }) {
             wake = max(wake, now.monotonicMilliseconds + Self.cloggedMilliseconds)
         }
@@ -187,7 +187,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
 
     // MARK: Actions
 
-    /// Until there are none left: obeying one may bring about another.
+    /// Carries out actions until none is left, since one may cause another.
     private func obey() {
         while true {
             let actions = machine.takeActions()
@@ -219,7 +219,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         needsTurn = true
     }
 
-    /// Once the process ends: a link over which the machine has nothing left to say is closed.
+    /// During shutdown, closes the links that have no more output.
     private func closeWhatIsDone() {
         guard case .closing = phase, !needsTurn else { return }
         for socket in Array(sockets.values) where machine.output(link: socket.link)?.pointee.isEmpty ?? true {
@@ -238,7 +238,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
 
     // MARK: Waiting clients
 
-    /// Tells the loops in which clients wait that peers have acknowledged something.
+    /// Notifies the loops with waiting clients that peers have acknowledged something.
     private func wakeThoseWhoWait() {
         let count =
             shared.node.cluster.acknowledgements.noteCount

@@ -1,4 +1,4 @@
-/// Turns names into addresses on a thread of its own, because getaddrinfo takes as long as name servers like.
+/// Resolves names on a thread of its own, because getaddrinfo can block for a long time.
 import Base
 import OS
 import Replication

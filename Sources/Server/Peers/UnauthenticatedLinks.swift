@@ -1,8 +1,8 @@
-/// Connections that others have made and that have proved nothing yet: counted apart, so that no number of them keeps a
-/// member out.
+/// Accepted connections that have not authenticated yet. They are limited separately, so that they cannot lock a member
+/// out.
 ///
-/// Where there are too many, the oldest goes of the host that has most of them. A flood of connections pushes itself
-/// out, and a member needs its place only for the moment that its proof takes.
+/// At the limit, the oldest one of the host that has the most is evicted. A flood thus evicts itself, and a member
+/// needs its slot only for as long as authentication takes.
 
 struct UnauthenticatedLinks {
     /// Ascending, so oldest first.
@@ -14,7 +14,7 @@ struct UnauthenticatedLinks {
         count += 1
     }
 
-    /// It has proved itself, or is gone. Returns whether it was there.
+    /// Call when it has authenticated or closed. Returns whether it was listed.
     @discardableResult
     mutating func remove(_ link: Int, from address: String) -> Bool {
         let host = Self.host(of: address)
@@ -25,7 +25,7 @@ struct UnauthenticatedLinks {
         return true
     }
 
-    /// Which has to go for the next one.
+    /// The link to evict for the next one.
     var oldestOfMost: Int? {
         linksByHost.values.max { ($0.count, $1[0]) < ($1.count, $0[0]) }?.first
     }

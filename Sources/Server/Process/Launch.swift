@@ -4,7 +4,7 @@ import Options
 
 public struct Launch: Sendable {
     public let settings: Settings
-    /// Names that were ignored, to be logged.
+    /// Warnings about ignored option names, to be logged.
     public let warnings: [String]
     /// The file read, nil when there was none.
     public let configurationPath: String?
@@ -40,7 +40,7 @@ public struct Launch: Sendable {
         return ConfigurationFile(path: path, text: text)
     }
 
-    /// The same sources read again: what SIGHUP asks for.
+    /// Reads the same sources again, for SIGHUP.
     public func reloaded() throws(SettingsError) -> Launch { try Launch(flags: flags, environment: environment) }
 
     /// The password clients must give, nil for none: requirepass, or the first line of password-file.
@@ -49,7 +49,7 @@ public struct Launch: Sendable {
         if !given.isEmpty { return given }
         let path = settings.text(.passwordFile)
         guard !path.isEmpty, let file = try Self.read(path, mustExist: true) else { return nil }
-        // Bytes, because Swift takes CR LF for one character.
+        // Use bytes, because Swift treats CR LF as one character.
         let line = file.text.utf8.prefix { $0 != UInt8(ascii: "\n") }
         let password = line.last == UInt8(ascii: "\r") ? line.dropLast() : line
         if password.isEmpty { throw SettingsError(place: path, message: "its first line must be a password") }

@@ -1,7 +1,7 @@
-/// Log lines: one write for each, so that lines of several threads never mix.
+/// The server log. Each line is one write, so that lines of several threads never mix.
 ///
-/// Pretty for people, json for collectors, plain for systemd's journal, which adds the time itself and reads the
-/// severity from "<5>" in front. The level can be changed while running; lines below it cost one load.
+/// Formats: pretty for people, json for collectors, and plain for systemd's journal, which adds the time itself and
+/// reads the severity from a prefix such as "<5>". The level can be changed at run time; lines below it cost one load.
 import Base
 import Commands
 import NodeState
@@ -13,7 +13,7 @@ public enum LogLevel: Int, Comparable, Sendable, CaseIterable {
 
     public static func < (left: LogLevel, right: LogLevel) -> Bool { left.rawValue < right.rawValue }
 
-    /// By the words of the log-level option.
+    /// Parses a value of the log-level option.
     public init?(named name: String) {
         guard let level = Self.allCases.first(where: { $0.name == name }) else { return nil }
         self = level
@@ -57,8 +57,8 @@ public enum LogFormat: Sendable, Equatable {
     case json
     case plain
 
-    /// By the words of the log-format option; `descriptor` is where lines go. Colour only on a terminal that
-    /// has it, and not where NO_COLOR asks for none.
+    /// Parses a value of the log-format option; `descriptor` is the output. Colour is used only on a terminal that
+    /// supports it, and not with NO_COLOR.
     public init(option: String, descriptor: Int32, environment: [String: String]) {
         switch option {
         case "json": self = .json
@@ -85,7 +85,7 @@ extension LogField: ExpressibleByStringInterpolation, ExpressibleByIntegerLitera
 }
 
 public final class Logger: Sendable {
-    /// Notices and worse, whatever the level is.
+    /// Keeps recent notices and worse, regardless of the level.
     let events = RecentEvents()
     /// Read by every thread that logs, written by CONFIG SET: relaxed, it guards nothing.
     private let leastLevel: Atomic<Int>
@@ -96,7 +96,7 @@ public final class Logger: Sendable {
     private let descriptor: Atomic<Int32>
     private let wallMicroseconds: @Sendable () -> Int64
 
-    /// To the file at `path`, appended to, or to standard error.
+    /// Appends to the file at `path`, or writes to standard error.
     public init(
         level: LogLevel = .notice, format: String = "auto", path: String? = nil,
         environment: [String: String] = Environment.all,
@@ -217,14 +217,14 @@ enum LogLine {
         }
     }
 
-    /// In quotes where bare text would not read back as one word.
+    /// Quotes text that would not read back as one word.
     private static func readable(_ value: LogField) -> String {
         guard case .text(let text) = value else { return json(value).text }
         let isWord = !text.isEmpty && text.unicodeScalars.allSatisfy { $0.value > 32 && $0 != "\"" && $0 != "=" }
         return isWord ? oneLine(text) : JSONSpelling.quoted(text)
     }
 
-    /// What a client sent must not forge a line or reach a terminal as a command.
+    /// Escapes control characters, so that client input cannot forge a line or inject terminal commands.
     private static func oneLine(_ text: String) -> String {
         if !text.unicodeScalars.contains(where: JSONSpelling.isControl) { return text }
         return text.unicodeScalars.map { scalar in

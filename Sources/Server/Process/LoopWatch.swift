@@ -1,4 +1,4 @@
-/// Whether every loop still turns, judged by counts of their turns taken now and then.
+/// Detects stalled event loops by sampling their turn counts.
 
 struct LoopWatch {
     private var turns: [UInt64]
@@ -6,7 +6,7 @@ struct LoopWatch {
     private var grownMilliseconds: [Int64]
     private(set) var isStalled = false
 
-    /// A loop that has nothing to do turns ten times a second: looks closer together than this prove nothing.
+    /// An idle loop turns ten times a second, so samples closer together than this prove nothing.
     static let toleranceMilliseconds: Int64 = 500
 
     init(loopCount: Int, nowMilliseconds: Int64) {
@@ -14,7 +14,7 @@ struct LoopWatch {
         grownMilliseconds = Array(repeating: nowMilliseconds, count: loopCount)
     }
 
-    /// The loops that have not turned since the last look nor within the tolerance, without those that are excused.
+    /// The loops that have not turned since the last check or within the tolerance, except the excused ones.
     mutating func look(_ now: [UInt64], excusing excused: Set<Int> = [], nowMilliseconds: Int64) -> [Int] {
         var stalled: [Int] = []
         for index in turns.indices {

@@ -1,5 +1,5 @@
-/// What operators and the service manager ask of a running node: read the settings again, write them back, follow
-/// a moved log file, say that it lives and why it goes. Used by the main thread alone.
+/// Handles requests from operators and the service manager: reloading and rewriting the settings, reopening the log
+/// file, and liveness and shutdown notifications. Used only by the main thread.
 import Base
 import Commands
 import NodeState
@@ -12,11 +12,11 @@ final class Operations {
     private let logger: Logger
     private let notify: SystemNotify
     private var launch: Launch
-    /// The settings as last read, with the password in place: what a later reading is compared with.
+    /// The settings as last read, including the password. A reload is compared with them.
     private var loaded: Settings
     /// "127.0.0.1:6379" and so on.
     private let addresses: [String]
-    /// Those of the peer port.
+    /// The addresses of the peer port.
     private let peerAddresses: [String]
     private let startMilliseconds = SystemClock.monotonicMilliseconds
     private var watch: LoopWatch
@@ -39,7 +39,7 @@ final class Operations {
         nextBeatMilliseconds = now
     }
 
-    // MARK: Start and end
+    // MARK: Startup and shutdown
 
     func announceStart() {
         let settings = shared.node.settings
@@ -89,8 +89,8 @@ final class Operations {
 
     // MARK: Settings
 
-    /// SIGHUP: takes over what the sources say differently than when they were last read, so that what CONFIG SET
-    /// has changed meanwhile stands until its source changes too. A source that cannot be read changes nothing.
+    /// SIGHUP: applies the settings that have changed in their sources since the last read, so a CONFIG SET stays in
+    /// effect until its source changes too. An unreadable source changes nothing.
     func reload() {
         notify.send(.reloading(monotonicMicroseconds: SystemClock.monotonicNanoseconds / 1000))
         defer { notify.send(.ready) }
@@ -131,14 +131,13 @@ final class Operations {
             ])
     }
 
-    /// CONFIG REWRITE for every client that has asked for it. Here, because a loop does not wait for a disk whose
-    /// answer its clients do not wait for.
+    /// Runs CONFIG REWRITE for every requesting client. It runs here so that no loop blocks on the disk for it.
     func rewriteConfiguration() {
         for reply in shared.takeRewriteRequests() { reply.complete(failure: rewriteOnce()) }
     }
 
-    /// What CONFIG SET has not touched is written as its source has it: neither the password of password-file nor
-    /// a maxclients that had to be lowered belongs in the file.
+    /// Settings that CONFIG SET has not changed are written as their source has them: neither the password from
+    /// password-file nor a lowered maxclients belongs in the file.
     private func rewriteOnce() -> String? {
         guard let path = launch.configurationPath else { return "ERR The server is running without a config file" }
         let running = shared.node.settings
@@ -154,7 +153,7 @@ final class Operations {
                 ["reason": "\(error)"])
             return "ERR Rewriting config file: \(error)"
         }
-        // What the file says now is what the next SIGHUP compares with; a password file that has gone is its affair.
+        // The next SIGHUP compares with the file as it is now, and reports a missing password file itself.
         if let fresh = try? launch.reloaded(), let settings = try? fresh.effectiveSettings() {
             launch = fresh
             loaded = settings
@@ -174,7 +173,7 @@ final class Operations {
         return nextCertificateLookMilliseconds
     }
 
-    // MARK: The log, the watchdog
+    // MARK: Logging and the watchdog
 
     /// SIGUSR1.
     func reopenLog() {
@@ -188,18 +187,18 @@ final class Operations {
         }
     }
 
-    /// Tells the service manager's watchdog that every loop turns; says nothing while one does not. Returns when
-    /// to be called again, nil for never.
+    /// Notifies the service manager's watchdog, unless a loop is stalled. Returns when to be called again, nil for
+    /// never.
     func beat(nowMilliseconds now: Int64) -> Int64? {
         guard let interval = notify.watchdogIntervalMilliseconds, notify.isSupervised else { return nil }
         if now < nextBeatMilliseconds { return nextBeatMilliseconds }
         nextBeatMilliseconds = now + Int64(interval)
-        // Before the turns: a loop that is back has turned.
+        // Read these before the turn counts: a loop that is back from the disk has already counted a turn.
         let atDisk = shared.counters.indices.filter { shared.counters[$0].isAtDisk.load(ordering: .acquiring) }
         let turns = shared.counters.map { $0.turns.load(ordering: .relaxed) }
         let wasStalled = watch.isStalled
         let stalled = watch.look(turns, excusing: Set(atDisk), nowMilliseconds: now)
-        // A loop that has served its last client at the end turns no more.
+        // During shutdown, a loop that has served its last client stops turning.
         if stalled.isEmpty || shared.isDraining.load(ordering: .relaxed) {
             notify.send(.watchdog)
         } else if !wasStalled {
@@ -218,7 +217,7 @@ extension Option {
 }
 
 extension Launch {
-    /// The settings with one place for the password, whichever way it was given: CONFIG SET requirepass changes it.
+    /// The settings with the password in requirepass, however it was given, so that CONFIG SET requirepass changes it.
     func effectiveSettings() throws(SettingsError) -> Settings {
         var result = settings
         result.set(.requirepass, .text(try password() ?? ""), from: settings.source(of: .requirepass))

@@ -1,6 +1,6 @@
-/// The partitions in memory, each beside its lock, and how they are lent.
+/// The partitions in memory, each beside its lock.
 ///
-/// Lock and partition share a cache line: the thread that takes the lock has the partition's head with it.
+/// Lock and partition share a cache line, so taking the lock also loads the partition's first fields.
 import Base
 import Commands
 import Core

@@ -1,7 +1,7 @@
-/// A thread that keeps memory resident ahead of its use.
+/// A thread that faults memory in ahead of its use.
 ///
-/// The kernel clears a huge page at its first touch, which on a virtual machine takes milliseconds; a loop that grows
-/// would stand still for each. So another thread touches the pages first.
+/// The kernel zeroes a huge page at its first touch, which takes milliseconds on a virtual machine and would stall a
+/// loop. So another thread touches the pages first.
 import OS
 import Synchronization
 
@@ -21,12 +21,12 @@ final class Populator: Sendable {
         return base
     }
 
-    /// Populates `memory` first, then whatever is about to be handed out, for the life of the process.
+    /// Populates `memory` first, then the pages about to be allocated, for the life of the process.
     func start(also memory: UnsafeMutableRawPointer, _ bytes: Int) throws(SystemError) {
         let address = UInt(bitPattern: memory)
         _ = try Thread.start(name: "a2-memory") { [self] in
             if let memory = UnsafeMutableRawPointer(bitPattern: address) { HugePages.populate(memory, bytes) }
-            // Without it the node runs all the same, with the pauses it would have had.
+            // The node also runs without this thread, only with page-fault pauses.
             guard let poller = try? Poller(capacity: 1),
                 (try? poller.add(wakeUp.descriptor, token: 0, for: .read)) != nil
             else { return }

@@ -1,4 +1,4 @@
-/// The process as the node sees it: its identity, what it reads of itself, and what follows from CONFIG SET.
+/// The node's interface to the process: its identity, its resource readings, and the effects of CONFIG SET.
 import Base
 import Commands
 import NodeState
@@ -7,7 +7,7 @@ import Options
 import Synchronization
 import TLS
 
-/// What all loops share, which comes to be after the node that asks for it.
+/// A late-bound reference to the `ProcessState`, which is created after the node that needs it.
 final class SharedBox: Sendable {
     private let box = Guarded<ProcessState?>(nil)
 
@@ -92,7 +92,7 @@ extension ProcessInterface {
 }
 
 extension SharedBox {
-    /// A password that peers without a secret walk past guards nothing.
+    /// A password protects nothing if peers can connect without a secret.
     fileprivate func objectionToPassword(_ settings: Settings) -> ChangeError? {
         guard !settings.text(.requirepass).isEmpty, settings.text(.peerSecretFile).isEmpty,
             !settings.list(.peer).isEmpty || hasPeers

@@ -1,4 +1,4 @@
-/// What all loops of the process share beyond the node itself: each other's mailboxes, the limits, the pause.
+/// The state that all loops share besides the node itself: their mailboxes, the limits, and the pause.
 import Base
 import Commands
 import Core
@@ -7,7 +7,7 @@ import OS
 import Options
 import Synchronization
 
-/// What an operator may change while the server runs, as far as connections care.
+/// The connection settings that an operator may change at run time.
 struct ConnectionLimits: Sendable {
     var clientsMax = 10_000
     var idleSecondsMax = 0
@@ -81,7 +81,7 @@ final class ProcessState: Sendable {
         node.clientEvents.wakeLoops { if $0 != own { mailboxes[$0].wakeUp.signal() } }
     }
 
-    /// Within two seconds. A loop that waits for the disk needs time, and no restart.
+    /// Whether every loop has ticked within two seconds. A loop that waits for the disk needs time, not a restart.
     var allLoopsTurn: Bool {
         let oldest = SystemClock.monotonicMilliseconds - 2000
         return counters.allSatisfy {
@@ -89,12 +89,12 @@ final class ProcessState: Sendable {
         }
     }
 
-    /// So much waits to be written that nothing more is taken from peers.
+    /// The log is so far behind that nothing more is read from peers.
     var isLogBehind: Bool { log.map { $0.isBehind(node.backlog) } ?? false }
 
     var limits: ConnectionLimits { limitsBox.withLock { $0 } }
 
-    /// After the settings changed. Reads them under the lock, so that of two changes the later one stays.
+    /// Call after the settings changed. Reads them under the lock, so that the later of two changes wins.
     func adoptSettings(_ changed: [Option]) {
         limitsBox.withLock {
             let settings = node.settings
@@ -121,15 +121,15 @@ final class ProcessState: Sendable {
     }
 }
 
-/// Numbers of one loop that INFO sums up; written by the loop alone.
+/// One loop's counters, which INFO sums up. Written only by that loop.
 final class LoopCounters: Sendable {
     let clients = Atomic<Int>(0)
     let blockedClients = Atomic<Int>(0)
-    /// Clients in WAIT or WAITAOF: the peer thread tells their loop what peers have acknowledged.
+    /// Clients in WAIT or WAITAOF. The peer thread notifies their loop of acknowledgements.
     let clientsWaiting = Atomic<Int>(0)
-    /// Clients whose replies wait for the disk: they are told when there is more on it.
+    /// Clients whose replies wait for the disk. Their loop is notified when more is durable.
     let repliesWithheld = Atomic<Int>(0)
-    /// Until it turns again, which it does when the disk has answered: nothing to restart the process for.
+    /// The loop is waiting for the disk, which is no reason to restart the process. Cleared at its next turn.
     let isAtDisk = Atomic<Bool>(false)
     let connectionsReceived = Atomic<UInt64>(0)
     let connectionsRejected = Atomic<UInt64>(0)
@@ -138,12 +138,12 @@ final class LoopCounters: Sendable {
     let outputBytes = Atomic<UInt64>(0)
     let reads = Atomic<UInt64>(0)
     let writes = Atomic<UInt64>(0)
-    /// Of the loop's thread, and of its clients' buffers: brought up to date by the tick.
+    /// The CPU time of the loop's thread, and its clients' buffer memory. Updated by the tick.
     let userCPUMicroseconds = Atomic<Int64>(0)
     let systemCPUMicroseconds = Atomic<Int64>(0)
     let clientBytes = Atomic<Int>(0)
     let turns = Atomic<UInt64>(0)
-    /// Of the last tick, by the monotonic clock.
+    /// The monotonic time of the last tick.
     let tickMilliseconds = Atomic<Int64>(.max)
     let inputBufferBytesMax = Atomic<Int>(0)
     let outputBufferBytesMax = Atomic<Int>(0)
@@ -154,7 +154,7 @@ final class LoopCounters: Sendable {
     }
 }
 
-/// How the main thread learns that it is time to go.
+/// A shutdown request to the main thread.
 final class Stop: Sendable {
     enum Request: Int, Sendable {
         case none, graceful, immediate

@@ -1,4 +1,4 @@
-/// The main thread while the loops serve: it waits for signals and requests, and ends the process in order.
+/// The main thread while the loops serve: it waits for signals and requests, and shuts the process down cleanly.
 import Commands
 import NodeState
 import OS
@@ -9,17 +9,17 @@ extension Runtime {
     /// How long a drain may take before the process ends anyway.
     private static let drainMillisecondsMax: Int64 = 3_000
 
-    /// And how long the last of the log may take; then the next start takes this for a crash, and loses nothing that
-    /// was promised.
+    /// How long the final log write may take. After that, the next start sees a crash, and loses nothing that was
+    /// promised.
     private static let logMillisecondsMax: Int64 = 60_000
 
-    /// And how long the peer thread may take after it: the hand-over, and two seconds to close the links.
+    /// How long the peer thread may take after the drain: the hand-over, and two seconds to close the links.
     private static let farewellMillisecondsMax = ReplicationTiming().handOverMilliseconds + 3_500
 
     private struct Drain {
         let reason: String
         let sinceMilliseconds: Int64
-        /// Clients have been served, or their time was over: since then peers get what is left.
+        /// When the clients were drained or timed out, and the hand-over to peers began.
         var farewellMilliseconds: Int64?
 
         var untilMilliseconds: Int64 {
@@ -27,7 +27,7 @@ extension Runtime {
         }
     }
 
-    /// Until a signal or SHUTDOWN says that it is time, then drains. Returns the exit code.
+    /// Waits for a signal or SHUTDOWN, then drains. Returns the exit code.
     func waitForTheEnd(_ operations: Operations) -> Int32 {
         var drain: Drain?
         while true {
@@ -63,7 +63,7 @@ extension Runtime {
         }
     }
 
-    /// Everything that was written goes to the disk, and the disk is told that this was all.
+    /// Syncs all writes to disk and marks the stop as clean.
     private func endLog() {
         guard let log = shared.log else { return }
         log.snapshots.end()
@@ -82,7 +82,7 @@ extension Runtime {
         _ = poller.wait(timeoutMilliseconds: milliseconds.map { Int(max($0 - now, 0)) } ?? -1)
     }
 
-    /// Returns what a signal says that comes while another is being obeyed: do not wait for clients.
+    /// Returns the reason and status for a second signal during shutdown, which means: do not wait for clients.
     private func answerSignals(_ operations: Operations, isDraining: Bool) -> (reason: String, status: Int32)? {
         var second: (reason: String, status: Int32)?
         while let signal = signals.next() {

@@ -1,8 +1,7 @@
-/// The process: binds its addresses, makes the node, starts a thread per loop and one for the peers. `Runtime+Wait`
-/// sees it to its end.
+/// The server process: binds its addresses, creates the node, and starts a thread per loop and one for the peers.
 ///
-/// Everything is made before the first thread starts: the memory of all partitions, the backlog, one mailbox for
-/// each loop. From then on a loop owns its connections, and partitions are shared behind their locks.
+/// Everything is created before the first thread starts: the partitions, the backlog, and a mailbox for each loop. From
+/// then on a loop owns its connections, and partitions are shared under their locks.
 import Base
 import Commands
 import Core
@@ -14,7 +13,7 @@ import Replication
 import Storage
 import Synchronization
 
-/// What the runtime is told at the start.
+/// The runtime's startup settings.
 struct RuntimeSettings: Sendable {
     var addresses = ["127.0.0.1"]
     var port: UInt16 = 6379
@@ -23,9 +22,9 @@ struct RuntimeSettings: Sendable {
     var nodeNumber: UInt8 = 1
     var threads = 1
     var backlogBytes = 64 << 20
-    /// Where the node is kept; nil for one that lives in memory alone.
+    /// The data directory; nil for a node that runs in memory only.
     var store: Store?
-    /// What CONFIG shows and changes.
+    /// The settings that CONFIG shows and changes.
     var options = Settings()
     var configurationPath: String?
 }
@@ -43,7 +42,7 @@ final class Runtime {
     let signals: Signals
     let poller: Poller
 
-    /// Made before any thread, because threads inherit which signals are blocked.
+    /// Call before starting any thread, because threads inherit the signal mask.
     init(_ settings: RuntimeSettings, _ logger: Logger) throws(SystemError) {
         signals = try Signals()
         stop = try Stop()
@@ -67,10 +66,10 @@ final class Runtime {
         try poller.add(stop.wakeUp.descriptor, token: 1, for: .read)
     }
 
-    /// What is listened on, as "127.0.0.1:6379".
+    /// The listening addresses, as "127.0.0.1:6379".
     var addresses: [String] { listeners.map { Socket.localAddress($0) } }
 
-    /// The same of the peer port.
+    /// The listening addresses of the peer port.
     var peerAddresses: [String] { peerListeners.map { Socket.localAddress($0) } }
 
     private static func listenForPeers(_ settings: RuntimeSettings) throws(SystemError) -> [Int32] {
@@ -95,13 +94,13 @@ final class Runtime {
                 guard port == 0, error.errno == 98, attempt < 16 else { throw error }
                 continue
             }
-            // EADDRNOTAVAIL: all of them were marked as optional, and none is there.
+            // EADDRNOTAVAIL: all addresses were optional, and none exists.
             throw SystemError(operation: "listen on any of '\(addresses.joined(separator: " "))'", errno: 99)
         }
         return []
     }
 
-    /// On every address the same port, also when it was left to the system.
+    /// Uses the same port on every address, even if the system chooses it.
     private static func listenOnce(
         _ addresses: [String], _ port: UInt16, _ backlog: Int
     ) throws(SystemError) -> [Int32] {
@@ -166,7 +165,7 @@ final class Runtime {
         return try LogControl(buffer, keeper, bell, logger)
     }
 
-    /// Reads the node back from its directory; to be called before `start`.
+    /// Loads the node from its directory. Call before `start`.
     func recover() throws(StoreFailure) {
         guard let store else { return }
         recovered = try store.load(into: shared)
@@ -174,8 +173,8 @@ final class Runtime {
 
     /// Starts the log, the loops and the thread of the peers.
     func start() throws(SystemError) {
-        // The peers' thread opens the gate, and knows whether anything has to be loaded. Until that runs, clients are
-        // served already, and must not write either, nor be told that there are no keys.
+        // The peer thread opens the write gate and knows whether data must be loaded. Clients are served before it
+        // runs, and must neither write nor be told that keys are missing.
         let hasPeers =
             !peerOptions.seeds.isEmpty || recovered.cluster.isLoading
             || recovered.members.contains { $0.replica.node != shared.node.replica.node }
@@ -201,7 +200,7 @@ final class Runtime {
         let pump = LogPump(shared, log, store)
         self.pump = pump
         log.follow(FsyncPolicy(shared.node.settings))
-        // No stamp is handed out that a crash would give to another write.
+        // Persist a lease first, so that no stamp can be issued again after a crash.
         do throws(StorageError) {
             _ = try log.renewLease(shared, logPosition: 0, SystemClock.wallMilliseconds)
         } catch { log.die(error) }
@@ -261,7 +260,7 @@ final class Runtime {
             threads.append(
                 try Thread.start(name: "a2-loop-\(index)", stackBytes: ScriptThread.stackBytes) {
                     do {
-                        // Made in its own thread, which alone ever sees it.
+                        // Created on its own thread, the only one that ever uses it.
                         try EventLoop(index: index, shared: shared, pump: pump, listeners: listeners).run()
                     } catch {
                         preconditionFailure("loop \(index) could not start: \(error)")

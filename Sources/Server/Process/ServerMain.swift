@@ -1,4 +1,4 @@
-/// Where a node starts: settings become a running process, and its end an exit status.
+/// The entry point of a node: runs a server from its settings and returns an exit status.
 import Commands
 import NodeState
 import OS
@@ -45,7 +45,7 @@ public enum ServerMain {
         chosen.backlog = settings.integer(.tcpBacklog)
         chosen.nodeNumber = UInt8(max(settings.integer(.nodeID), 1))
         chosen.threads = loopCount
-        // Positions in it are cut out of numbers that only grow.
+        // Round up to a power of two, because ring offsets are masked from ever-growing positions.
         chosen.backlogBytes = 1 << (Int.bitWidth - (settings.integer(.backlogBytes) - 1).leadingZeroBitCount)
         chosen.options = settings
         chosen.configurationPath = launch.configurationPath
@@ -88,7 +88,7 @@ public enum ServerMain {
 }
 
 extension ConnectionLimits {
-    /// What of the settings concerns connections: at the start, and again after CONFIG SET.
+    /// Extracts the connection settings, at startup and after CONFIG SET.
     init(_ settings: Settings) {
         self.init()
         clientsMax = settings.integer(.maxclients)
@@ -109,7 +109,7 @@ extension ConnectionLimits {
 }
 
 extension Settings {
-    /// Nil where `http` is empty or no address.
+    /// Nil if `http` is empty or not an address.
     var httpAddress: (host: String, port: UInt16)? {
         let address = text(.http)
         guard let colon = address.lastIndex(of: ":"), colon > address.startIndex,

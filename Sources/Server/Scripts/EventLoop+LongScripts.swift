@@ -1,4 +1,4 @@
-/// A loop's side of a long script: handing it over, keeping other clients from its keys, taking its reply.
+/// A loop's side of a long script: handing it over, keeping other clients from its keys, and receiving its reply.
 import Base
 import Commands
 import Core
@@ -13,7 +13,7 @@ extension EventLoop {
         let job = ScriptJob(
             connection.session.pointee.place, command, partitions, node,
             awaitsLibraries: executor.takeAwaitsLibraries())
-        // What the loop looks at while the session is away.
+        // Copy the fields that the loop reads while the script thread has the session.
         let (own, standIn) = (connection.session, job.standIn.session)
         standIn.pointee.name = own.pointee.name
         standIn.pointee.user = own.pointee.user

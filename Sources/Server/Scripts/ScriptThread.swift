@@ -1,8 +1,8 @@
-/// The thread for scripts and copies that take long, so that no loop stands still for one.
+/// The thread for long scripts and copies, so that they stall no loop.
 ///
-/// A loop takes such a script back and hands its command over, EVAL or the EXEC around it. This thread has every loop promise
-/// to keep out of the script's partitions, and only then locks them: so no loop ever sleeps on a lock that a long script holds.
-/// Between jobs it examines the libraries that have come from peers or from the log.
+/// A loop rolls such a script back and hands over its command, the EVAL or the enclosing EXEC. This thread reserves the
+/// script's partitions with every loop and only then locks them, so no loop ever blocks on a lock that a long script
+/// holds. Between jobs it examines the libraries that have arrived from peers or from the log.
 import Base
 import Commands
 import Core
@@ -13,17 +13,17 @@ import RESP
 import Replication
 import Synchronization
 
-/// Belongs to the script thread from the hand-over until that thread mails it back.
+/// Owned by the script thread from the hand-over until that thread posts it back.
 final class ScriptJob: @unchecked Sendable {
     let client: ClientAddress
     let command: Transaction
     let partitions: PartitionSet
-    /// It would examine libraries while it holds its partitions, which stops replication. So it stays queued until that is done.
+    /// It would examine libraries while holding its partitions, stalling replication, so it waits until that is done.
     let awaitsLibraries: Bool
-    /// Has the client's own session meanwhile.
+    /// Holds the client's session meanwhile.
     let standIn: StandIn
     var effect = Effect.none
-    /// It has spent tokens of a quota that the disk has to know of.
+    /// It has spent quota tokens, which must be durable before the reply.
     var needsDisk = false
 
     init(
@@ -37,7 +37,7 @@ final class ScriptJob: @unchecked Sendable {
     }
 }
 
-/// The script thread as the loops see it.
+/// The loops' interface to the script thread.
 final class ScriptQueue: Sendable {
     fileprivate let wakeUp: WakeUp
     fileprivate let jobs = Guarded<[ScriptJob]>([])
@@ -67,7 +67,7 @@ final class ScriptThread {
     private let shared: ProcessState
     private let queue: ScriptQueue
 
-    /// Of every thread that runs Lua; pages that are never touched cost nothing.
+    /// The stack size of every thread that runs Lua. Pages that are never touched cost nothing.
     static let stackBytes = 16 << 20
 
     init(_ shared: ProcessState) {
@@ -109,7 +109,7 @@ final class ScriptThread {
                 command, arguments, job.standIn.session, announce: { reserve(PartitionSet()) },
                 run: {
                     run(job, in: job.partitions, &$0)
-                    // Freeing what the parts have taken needs no partition.
+                    // Freeing the prepared result's memory needs no partition.
                     reserve(PartitionSet())
                 })
         }
@@ -130,7 +130,7 @@ final class ScriptThread {
             now = SystemClock.wallMilliseconds
         }
         setClock(executor.context, now)
-        // The job may have waited for long.
+        // The job may have waited a long time, so check its user again.
         let session = job.standIn.session
         if let user = shared.node.users[session.pointee.user.name], user.continues(session.pointee.user) {
             session.pointee.user = user
@@ -143,7 +143,7 @@ final class ScriptThread {
         }
     }
 
-    /// Returns when all loops know. Once the process ends, they no longer answer, and no script runs any more.
+    /// Returns when all loops have acknowledged. During shutdown they no longer do, so no more scripts run.
     private func reserve(_ partitions: PartitionSet?) {
         queue.reservation.reserve(partitions, at: shared.mailboxes)
     }

@@ -11,7 +11,7 @@ final class CertificateWatch: Sendable {
     }
 
     private struct Memory {
-        /// Of the context in use.
+        /// The source of the context in use.
         var source: Source?
         var warnedDays = Int.max
     }
@@ -27,7 +27,7 @@ final class CertificateWatch: Sendable {
     /// Nil where there is no TLS port.
     var context: TLSContext? { current.withLock { $0 } }
 
-    /// Files that do not fit change nothing: key and certificate are often replaced one after the other.
+    /// Mismatched files change nothing, because key and certificate are often replaced one after the other.
     func look(_ settings: @autoclosure () -> Settings) {
         memory.withLock { memory in
             let settings = settings()
@@ -102,7 +102,7 @@ extension TLSProfile {
             case "yes": .always
             default: hasAuthority ? .always : .none
             }
-        // The system's authorities sign for the whole world.
+        // The system's certificate authorities would admit anyone with a public certificate.
         if verification != .none, !hasAuthority {
             throw TLSFailure("tls-auth-clients needs tls-ca-cert-file or tls-ca-cert-dir")
         }

@@ -1,7 +1,7 @@
-/// TLS handshakes, in the time that connected clients leave.
+/// Runs TLS handshakes in the time that connected clients leave free.
 ///
-/// One costs as much as fifty requests. When thousands of clients reconnect at once, the newest go first: the oldest may have
-/// given up already.
+/// One costs as much as fifty requests. When thousands of clients reconnect at once, the newest go first, because the
+/// oldest may have given up already.
 import Base
 import Commands
 import NodeState
@@ -10,13 +10,13 @@ import Synchronization
 import TLS
 
 struct Handshakes {
-    /// Their sockets have something new.
+    /// Clients whose sockets have new events.
     var due: [ClientAddress] = []
-    /// Oldest first; those that are over leave at the next tick.
+    /// Oldest first. Finished ones are removed at the next tick.
     var begun: [ClientAddress] = []
 }
 
-/// How far a connection of the TLS port is.
+/// The progress of a connection on the TLS port.
 enum HandshakeStage {
     case awaitsFirstBytes, underWay
 }

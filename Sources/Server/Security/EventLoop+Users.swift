@@ -1,4 +1,4 @@
-/// What an edit of a user does to its connected clients, and how a client logs in by its certificate.
+/// Applies edits of users to their connected clients, and logs clients in by certificate.
 import Base
 import Commands
 import Core
@@ -9,7 +9,7 @@ import Replication
 import TLS
 
 extension EventLoop {
-    /// Between reading and running: a request that was sent after the reply to an edit meets the edit, on every loop.
+    /// Call between reading and running, so that on every loop an edit applies to requests sent after its reply.
     @inline(__always)
     func followUsers() {
         if node.users.generation != usersGeneration { renewAllUsers() }
@@ -48,21 +48,21 @@ extension EventLoop {
         waiter.command.forEach { command, arguments in
             let route = executor.route(command, arguments, session, from: .blockedClient)
             guard case .reject = route else { return }
-            // What another thread has popped for it meanwhile goes back.
+            // An element that another thread has popped for it meanwhile is pushed back.
             guard withdraw(waiter) else { return expel(slot, connection) }
             _ = executor.follow(route, command, arguments, reply: connection.reply, session: session)
             letGo(slot, connection)
         }
     }
 
-    /// The client gets the replies that it has earned, and nothing more.
+    /// The client gets the replies to the commands that have run, and nothing more.
     func expel(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
         abandonWait(slot, connection)
         connection.pointee.closesAfterReply = true
         schedule(slot, connection)
     }
 
-    /// Where the certificate names no user that is on, the client stays the default user's.
+    /// If the certificate names no enabled user, the client remains the default user.
     func logIn(_ connection: UnsafeMutablePointer<Connection>, by certificate: Certificate) {
         let names: [[UInt8]] =
             switch node.settings.text(.tlsAuthClientsUser) {

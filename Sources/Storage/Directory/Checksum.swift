@@ -1,4 +1,4 @@
-/// CRC32C of bytes, and numbers written in hexadecimal into error texts.
+/// CRC32C, and hexadecimal formatting for error messages.
 import Base
 import CIntrinsics
 
@@ -12,10 +12,8 @@ func hexadecimal(_ value: UInt32) -> String {
     return String(repeating: "0", count: 8 - digits.utf8.count) + digits
 }
 
-/// Whether all bytes are zero.
 func isZero(_ bytes: ByteView) -> Bool { firstNonZero(bytes) == nil }
 
-/// Where the first byte is that is not zero.
 func firstNonZero(_ bytes: ByteView) -> Int? {
     var at = 0
     while at + 32 <= bytes.count {
@@ -31,7 +29,6 @@ func firstNonZero(_ bytes: ByteView) -> Int? {
     return nil
 }
 
-/// How many bytes there are up to the last that is not zero.
 func countToLastNonZero(_ bytes: ByteView) -> Int {
     var count = bytes.count
     while count >= 8, bytes.word64(at: count - 8) == 0 { count -= 8 }

@@ -1,22 +1,22 @@
-/// The directory that holds a node: which process may use it, and what is where.
+/// A node's data directory: its locking and its layout.
 ///
-///     LOCK            locked by the node that serves from it, which writes its process identifier into it
-///     identity        who the node is, and what it may have promised
-///     MANIFEST        which snapshots count
-///     log/            00000001.a2l …, and `next`, allocated ahead
+///     LOCK            locked by the serving process, which writes its process id into it
+///     identity        the node's identity and its clock lease
+///     MANIFEST        the list of valid snapshots
+///     log/            00000001.a2l …, and `next`, preallocated
 ///     snapshot/       00000001.a2s …
 ///
-/// A new directory is complete when its identity is there, which is made last: what a crash leaves before is finished
-/// by the next start.
+/// The identity is created last and marks a new directory as complete. After an earlier crash, the next start finishes
+/// it.
 import Base
 
 public struct DataDirectory<D: Disk>: ~Copyable {
     public enum Use: Sendable {
-        /// Alone: makes what is missing, removes what a crash has left behind.
+        /// Exclusive: creates missing files and removes those left by a crash.
         case serving(processIdentifier: Int)
         /// While no node serves from it.
         case reading
-        /// Beside any other process; what is read may be changing.
+        /// Without a lock, so the files may be changing.
         case watching
     }
 
@@ -37,7 +37,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         switch use {
         case .serving(let processIdentifier):
             try Self.makeDirectory(path, on: disk)
-            // Looked at before anything is written into it, and again when no other process can change it.
+            // Check before writing anything, and again under the lock.
             _ = try Self.checkContents(path, on: disk, mayBeNew: true)
             let held = try Self.hold(path, on: disk, processIdentifier)
             do throws(StorageError) {
@@ -70,7 +70,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         }
     }
 
-    /// Whether the directory has an identity. Refuses one that holds another program's files.
+    /// Whether the directory has an identity. Rejects one that holds another program's files.
     private static func checkContents(_ path: String, on disk: D, mayBeNew: Bool) throws(StorageError) -> Bool {
         let names = try disk.list(path)
         if names.contains(FileNames.identity) { return true }
@@ -159,7 +159,7 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         for name in names where name.hasSuffix(FileNames.besideSuffix) {
             try disk.remove(FileNames.join(path, name))
         }
-        // Here and not where it is made: a start that failed in between has left it to this one.
+        // Done here, not when the directory is made, because a start may have failed in between.
         if isNew {
             try disk.syncDirectory(FileNames.parent(of: path))
             try Manifest().write(FileNames.join(path, FileNames.manifest), in: path, on: disk)

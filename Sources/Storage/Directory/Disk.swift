@@ -1,12 +1,12 @@
-/// What Storage asks of a disk. The server runs on `SystemDisk`, the simulator on a disk that tears, loses and reorders
-/// whatever was not synced; the code above is the same, specialised for each.
+/// The file system interface of Storage. The server uses `SystemDisk`; the simulator uses a disk that tears, loses and
+/// reorders unsynced writes. The code above it is the same, specialised for each.
 ///
 /// Names are durable only after `syncDirectory`, contents only after `sync`. A failure of either is final: after a
-/// failed sync the system takes the pages for clean, so that a second one would lie.
+/// failed sync the kernel marks the pages clean, so a retry would falsely report success.
 import Base
 import OS
 
-/// An open file of a disk. The code that opened it closes it, once.
+/// An open file. The code that opened it must close it, once.
 public struct DiskFile: Equatable, Sendable {
     public let number: Int32
     public init(number: Int32) { self.number = number }
@@ -18,7 +18,7 @@ public enum DiskOpening: Sendable {
     case writing
     /// It must not exist.
     case creating
-    /// What it held is gone.
+    /// Truncates an existing file.
     case replacing
     case writingOrCreating
 }
@@ -29,7 +29,7 @@ public enum DiskLock: Sendable {
 }
 
 public protocol Disk {
-    /// Fails with EEXIST where there is one.
+    /// Fails with EEXIST if it exists.
     func makeDirectory(_ path: String, permissions: UInt32) throws(StorageError)
     /// The names in a directory, in no order.
     func list(_ path: String) throws(StorageError) -> [String]
@@ -40,21 +40,21 @@ public protocol Disk {
     func rename(_ old: String, to new: String) throws(StorageError)
     func remove(_ path: String) throws(StorageError)
 
-    // `path` below is for the error's text alone.
+    // Here and below, `path` is only for error messages.
     func length(_ file: DiskFile, path: String) throws(StorageError) -> Int
-    /// Which file of its file system it is, and since when: a copy has another. 0 where that cannot be told.
+    /// Identifies the file within its file system, including its creation time, so a copy differs. 0 if unknown.
     func home(_ file: DiskFile) -> UInt64
     /// Bytes read, 0 at the end of the file.
     func read(
         _ file: DiskFile, at offset: Int, into bytes: UnsafeMutablePointer<UInt8>, count: Int, path: String
     ) throws(StorageError) -> Int
-    /// Bytes written: at least one, perhaps fewer than asked.
+    /// Returns the number of bytes written: at least one, possibly fewer than given.
     func write(_ bytes: ByteView, to file: DiskFile, at offset: Int, path: String) throws(StorageError) -> Int
-    /// Gives the first `length` bytes room, new ones zero. That there is no room is an ordinary answer.
+    /// Allocates the first `length` bytes, zero-filling new ones. A full disk is an expected error.
     func allocate(_ file: DiskFile, length: Int, path: String) throws(StorageError)
     func truncate(_ file: DiskFile, to length: Int, path: String) throws(StorageError)
     func sync(_ file: DiskFile, path: String) throws(StorageError)
-    /// Whether the lock was to be had; it goes when the file is closed.
+    /// Returns whether the lock was acquired. Closing the file releases it.
     func lock(_ file: DiskFile, _ lock: DiskLock, path: String) throws(StorageError) -> Bool
 
     /// The whole file, as it is now.
@@ -62,7 +62,7 @@ public protocol Disk {
 }
 
 extension Disk {
-    /// All of `bytes`, however many calls it takes.
+    /// Writes all of `bytes`, retrying after short writes.
     @inline(__always)
     func writeAll(_ bytes: ByteView, to file: DiskFile, at offset: Int, path: String) throws(StorageError) {
         var written = try write(bytes, to: file, at: offset, path: path)
@@ -71,7 +71,6 @@ extension Disk {
         }
     }
 
-    /// Zeros, `count` of them.
     func writeZeros(_ count: Int, to file: DiskFile, at offset: Int, path: String) throws(StorageError) {
         let zeros = [UInt8](repeating: 0, count: min(count, 1 << 20))
         try zeros.withView { (view) throws(StorageError) in
@@ -84,7 +83,7 @@ extension Disk {
         }
     }
 
-    /// As many bytes as there are from `offset` on, at most `count`, behind what `buffer` holds.
+    /// Appends up to `count` bytes from `offset` to `buffer`, stopping at the end of the file.
     func readAll(
         _ file: DiskFile, at offset: Int, count: Int, into buffer: inout ByteBuffer, path: String
     ) throws(StorageError) {
@@ -98,8 +97,7 @@ extension Disk {
         }
     }
 
-    /// Writes beside `path`, syncs, renames into its place and syncs the directory: at every moment there is the old
-    /// file or the new one, and on return it is the new one.
+    /// Replaces a file atomically and durably: writes a temporary file, syncs it, renames it and syncs the directory.
     func replace(_ path: String, in directory: String, with bytes: ByteView) throws(StorageError) {
         let beside = path + FileNames.besideSuffix
         let file = try open(beside, for: .replacing, permissions: FileNames.filePermissions)
@@ -130,7 +128,7 @@ public final class FileContents: @unchecked Sendable {
     public let view: ByteView
     private let isMapped: Bool
 
-    /// Takes over a mapping.
+    /// Takes ownership of a mapping.
     init(mapped base: UnsafePointer<UInt8>, count: Int) {
         view = ByteView(start: base, count: count)
         isMapped = true

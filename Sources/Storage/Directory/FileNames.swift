@@ -1,11 +1,11 @@
-/// The names in a data directory, and with which rights they are made.
+/// The file names and permissions in a data directory.
 enum FileNames {
     static let lock = "LOCK"
     static let identity = "identity"
     static let manifest = "MANIFEST"
     static let log = "log"
     static let snapshot = "snapshot"
-    /// The segment allocated ahead; it gets its number when the log reaches it.
+    /// The preallocated segment. It gets its number when the log reaches it.
     static let spareSegment = "next"
     static let besideSuffix = ".tmp"
     static let damagedSuffix = ".damaged"
@@ -23,7 +23,7 @@ enum FileNames {
         return String(repeating: "0", count: max(8 - digits.utf8.count, 0)) + digits
     }
 
-    /// The number in "00000012.a2l"; nil for any other spelling, so that a file is found under the one name it has.
+    /// The number in "00000012.a2l"; nil for any other spelling, so that each number has exactly one name.
     static func number(of name: String, suffix: String) -> UInt64? {
         guard name.hasSuffix(suffix) else { return nil }
         let digits = name.dropLast(suffix.utf8.count)
@@ -35,7 +35,6 @@ enum FileNames {
         directory.hasSuffix("/") ? directory + name : directory + "/" + name
     }
 
-    /// The directory that `path` stands in.
     static func parent(of path: String) -> String {
         var bytes = Array(path.utf8)
         while bytes.count > 1, bytes.last == UInt8(ascii: "/") { bytes.removeLast() }

@@ -1,29 +1,29 @@
-/// A node's names, and what it may have promised: the one file that is written over in place, every second or so.
+/// The identity file: a node's ids and its clock lease. It is the only file overwritten in place, about once a second.
 ///
 ///     preamble(16) capacity(8) crc(4), zeros to 4096; then two copies, each `capacity` bytes apart
 ///     copy      sequence(8) length(4) crc(4), then `length` bytes of payload
 ///     payload   node(4) generation(4) incarnation(16) lease(8) ending(1) logPosition(8)
 ///               clusterLength(4) cluster blobLength(4) blob
 ///
-/// A renewal writes one copy, syncs, writes the other, syncs. So a crash tears one copy at most, and at rest both say
-/// the same: a copy that has gone bad since never brings back an earlier lease. The copy with the higher sequence
-/// counts. When the payload outgrows the room between the copies, the whole file is replaced.
+/// A renewal writes one copy, syncs, writes the other, and syncs. So a crash tears at most one copy, and at rest both
+/// are equal: later corruption of one never restores an earlier lease. The copy with the higher sequence wins. When the
+/// payload outgrows the capacity, the whole file is replaced.
 import Base
 
 public struct Identity: Equatable, Sendable {
-    /// What the next start has to take the end of the process for.
+    /// How the next start must interpret the end of this process.
     public enum Ending: UInt8, Sendable {
-        /// A crash that may have lost what peers or clients had been told.
+        /// A crash that may have lost writes that peers or clients had seen.
         case mayHaveLost = 0
-        /// In order, with the log ending at `logPosition`.
+        /// A clean stop, with the log ending at `logPosition`.
         case clean = 1
-        /// A crash that has lost nothing that peers or clients had been told.
+        /// A crash that lost nothing that peers or clients had seen.
         case lostNothing = 2
     }
 
     public var owner: LogOwner
     public var clusterName: String
-    /// Stamps up to this time may have been handed out.
+    /// Stamps up to this time may have been issued.
     public var leaseUnixMilliseconds: UInt64 = 0
     public var ending = Ending.mayHaveLost
     /// The log is on disk up to here.
@@ -103,17 +103,17 @@ public struct IdentityFile<D: Disk>: ~Copyable {
 
     deinit { disk.close(file) }
 
-    /// Where the file lies: a copy lies elsewhere. 0 where that cannot be told.
+    /// Identifies the file on disk, so that a copy can be detected. 0 if unknown.
     public var home: UInt64 { disk.home(file) }
 
-    /// Whether the file stays where it is when `new` is written.
+    /// Whether `new` can be written in place.
     public mutating func hasRoom(for new: Identity) -> Bool {
         scratch.removeAll()
         IdentityFormat.encodeCopy(new, sequence: sequence + 1, to: &scratch)
         return scratch.count <= capacity
     }
 
-    /// Makes `new` what the file says; durable on return. A failure is final.
+    /// Writes `new`, durably. A failure is final.
     public mutating func write(_ new: Identity) throws(StorageError) {
         if isStopped { throw StorageError(.stopped, path, "closed after a failure") }
         precondition(
@@ -142,7 +142,7 @@ public struct IdentityFile<D: Disk>: ~Copyable {
         identity = new
     }
 
-    /// The cheap renewal: how far stamps may go, and how far the log is on disk.
+    /// Updates only the lease and the log's durable position.
     public mutating func renew(leaseUnixMilliseconds: UInt64, logPosition: UInt64) throws(StorageError) {
         var new = identity
         new.leaseUnixMilliseconds = leaseUnixMilliseconds
@@ -151,7 +151,7 @@ public struct IdentityFile<D: Disk>: ~Copyable {
         try write(new)
     }
 
-    /// Notes that the node has stopped in order, its log ending at `logPosition`.
+    /// Records a clean stop, with the log ending at `logPosition`.
     public mutating func markClean(logPosition: UInt64) throws(StorageError) {
         var new = identity
         new.logPosition = logPosition
@@ -159,7 +159,7 @@ public struct IdentityFile<D: Disk>: ~Copyable {
         try write(new)
     }
 
-    /// What the file of `directory` says, for readers.
+    /// Reads the identity of `directory`, without opening it for writing.
     public static func read(from directory: borrowing DataDirectory<D>) throws(StorageError) -> Identity {
         try IdentityFormat.read(directory.identityPath, on: directory.disk).identity
     }

@@ -1,4 +1,4 @@
-/// Which snapshots count, and how far the log was known to be on disk. Replaced as a whole, atomically.
+/// The manifest: the valid snapshots, and how far the log was known to be durable. It is replaced atomically.
 ///
 ///     preamble(16) durablePosition(8) nextNumber(8) beganEmptyUnixMilliseconds(8, or 0) count(4) snapshots crc(4)
 ///     snapshot     number(8) start(8) end(8) createdUnixMilliseconds(8) bytes(8) keys(8)
@@ -6,10 +6,10 @@ import Base
 
 public struct SnapshotFacts: Equatable, Sendable {
     public var number: UInt64
-    /// Where the log stood when the walk began, from where it is replayed, and where it stood when it ended.
+    /// The log positions at which the snapshot began, which is where replay starts, and at which it ended.
     public var start: UInt64
     public var end: UInt64
-    /// When the walk had ended: the snapshot holds no later write.
+    /// When the snapshot ended. It holds no later write.
     public var createdUnixMilliseconds: Int64
     public var bytes: UInt64
     public var keys: UInt64
@@ -36,9 +36,9 @@ public struct Manifest: Equatable, Sendable {
     /// Oldest first.
     public private(set) var snapshots: [SnapshotFacts] = []
     public private(set) var durablePosition: UInt64 = 0
-    /// For the file of the next snapshot; never used twice.
+    /// The next snapshot's file number; never reused.
     public private(set) var nextNumber: UInt64 = 1
-    /// When the node began with nothing, while the log is kept from there on. A restored directory never has that.
+    /// When the node started empty, if the log is still complete from then on. Never set for a restored directory.
     public var beganEmptyUnixMilliseconds: Int64?
 
     init() {}
@@ -49,13 +49,13 @@ public struct Manifest: Equatable, Sendable {
     /// Where the log of the newest `count` snapshots begins. Only an undo reads what is older.
     public func logStart(ofNewest count: Int) -> UInt64 { snapshots.suffix(count).first?.start ?? 0 }
 
-    /// An undo can restore every moment after this one.
+    /// An undo can restore any time after this one.
     public var undoReachUnixMilliseconds: Int64? {
         beganEmptyUnixMilliseconds ?? snapshots.first?.createdUnixMilliseconds
     }
 
-    /// Without the oldest point that a replay can begin at. Nil where that is one of the newest `count` snapshots, or
-    /// where an undo needs it to reach back to the time.
+    /// The manifest without its oldest replay start. Nil if that is one of the newest `count` snapshots, or if an undo
+    /// needs it to reach back to the given time.
     public func withoutOldest(keeping count: Int, reaching unixMilliseconds: Int64) -> Manifest? {
         var shorter = self
         if shorter.beganEmptyUnixMilliseconds.take() == nil {
@@ -66,8 +66,8 @@ public struct Manifest: Equatable, Sendable {
         return shorter
     }
 
-    /// Takes in a finished snapshot and lets go of all but the newest `count`, which are returned. A snapshot counts
-    /// only when the log is durable to the end of its walk: before that it holds what the log may still lose.
+    /// Adds a finished snapshot, and removes and returns all but the newest `count`. The log must be durable up to the
+    /// snapshot's end; before that, the snapshot holds writes that the log may still lose.
     public mutating func add(
         _ snapshot: SnapshotFacts, keeping count: Int, durablePosition durable: UInt64
     ) -> [SnapshotFacts] {
@@ -82,7 +82,7 @@ public struct Manifest: Equatable, Sendable {
         return removed
     }
 
-    /// Lets go of a snapshot that cannot be read.
+    /// Removes a snapshot that cannot be read.
     public mutating func remove(number: UInt64) { snapshots.removeAll { $0.number == number } }
 
     func encode() -> [UInt8] {
@@ -153,7 +153,7 @@ public struct Manifest: Equatable, Sendable {
         return try decode(contents.view, path: directory.manifestPath)
     }
 
-    /// In place of the one that is there; durable on return.
+    /// Replaces the manifest on disk, durably.
     public func write<D: Disk>(to directory: borrowing DataDirectory<D>) throws(StorageError) {
         try write(directory.manifestPath, in: directory.path, on: directory.disk)
     }

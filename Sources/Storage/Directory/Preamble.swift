@@ -1,8 +1,8 @@
-/// The first 16 bytes of every file here, in every version: what it is, in which version, and their checksum.
+/// The first 16 bytes of every file, in every version: its type, its format version, and their checksum.
 ///
 ///     magic(8) version(4) crc(4)
 ///
-/// So a later version is told from damage, whatever else it changes.
+/// This distinguishes a later version from corruption, whatever else that version changes.
 import Base
 
 enum Preamble {

@@ -1,32 +1,32 @@
-/// Why something on disk could not be written, or is not what was written. One type for the whole module: it names the
-/// file, where there is one the byte, and what the operator can do.
+/// An I/O failure or corruption. It is the module's only error type, and names the file, the offset if known, and what
+/// the operator can do.
 import OS
 
 public struct StorageError: Error, Equatable, Sendable {
     public enum Kind: Equatable, Sendable {
-        /// The system refused an operation.
+        /// A system call failed.
         case system(errno: Int32)
-        /// Bytes are not what was written there.
+        /// The contents are corrupt.
         case damaged
-        /// A file that must be there is not.
+        /// A required file is missing.
         case missing
         /// Written by another version of a2, earlier or later.
         case unknownVersion(found: UInt32, known: UInt32)
-        /// No file of a2, or one of another node.
+        /// Not an a2 file, or a file of another node.
         case foreign
         /// Another process holds the data directory.
         case busy(processIdentifier: Int?)
-        /// An earlier failure is final: nothing is written any more.
+        /// Writing has stopped for good after an earlier failure.
         case stopped
     }
 
     public let kind: Kind
     public let path: String
-    /// Where in the file, when the place is known.
+    /// The offset in the file, if known.
     public let offset: Int?
     /// A clause that follows the file's name: "the checksum of the header does not match".
     public let reason: String
-    /// Commands that help, each with what it does.
+    /// Suggested commands, each with what it does.
     public let advice: [String]
 
     init(_ kind: Kind, _ path: String, at offset: Int? = nil, _ reason: String, advice: [String] = []) {
@@ -37,7 +37,7 @@ public struct StorageError: Error, Equatable, Sendable {
         self.advice = advice
     }
 
-    /// `operation` follows "cannot": "open", "allocate 4096 bytes for". Public for disks of tests.
+    /// `operation` follows "cannot": "open", "allocate 4096 bytes for". Public for test disks.
     public static func system(_ operation: String, _ path: String, errno: Int32) -> StorageError {
         StorageError(.system(errno: errno), path, "cannot \(operation) \(path): \(RawFile.reason(errno))")
     }
@@ -55,7 +55,7 @@ public struct StorageError: Error, Equatable, Sendable {
         return nil
     }
 
-    /// The disk or the quota is exhausted: what may go away by itself.
+    /// The disk or the quota is exhausted, which may be temporary.
     public var isFull: Bool { errno == Self.noSpace || errno == Self.quotaExceeded }
 
     /// Whether what is on disk is at fault, rather than the system or the caller.

@@ -1,4 +1,4 @@
-/// The disk of the machine.
+/// The `Disk` that uses the real file system.
 import Base
 import OS
 
@@ -60,7 +60,7 @@ public struct SystemDisk: Disk, Sendable {
         _ bytes: ByteView, to file: DiskFile, at offset: Int, path: String
     ) throws(StorageError) -> Int {
         let written = try check(RawFile.write(file.number, bytes, at: offset), "write", path)
-        // Linux never does this to a regular file; a loop around it would not end.
+        // Linux never does this for a regular file, but a retry loop would not terminate.
         if written == 0, bytes.count > 0 { throw StorageError.system("write", path, errno: StorageError.inputOutput) }
         return written
     }

@@ -1,7 +1,7 @@
-/// All that a data directory holds of a node's past: the log, and the points from which it can be replayed.
+/// A data directory's history: the log, and the points from which it can be replayed.
 ///
 /// The node may be running. The archive maps every file when it opens, so the node may delete them afterwards. It ends
-/// with the last batch that was whole at that time.
+/// with the last batch that was complete at that time.
 
 import Base
 
@@ -10,7 +10,7 @@ public struct LogArchive {
     public struct Start {
         /// The state there holds no later write.
         public let unixMilliseconds: Int64
-        /// A snapshot is the state of one moment only with the log of its walk. Both are 0 at the empty beginning.
+        /// The log written during the snapshot, which must be replayed to make it consistent. Empty at the beginning.
         public let walk: Range<UInt64>
         fileprivate let file: (path: String, contents: FileContents)?
 
@@ -25,10 +25,10 @@ public struct LogArchive {
 
     public let path: String
     public let identity: Identity
-    /// Oldest first, as the segments.
+    /// Oldest first, like the segments.
     public private(set) var starts: [Start] = []
     public private(set) var segments: [LogSegment] = []
-    /// Known before the segments were opened: what cannot be read below is damage.
+    /// Read before the segments were opened. Anything unreadable below it is corruption.
     private let durablePosition: UInt64
 
     public init<D: Disk>(_ path: String, on disk: D) throws(StorageError) {
@@ -55,7 +55,7 @@ public struct LogArchive {
         starts.removeAll { $0.walk.lowerBound < first }
     }
 
-    /// From the newest back to the first that is gone: older ones lead nowhere.
+    /// Opens segments from the newest back to the first missing one; older ones are unusable.
     private mutating func openSegments<D: Disk>(_ directory: borrowing DataDirectory<D>) throws(StorageError) {
         guard let newest = try LogFiles.numbers(in: directory).last else { return }
         for number in (1...newest).reversed() {
@@ -70,7 +70,7 @@ public struct LogArchive {
         segments.reverse()
     }
 
-    /// The batches that reach beyond `position`, checked, in order.
+    /// Visits the verified batches that extend beyond `position`, in order.
     public func forEachBatch(from position: UInt64, _ body: (LogBatch) throws -> Void) throws {
         let first = segments.lastIndex { $0.header.position <= position } ?? 0
         for index in first..<segments.count {

@@ -1,21 +1,21 @@
-/// Entries inside a batch: a kind, which means nothing here, and bytes.
+/// The entries inside a batch: a numeric kind, opaque to Storage, and bytes.
 import Base
 
 public struct LogEntry {
     public let kind: Int
     /// Valid as long as the log or the buffer it was read from.
     public let content: ByteView
-    /// How many bytes the entry has. `content` is the front of them in a batch that was not read whole.
+    /// The entry's full length. `content` is only a prefix if the batch was not read whole.
     public let length: Int
 
     public var isWhole: Bool { content.count == length }
 
     public static var kindsMax: Int { 1 << kindBits }
     private static let kindBits = 6
-    /// A head's length that says: the length follows in eight bytes.
+    /// A length in the head that means: the real length follows in eight bytes.
     private static var longLength: Int { 1 << (32 - kindBits) - 1 }
 
-    /// What comes before an entry's bytes: append the head, then exactly `length` bytes.
+    /// Appends an entry's head. The caller then appends exactly `length` bytes.
     @inline(__always)
     public static func appendHead(kind: Int, length: Int, into out: inout ByteBuffer) {
         precondition(kind >= 0 && kind < kindsMax && length >= 0, "an entry of kind \(kind) and \(length) bytes")
@@ -53,13 +53,13 @@ public struct LogEntry {
     }
 }
 
-/// The entries of a batch, in order. Ends early where the bytes are none; then `isComplete` stays false.
+/// The entries of a batch, in order. Ends early on malformed bytes, and `isComplete` then stays false.
 public struct LogEntries: Sequence, IteratorProtocol {
     private let bytes: ByteView
     private let total: Int
     private var offset = 0
 
-    /// `total`: how long the content is of which `content` is the front.
+    /// `total` is the full length of the content, of which `content` may be a prefix.
     public init(_ content: ByteView, of total: Int? = nil) {
         bytes = content
         self.total = total ?? content.count
@@ -74,7 +74,7 @@ public struct LogEntries: Sequence, IteratorProtocol {
         return entry
     }
 
-    /// How many entries `content` is, nil when it is not entries to its end.
+    /// The number of entries in `content`; nil if it is malformed.
     static func count(_ content: ByteView) -> Int? {
         var entries = LogEntries(content)
         var count = 0
@@ -87,9 +87,9 @@ public struct LogEntries: Sequence, IteratorProtocol {
 public struct LogBatch {
     public let header: LogBatchHeader
     public let segment: UInt64
-    /// Of its header, in the segment's file.
+    /// The offset of its header in the segment's file.
     public let fileOffset: Int
-    /// Valid as long as the log or the buffer it was read from. All of it, but where its reader has set a bound.
+    /// Valid as long as the log or the buffer it was read from. Complete, unless the reader has set a size limit.
     public let content: ByteView
 
     public var position: UInt64 { header.position }

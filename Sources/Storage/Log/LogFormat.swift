@@ -19,9 +19,9 @@ public struct LogSegmentHeader: Equatable, Sendable {
     private static let magic: StaticString = "a2 log\r\n"
 
     public var number: UInt64
-    /// Of the first byte of content in this segment.
+    /// The position of the first byte of content in this segment.
     public var position: UInt64
-    /// Where the segment before ended.
+    /// Where the previous segment ended.
     public var previousEnd: UInt64
     public var owner: LogOwner
 
@@ -67,7 +67,7 @@ public struct LogSegmentHeader: Equatable, Sendable {
     }
 }
 
-/// Whose log it is.
+/// The node that owns a log.
 public struct LogOwner: Equatable, Sendable {
     public var node: UInt32
     public var generation: UInt32
@@ -95,7 +95,7 @@ public struct LogBatchHeader: Equatable, Sendable {
 
     public var end: UInt64 { position + UInt64(length) }
 
-    /// Writes over the first bytes of `place`.
+    /// Overwrites the first bytes of `place`.
     @inline(__always)
     func encode(to place: UnsafeMutablePointer<UInt8>, segmentCRC: UInt32) {
         let raw = UnsafeMutableRawPointer(place)
@@ -110,7 +110,7 @@ public struct LogBatchHeader: Equatable, Sendable {
         raw.storeBytes(of: crc.littleEndian, toByteOffset: 44, as: UInt32.self)
     }
 
-    /// The header at the start of `bytes`, nil where there is none whose checksum holds. Its content may reach beyond.
+    /// The header at the start of `bytes`; nil if there is none with a valid checksum. Content may extend past `bytes`.
     @inline(__always)
     static func decode(_ bytes: ByteView, segmentCRC: UInt32) -> LogBatchHeader? {
         guard bytes.count >= byteCount, bytes.word32(at: 0).littleEndian == magic,
@@ -127,7 +127,7 @@ public struct LogBatchHeader: Equatable, Sendable {
     }
 }
 
-/// What the operator can do about damage.
+/// Advice to the operator on corruption.
 enum Advice {
     static let log = [
         "`a2 inspect log` shows what can be read",

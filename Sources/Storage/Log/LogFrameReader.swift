@@ -1,14 +1,14 @@
-/// One peer's way through the log, batch by batch: the frames that this node has written, as the backlog had them.
+/// Reads this node's own frames from the log, batch by batch, for a peer that is catching up.
 ///
-/// The log is being written meanwhile, and segments may be removed: those that are open stay readable, and what is
-/// missing after that, or cannot be read, is said and ends the way.
+/// The log is being written meanwhile, and segments may be removed. Open ones stay readable; a missing or unreadable
+/// one after that ends the catch-up with an error.
 import Base
 import Replication
 
 /// Why a peer cannot be served from the log.
 public enum LogReadFailure: Error, Equatable, CustomStringConvertible {
     case storage(StorageError)
-    /// The log is not there any more, or a repair has left a gap in it.
+    /// That part of the log was deleted, or a repair has left a gap in it.
     case gap(expected: UInt64, found: UInt64)
     case ended(at: UInt64, wanted: UInt64)
     case unreadable(position: UInt64, String)
@@ -32,13 +32,13 @@ public final class LogFrameReader<D: Disk> {
     /// Where the next batch begins.
     public private(set) var position: UInt64
 
-    /// So much of the log is gone through at most before an answer is given, whatever is in it.
+    /// The most log bytes that one read scans, even if it finds no frames.
     public static var logBytesMax: UInt64 { 16 << 20 }
-    /// What is written into a batch at most, behind which one entry more may come.
+    /// The size limit of a batch, which one last entry may exceed.
     private static var batchBytesMax: Int { 2 << 20 }
 
-    /// A batch begins at `position`. `entryBytesMax`: how large an entry of the backlog can be. Of a larger one only the
-    /// front is held in memory, unless the peer needs it.
+    /// A batch must begin at `position`. `entryBytesMax` is the size limit of a backlog entry. Of a larger entry only a
+    /// prefix is held in memory, unless the peer needs it.
     public init(
         _ directory: borrowing DataDirectory<D>, from position: UInt64, entryBytesMax: Int
     ) throws(LogReadFailure) {
@@ -51,7 +51,7 @@ public final class LogFrameReader<D: Disk> {
         self.position = position
     }
 
-    /// Adds the frames of `origin` from here on until there are enough, but none from behind `end`, where a batch ends.
+    /// Appends the frames of `origin` until there are enough, but none after `end`, which is a batch boundary.
     public func read(
         of origin: Replica, upTo end: UInt64, bytesWanted: Int, into frames: inout ByteBuffer
     ) throws(LogReadFailure) {
@@ -74,7 +74,7 @@ public final class LogFrameReader<D: Disk> {
         }
     }
 
-    /// False if the front of the batch that is in memory is not enough.
+    /// Returns false if the batch's prefix in memory is not enough.
     private func take(
         _ batch: LogBatch, _ origin: Replica, into frames: inout ByteBuffer
     ) throws(LogReadFailure) -> Bool {

@@ -1,16 +1,15 @@
-/// Opens the log after a stop of any kind and decides what what cannot be read means.
+/// Opens the log after any kind of stop, and classifies unreadable data.
 ///
-/// Of all that was written, a crash may lose whatever was not synced, in any part and any order; nothing else. So an
-/// unreadable place is a *torn tail* when it lies in the last segment at or beyond every position that anything on disk
-/// knows to be durable: the headers of batches (also of those that stand behind the place), the headers of segments,
-/// the identity, the manifest. It is dropped. Anywhere below, it is *corruption*: what was there has been promised to a
-/// client or a peer, and is refused rather than forgotten.
+/// A crash may lose any unsynced write, in any part and order, and nothing else. So unreadable data is a *torn tail* if
+/// it lies in the last segment, at or beyond every position recorded as durable: in batch headers (including those
+/// after it), segment headers, the identity or the manifest. A torn tail is dropped. Anything below is *corruption*:
+/// that data was acknowledged to a client or a peer, so recovery fails instead of losing it.
 import Base
 
 public enum LogRecovery {
-    /// Opens the segments that hold what follows `position`, checks them and puts them together. `durable` is what the
-    /// identity and the manifest know to be on disk. With `repairing`, damage drops the log from there on; the files
-    /// it was in are kept under names ending in `.damaged`.
+    /// Opens, verifies and assembles the segments from `position` on. `durable` is the position that the identity and
+    /// the manifest record as durable. With `repairing`, corruption truncates the log there, and the affected files are
+    /// kept under names ending in `.damaged`.
     public static func open<D: Disk>(
         _ directory: borrowing DataDirectory<D>, from position: UInt64, durable: UInt64, owner: LogOwner?,
         repairing: Bool = false, faults: StorageFaults = []
@@ -21,8 +20,8 @@ public enum LogRecovery {
     }
 }
 
-/// The segments of a log, their headers checked, in ascending order: what `scan` is to be called on, on as many
-/// threads as there are, before `assemble`.
+/// The segments of a log in ascending order, with verified headers. Call `scan` on each, in parallel if desired, and
+/// then `assemble`.
 public struct LogFiles: Sendable {
     fileprivate enum Piece: Sendable {
         case segment(LogSegment)
@@ -32,14 +31,14 @@ public struct LogFiles: Sendable {
     public let from: UInt64
     public let segments: [LogSegment]
     fileprivate let pieces: [Piece]
-    /// Where older segments begin, which are not needed from `from` on: an older snapshot may need them, or a crash has
-    /// undone their removal. One that cannot be read counts as beginning at 0.
+    /// The starts of older segments, which are not needed from `from` on: an older snapshot may need them, or a crash
+    /// undid their removal. An unreadable one counts as starting at 0.
     let older: [OlderSegment]
 
     public init<D: Disk>(_ directory: borrowing DataDirectory<D>, from position: UInt64) throws(StorageError) {
         from = position
         let numbers = try Self.numbers(in: directory)
-        // From the newest down to the one that `position` falls into; what is older is not looked at.
+        // From the newest down to the one that contains `position`; older ones are not examined.
         var pieces: [Piece] = []
         var index = numbers.count
         var isReached = false
@@ -50,7 +49,7 @@ public struct LogFiles: Sendable {
                 pieces.append(.segment(segment))
                 isReached = segment.header.position <= position
             } catch {
-                // A read that the system refuses says nothing about what is there, nor does another version.
+                // An I/O error or an unknown version is not evidence of corruption.
                 guard error.isCorruption else { throw error }
                 pieces.append(.unreadable(number: numbers[index], error))
             }
@@ -73,13 +72,13 @@ public struct LogFiles: Sendable {
         return false
     }
 
-    /// The numbers of all segments there are, ascending.
+    /// The numbers of all existing segments, ascending.
     public static func numbers<D: Disk>(in directory: borrowing DataDirectory<D>) throws(StorageError) -> [UInt64] {
         try directory.disk.list(directory.logPath)
             .compactMap { FileNames.number(of: $0, suffix: FileNames.segmentSuffix) }.sorted()
     }
 
-    /// Puts the segments together; `scans` are theirs, in the same order.
+    /// Assembles the segments. `scans` are their scan results, in the same order.
     public func assemble<D: Disk>(
         _ scans: [LogSegmentScan], in directory: borrowing DataDirectory<D>, durable: UInt64, owner: LogOwner?,
         repairing: Bool = false, _ faults: StorageFaults = []
@@ -113,7 +112,7 @@ extension LogFiles.Piece {
     }
 }
 
-/// The state of putting a log together.
+/// The state of assembling a log.
 private struct LogJoining {
     let files: LogFiles
     let scans: [LogSegmentScan]
@@ -122,7 +121,7 @@ private struct LogJoining {
     var kept: [RecoveredSegment] = []
     var end: UInt64 = 0
     var tornBytes = 0
-    /// The highest position that anything knows to be on disk.
+    /// The highest position recorded anywhere as durable.
     var durable: UInt64
 
     init(files: LogFiles, scans: [LogSegmentScan], durable: UInt64, owner: LogOwner?, faults: StorageFaults) {
@@ -137,7 +136,7 @@ private struct LogJoining {
         if faults.contains(.durableIgnored) { self.durable = files.from }
     }
 
-    /// Where writing goes on after a repair: no position is used twice.
+    /// Where writing resumes after a repair, so that no position is reused.
     var nextPosition: UInt64 {
         var next = max(durable, end)
         for (segment, scan) in zip(files.segments, scans) {
@@ -146,7 +145,7 @@ private struct LogJoining {
         return next
     }
 
-    /// Takes segments while they fit; returns why the rest does not.
+    /// Accepts segments while they are consistent. Returns why the rest is not.
     mutating func join(_ directory: String) -> StorageError? {
         var index = 0
         for piece in files.pieces {
@@ -158,7 +157,7 @@ private struct LogJoining {
                 index += 1
                 kept.append(RecoveredSegment(segment: segment, end: scan.end, endOffset: scan.endOffset))
                 end = scan.end
-                // The next segment's header knows where this one ended; behind the last one, whatever knows most.
+                // The next segment's header records where this one ended. The last uses the highest durable position.
                 let next = index < files.segments.count ? files.segments[index] : nil
                 let bound = next?.header.previousEnd ?? durable
                 if scan.end < bound { return shortfall(segment, scan, bound) }
@@ -213,8 +212,8 @@ private struct LogJoining {
             advice: Advice.log)
     }
 
-    /// Gives up what does not fit: files that hold nothing that fits get another name, of the one that is good up to a
-    /// place a copy is made; its rest is cleared when writing begins. A crash anywhere leaves the same damage to find.
+    /// Sets the corrupt part aside. Wholly unusable files are renamed. A partly valid one is copied, and its remainder
+    /// is cleared when writing begins. After a crash at any point, recovery finds the same corruption.
     mutating func drop<D: Disk>(
         because problem: StorageError, _ numbers: [UInt64], in directory: borrowing DataDirectory<D>
     ) throws(StorageError) -> LogRepair {
@@ -235,7 +234,7 @@ private struct LogJoining {
         return LogRepair(problem: problem, end: end, nextPosition: nextPosition, saved: saved.sorted())
     }
 
-    /// A name for what was found at `path`, that nothing has yet.
+    /// An unused name under which to keep the file at `path`.
     private func free<D: Disk>(_ path: String, on disk: D) throws(StorageError) -> String {
         let names = try Set(disk.list(FileNames.parent(of: path)))
         var count = 1

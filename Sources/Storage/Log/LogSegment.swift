@@ -1,4 +1,4 @@
-/// One segment of the log, read: its header, and a walk over its batches that says how far they can be trusted.
+/// One segment of the log, opened for reading: its header, and a scan that finds how far its batches are valid.
 import Base
 
 public struct LogSegment: Sendable {
@@ -9,8 +9,8 @@ public struct LogSegment: Sendable {
 
     public var number: UInt64 { header.number }
 
-    /// Opens the segment called `number` in `directory` and checks its header.
-    /// One that `mayChange` is copied: its writer shortens the file at the end, and a mapping would fault there.
+    /// Opens segment `number` in `directory` and verifies its header. One that `mayChange` is copied, because its
+    /// writer truncates the file at the end, and a mapping would then fault.
     static func open<D: Disk>(_ number: UInt64, in directory: String, on disk: D, mayChange: Bool = false)
         throws(StorageError) -> LogSegment
     {
@@ -24,13 +24,13 @@ public struct LogSegment: Sendable {
         return LogSegment(path: path, header: header, contents: contents, crc: crc)
     }
 
-    /// The batches from the first on, up to the byte `end`, which `scan` has found. No checksum is looked at again.
+    /// The batches up to the offset `end`, which `scan` has found. Checksums are not verified again.
     public func batches(upTo end: Int) -> LogBatches {
         LogBatches(segment: self, offset: LogSegmentHeader.byteCount, end: min(end, contents.view.count))
     }
 
-    /// Reads everything and checks it. Safe on any thread, and the slow part of opening a log: several segments can be
-    /// scanned at once.
+    /// Reads and verifies everything. This is the slow part of opening a log; it is thread-safe, so segments can be
+    /// scanned in parallel.
     public func scan(faults: StorageFaults = []) -> LogSegmentScan {
         let bytes = contents.view
         var found = LogSegmentScan(end: header.position, endOffset: LogSegmentHeader.byteCount)
@@ -89,7 +89,7 @@ public struct LogSegment: Sendable {
         return .batch(header)
     }
 
-    /// Looks behind a problem for batches whose headers hold: they say how much was known to be on disk.
+    /// Searches past a problem for valid batch headers, which record how much was known to be durable.
     private func lookBeyond(_ found: inout LogSegmentScan) {
         let bytes = contents.view
         let end = found.endOffset + found.strayBytes
@@ -110,20 +110,20 @@ public struct LogSegment: Sendable {
     }
 }
 
-/// What a scan of one segment found.
+/// The result of scanning one segment.
 public struct LogSegmentScan: Sendable, Equatable {
-    /// The position behind the last batch that can be read, and where in the file that is.
+    /// The position after the last readable batch, and its file offset.
     public var end: UInt64
     public var endOffset: Int
     public var batchCount = 0
     public var entryCount = 0
-    /// What stands at `endOffset` instead of a batch or nothing; nil where the segment ends as it should.
+    /// Describes the invalid data at `endOffset`; nil if the segment ends properly.
     public var problem: String?
     /// From `endOffset` to the last byte that is not zero.
     public var strayBytes = 0
     /// Headers of batches found among them.
     public var strayHeaders = 0
-    /// The highest position that any header, read or stray, knew to be durable.
+    /// The highest position that any header, valid or stray, records as durable.
     public var durableSeen: UInt64 = 0
     /// The highest end of a stray batch.
     public var endSeen: UInt64 = 0
@@ -135,16 +135,16 @@ public struct LogSegmentScan: Sendable, Equatable {
     }
 }
 
-/// Rules left out on purpose, so that the tests can be seen to notice. The server knows none.
+/// Fault injection: each flag disables one rule, so that tests can show that it is needed. The server sets none.
 public struct StorageFaults: OptionSet, Sendable {
     public let rawValue: Int
     public init(rawValue: Int) { self.rawValue = rawValue }
 
-    /// Everything that cannot be read is taken for a torn tail.
+    /// All unreadable data is treated as a torn tail.
     public static let durableIgnored = StorageFaults(rawValue: 1)
-    /// Contents are taken as they are.
+    /// Contents are not verified.
     public static let checksumsSkipped = StorageFaults(rawValue: 2)
-    /// What was torn stays where it is, behind what is written next.
+    /// A torn tail is not cleared before new batches are written.
     public static let tailKept = StorageFaults(rawValue: 4)
 }
 

@@ -1,4 +1,4 @@
-/// Follows a log that a node is writing: batch by batch, those that are complete on disk. Takes no lock.
+/// Follows a log that a node is writing, returning each batch once it is complete on disk. Takes no lock.
 import Base
 
 public struct LogTail<D: Disk>: ~Copyable {
@@ -11,9 +11,9 @@ public struct LogTail<D: Disk>: ~Copyable {
 
     private let disk: D
     private let directory: String
-    /// Batches that end at or before are passed over.
+    /// Batches that end at or before this position are skipped.
     private let from: UInt64
-    /// Of a batch whose content is longer only so much is kept in memory, the front.
+    /// Only this much of a batch's content is kept in memory.
     private var contentBytesMax: Int
     private var file: DiskFile?
     private var path = ""
@@ -24,7 +24,7 @@ public struct LogTail<D: Disk>: ~Copyable {
     public private(set) var position: UInt64 = 0
     private var buffer = ByteBuffer(capacity: 64 << 10)
 
-    /// Begins with the first batch that reaches beyond `position`, or with the oldest there is.
+    /// Starts with the first batch that extends beyond `position`, or with the oldest one.
     public init(
         _ directory: borrowing DataDirectory<D>, from position: UInt64 = 0, contentBytesMax: Int = .max
     ) throws(StorageError) {
@@ -75,7 +75,7 @@ public struct LogTail<D: Disk>: ~Copyable {
         return batch
     }
 
-    /// Reads the content, or its front, into the buffer, and checks all of it.
+    /// Reads the content, or its prefix, into the buffer, and verifies all of it.
     private mutating func readContent(
         _ file: DiskFile, at offset: Int, _ header: LogBatchHeader
     ) throws(StorageError) -> Bool {
@@ -112,9 +112,9 @@ public struct LogTail<D: Disk>: ~Copyable {
     private mutating func moveOn() throws(StorageError) -> Bool {
         guard let next = try segmentNumbers().first(where: { $0 > number }) else { return false }
         guard let header = try LogTail.header(next, in: directory, on: disk) else { return false }
-        // Batches may have come between the look at this segment and the one at the directory.
+        // Batches may have been written between reading this segment and listing the directory.
         if next == number + 1, header.previousEnd > position, let file, try hasBatch(file) { return true }
-        // A segment gets its name only when the one before is complete: what cannot be read there now is damage.
+        // A segment is named only once the previous one is complete, so unreadable data there is now corruption.
         if next == number + 1, header.previousEnd != position {
             throw StorageError(
                 .damaged, path, at: offset,

@@ -1,5 +1,4 @@
-/// The log's files: the next one allocated ahead, the move to it, and the removal of those that the node does not need
-/// any more.
+/// Segment management: preallocating the next one, switching to it, and removing those that are no longer needed.
 import Base
 
 extension LogWriter {
@@ -29,7 +28,7 @@ extension LogWriter {
             return .ready
         } catch {
             guard error.isFull else { throw stop(error) }
-            // What was allocated of it goes back: others may need the room to make more.
+            // Release the partial allocation: others may need the space in order to free more.
             if let spare { disk.close(spare.file) }
             spare = nil
             try? disk.remove(path)
@@ -50,7 +49,7 @@ extension LogWriter {
         _ = try prepareNext()
     }
 
-    /// Makes the segment allocated ahead the current one.
+    /// Makes the preallocated segment the current one.
     mutating func begin(previousEnd: UInt64) throws(StorageError) {
         guard let next = spare else { preconditionFailure("no segment was allocated ahead") }
         let header = LogSegmentHeader(
@@ -76,13 +75,13 @@ extension LogWriter {
         segments.append(Segment(number: header.number, position: endPosition))
     }
 
-    /// Goes on in a segment that recovery has left ready to be written at `offset`.
+    /// Resumes writing at `offset` in a segment that recovery has prepared.
     mutating func resume(file: DiskFile, path: String, crc: UInt32, offset: Int, capacity: Int) {
         current = Current(
             file: file, path: path, crc: crc, offset: offset, capacity: capacity, touched: offset)
     }
 
-    /// Gives the current segment its full length again, if there is room; otherwise it ends where it ends.
+    /// Restores the current segment's full length if there is room; otherwise it stays short.
     mutating func extend() {
         guard let current, current.capacity < segmentBytes else { return }
         do throws(StorageError) {
@@ -91,8 +90,8 @@ extension LogWriter {
         } catch {}
     }
 
-    /// Removes the segments whose content all lies before `position`, oldest first, and returns how many. Nothing that
-    /// recovers from `position` on needs them, whichever of the removals a crash undoes.
+    /// Removes the segments that lie entirely before `position`, oldest first, and returns how many. Recovery from
+    /// `position` does not need them, whichever of the removals a crash undoes.
     public mutating func removeSegments(endingBefore position: UInt64) throws(StorageError) -> Int {
         try refuseWhenStopped()
         var count = 0

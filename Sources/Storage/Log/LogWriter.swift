@@ -1,24 +1,24 @@
-/// Appends batches to the log: one write each, no allocation in the steady state, and zeros now and then where asked to.
+/// Appends batches to the write-ahead log: one write each, and no allocation in the steady state.
 ///
-/// The segment after the current one is allocated ahead, so that a full disk shows while there is still a whole
-/// segment to fill. Moving on to it syncs the old one first and makes the new one's header and name durable before
-/// anything is written behind it: of all segments only the last can hold what was never synced.
+/// The next segment is preallocated, so that a full disk is detected while a whole segment is still free. Switching to
+/// it syncs the old one first, and makes the new one's header and name durable before any batch is written. Only the
+/// last segment can therefore hold unsynced data.
 ///
-/// A failed write or sync is final. The writer then refuses everything, and its owner ends the process: what the system
-/// still holds in memory may not be what is on the disk, and the process cannot find out.
+/// A failed write or sync is final. The writer then rejects everything, and its owner ends the process: the page cache
+/// may differ from the disk, and the process cannot find out.
 import Base
 
 public enum NextSegment: Equatable, Sendable {
     case ready
-    /// No room for it now; ask again.
+    /// The disk is full; try again later.
     case full(StorageError)
 }
 
 public struct LogWriter<D: Disk>: ~Copyable {
     public static var segmentBytesDefault: Int { 64 << 20 }
-    /// Batches up to this size are put together and written at once; larger ones piece by piece.
+    /// Batches up to this size are assembled and written at once; larger ones piece by piece.
     private static var oneWriteBytesMax: Int { 4 << 20 }
-    /// How far ahead zeros are written. More makes the one batch that writes them slower, and less makes more of those.
+    /// How far ahead zeros are written. More slows the batch that writes them; less makes such batches more frequent.
     private static var aheadBytes: Int { 256 << 10 }
 
     struct Segment {
@@ -30,7 +30,7 @@ public struct LogWriter<D: Disk>: ~Copyable {
         var file: DiskFile
         var path: String
         var crc: UInt32
-        /// Where the next batch goes, and how far there is room.
+        /// The offset of the next batch, and the allocated length.
         var offset: Int
         var capacity: Int
         /// Everything before has been written, if only with zeros.
@@ -45,15 +45,15 @@ public struct LogWriter<D: Disk>: ~Copyable {
     let disk: D
     let directory: String
     let segmentBytes: Int
-    /// For an owner that syncs after every batch. A file system notes in its journal, at the sync, that what was only
-    /// allocated has been written now; where zeros were before, the sync writes the batch and nothing else.
+    /// For an owner that syncs after every batch. The first write to allocated space makes a sync update the file
+    /// system's journal too. Over pre-written zeros, the sync writes only the batch.
     public var writesAhead = false
-    /// Stands in the header of segments that are begun from now on.
+    /// Written to the headers of new segments.
     public var owner: LogOwner
-    /// All that are kept, the current one last.
+    /// All retained segments, the current one last.
     var segments: [Segment]
     var current: Current?
-    /// Allocated ahead.
+    /// The preallocated next segment.
     var spare: Spare?
     /// Where the next batch begins.
     public private(set) var endPosition: UInt64
@@ -63,7 +63,7 @@ public struct LogWriter<D: Disk>: ~Copyable {
     public private(set) var isStopped = false
     private var scratch = ByteBuffer(capacity: 64 << 10)
 
-    /// The log in `directory` without segments yet; `begin` or `resume` makes it whole.
+    /// Creates a writer without a current segment. Call `begin` or `resume` next.
     init(disk: D, directory: String, owner: LogOwner, segmentBytes: Int, endPosition: UInt64, segments: [Segment]) {
         precondition(segmentBytes >= 4096, "segments of \(segmentBytes) bytes")
         self.disk = disk
@@ -80,9 +80,9 @@ public struct LogWriter<D: Disk>: ~Copyable {
         if let spare { disk.close(spare.file) }
     }
 
-    // MARK: What there is
+    // MARK: Segments
 
-    /// How many bytes of content a batch may have to still fit into the current segment.
+    /// The largest batch content that still fits into the current segment.
     public var segmentBytesLeft: Int {
         guard let current else { return 0 }
         return max(current.capacity - current.offset - LogBatchHeader.byteCount, 0)
@@ -100,8 +100,8 @@ public struct LogWriter<D: Disk>: ~Copyable {
 
     // MARK: Writing
 
-    /// Appends one batch, made of `pieces` one behind the other. When the batch needs the next segment and the disk has
-    /// no room for that, throws an error that `isFull`, with nothing written and everything as before.
+    /// Appends one batch, the concatenation of `pieces`. If it needs the next segment and the disk is full, throws an
+    /// error that `isFull`, and changes nothing.
     public mutating func append(
         _ pieces: UnsafeBufferPointer<ByteView>, entryCount: Int, unixMilliseconds: Int64
     ) throws(StorageError) {
@@ -164,7 +164,7 @@ public struct LogWriter<D: Disk>: ~Copyable {
         do throws(StorageError) {
             try disk.writeZeros(touched - end, to: current.file, at: end, path: current.path)
         } catch {
-            // Where blocks are never written in place, these need others; and no reader needs the zeros.
+            // On a copy-on-write file system the zeros need new blocks, but no reader needs them.
             guard error.isFull else { throw error }
         }
         self.current?.touched = touched

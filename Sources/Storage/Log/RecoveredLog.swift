@@ -1,36 +1,36 @@
-/// The log as recovery found it: to be replayed, as often and on as many threads as one likes, and then written on.
+/// The log as recovery found it. It can be replayed repeatedly and in parallel, and then continued by a writer.
 import Base
 
 public struct RecoveredSegment: Sendable {
     public let segment: LogSegment
-    /// The position behind its last batch, and where in the file that is.
+    /// The position after its last batch, and its file offset.
     public let end: UInt64
     public let endOffset: Int
 
     public var batches: LogBatches { segment.batches(upTo: endOffset) }
 }
 
-/// What a repair has given up.
+/// The part of the log that a repair has dropped.
 public struct LogRepair: Sendable, Equatable {
     public let problem: StorageError
-    /// The log ends here now …
+    /// The new end of the log.
     public let end: UInt64
-    /// … and goes on here, beyond all that was ever promised.
+    /// Where the log continues, beyond every position that was ever acknowledged.
     public let nextPosition: UInt64
-    /// Where what was given up is kept.
+    /// The files that preserve the dropped data.
     public let saved: [String]
 }
 
 public struct RecoveredLog: Sendable {
     public let from: UInt64
-    /// The position behind the last batch.
+    /// The position after the last batch.
     public let end: UInt64
-    /// Where the next batch will begin: `end`, but after a repair.
+    /// Where the next batch will begin: `end`, except after a repair.
     public let next: UInt64
     /// Everything before was known to be on disk.
     public let durable: UInt64
     public let segments: [RecoveredSegment]
-    /// Of a tail that a crash has torn, behind `end`. They go when writing begins.
+    /// The size of the torn tail after `end`. It is cleared when writing begins.
     public let tornBytes: Int
     public let repair: LogRepair?
     let older: [OlderSegment]
@@ -50,12 +50,12 @@ public struct RecoveredLog: Sendable {
 }
 
 extension LogWriter {
-    /// Goes on where `log` ends. Whatever is in the last segment behind that is overwritten with zeros and synced
-    /// before anything is appended: a stale batch, left by writes that a crash reordered, could otherwise fit behind a
-    /// new one. Nothing is cut off, so that a crash at any moment here finds the same log again.
+    /// Continues the log at its end. The rest of the last segment is zeroed and synced before anything is appended;
+    /// otherwise a stale batch, left by reordered writes in a crash, could appear to follow a new one. Nothing is
+    /// truncated, so a crash at any point here leaves the same log.
     ///
-    /// What was not known to be on disk is written once more: after a failed sync the system takes pages for clean
-    /// that the disk never got, and reads of them succeed until the machine stops.
+    /// Data not known to be durable is rewritten: after a failed sync the kernel marks pages clean that never reached
+    /// the disk, and reads of them succeed until the machine stops.
     public static func open(
         continuing log: RecoveredLog, in directory: borrowing DataDirectory<D>, owner: LogOwner,
         segmentBytes: Int = LogWriter.segmentBytesDefault
@@ -63,7 +63,7 @@ extension LogWriter {
         let disk = directory.disk
         let path = directory.logPath
         for name in try disk.list(path) {
-            // The segment allocated ahead may have been given a header, but never its name; half-made copies go too.
+            // Remove the preallocated segment, which may have a header but was never renamed, and unfinished copies.
             if name == FileNames.spareSegment || name.hasSuffix(FileNames.besideSuffix) {
                 try disk.remove(FileNames.join(path, name))
             }

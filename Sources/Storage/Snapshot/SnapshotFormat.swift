@@ -1,4 +1,4 @@
-/// The bytes of a snapshot file.
+/// The format of a snapshot file.
 ///
 ///     file     header, blocks, footer, trailer
 ///     header   preamble(16) length(4) created(8) node(4) generation(4) incarnation(16) databases(4) start(8)
@@ -7,8 +7,8 @@
 ///     footer   a block of kind `footer`: partitions(4) keys(8) digest(16) end(8) blocks(4) versionsLength(4) versions
 ///     trailer  magic(4) footerOffset(8) fileBytes(8) crc(4)
 ///
-/// A *piece* is what the caller has given at once: one block, or several where it is longer than a block may be.
-/// Blocks count up from zero, so that one left out, repeated or moved shows. Every byte is under one of the checksums.
+/// A *piece* is the bytes of one append: one block, or several if it exceeds the block size. Blocks are numbered from
+/// zero, so that a missing, repeated or moved one is detected. Every byte is covered by a checksum.
 import Base
 
 public struct SnapshotHeader: Equatable, Sendable {
@@ -21,7 +21,7 @@ public struct SnapshotHeader: Equatable, Sendable {
     public var owner: LogOwner
     public var clusterName: String
     public var databaseCount: UInt32
-    /// Where the log stood when the walk began.
+    /// The log position when the snapshot began.
     public var start: UInt64
 
     public init(
@@ -90,11 +90,11 @@ public struct SnapshotHeader: Equatable, Sendable {
 public struct SnapshotFooter: Equatable, Sendable {
     public var partitionCount: UInt32
     public var keyCount: UInt64
-    /// Of the content, as the caller sums it up.
+    /// The digest of the content, computed by the caller.
     public var digest: UInt128
-    /// Where the log stood when the walk ended.
+    /// The log position when the snapshot ended.
     public var end: UInt64
-    /// What the state as a whole has seen, in the caller's encoding.
+    /// Metadata on the state as a whole, in the caller's encoding.
     public var versions: [UInt8]
 
     public init(partitionCount: UInt32, keyCount: UInt64, digest: UInt128, end: UInt64, versions: [UInt8]) {
@@ -105,7 +105,7 @@ public struct SnapshotFooter: Equatable, Sendable {
         self.versions = versions
     }
 
-    /// `blocks` come before the footer's own.
+    /// `blocks` is the number of blocks before the footer's own.
     func encode(blocks: UInt32, to out: inout ByteBuffer) {
         out.append(littleEndian: partitionCount)
         out.append(littleEndian: keyCount)
@@ -142,7 +142,7 @@ struct SnapshotBlock: Sendable {
     static let headBytes = 24
     static let contentBytesMax = 256 << 10
     static let magic: UInt32 = 0x6B6C_4232  // "2Blk"
-    /// The piece goes on in the partition's next block.
+    /// The piece continues in the partition's next block.
     static let continues: UInt8 = 1
 
     var kind: Kind
@@ -151,7 +151,7 @@ struct SnapshotBlock: Sendable {
     var index: UInt32
     var length: Int
     var contentCRC: UInt32
-    /// Of its head, in the file.
+    /// The file offset of the block's head.
     var offset: Int
 
     func encode(to out: inout ByteBuffer) {
@@ -166,7 +166,7 @@ struct SnapshotBlock: Sendable {
         out.append(littleEndian: checksum(out.view.dropFirst(from)))
     }
 
-    /// The block whose head is at `offset`, nil where there is none; its content may reach beyond the end.
+    /// The block whose head is at `offset`; nil if there is none. Its content may extend beyond `bytes`.
     static func decode(_ bytes: ByteView, at offset: Int) -> SnapshotBlock? {
         guard offset >= 0, offset <= bytes.count - headBytes else { return nil }
         let head = bytes.slice(offset, headBytes)
@@ -194,7 +194,7 @@ enum SnapshotTrailer {
         out.append(littleEndian: checksum(out.view.dropFirst(from)))
     }
 
-    /// Where the footer is; nil where these are not the last bytes of a whole file.
+    /// The footer's offset; nil if `bytes` does not end with the trailer of a complete file.
     static func decode(_ bytes: ByteView) -> Int? {
         guard bytes.count >= byteCount else { return nil }
         let last = bytes.dropFirst(bytes.count - byteCount)

@@ -1,7 +1,7 @@
-/// Reads a snapshot file: its header and footer, and each partition on its own, on any thread.
+/// Reads a snapshot file: its header and footer, and each partition independently, on any thread.
 ///
-/// Opening walks over the heads of all blocks, so that a file which is cut short, or whose blocks do not make up a
-/// snapshot, is refused before anything is taken from it. Contents are checked when they are read; `verify` reads all.
+/// Opening checks the heads of all blocks, so a truncated or inconsistent file is rejected before anything is loaded.
+/// Contents are verified when they are read; `verify` reads all.
 import Base
 
 public struct SnapshotReader: Sendable {
@@ -45,7 +45,7 @@ public struct SnapshotReader: Sendable {
         }
     }
 
-    /// `path` is for the texts of errors.
+    /// `path` is for error messages.
     public init(_ contents: FileContents, path: String) throws(StorageError) {
         let bytes = contents.view
         let (header, headerBytes) = try SnapshotHeader.decode(bytes, path: path)
@@ -118,8 +118,8 @@ public struct SnapshotReader: Sendable {
     public var partitionNumbers: [Int] { partitions.keys.sorted() }
     public func byteCount(ofPartition number: Int) -> Int { Int(partitions[number]?.byteCount ?? 0) }
 
-    /// The pieces of a partition in order, checked; none for one that is not there. A view is valid until `body`
-    /// returns. Safe on any thread.
+    /// Visits a partition's verified pieces in order; none for a missing partition. A view is valid until `body`
+    /// returns. Thread-safe.
     public func forEachPiece(
         ofPartition number: Int, _ body: (ByteView) throws(StorageError) -> Void
     ) throws(StorageError) {
@@ -159,7 +159,7 @@ public struct SnapshotReader: Sendable {
     }
 }
 
-/// From block to block, by their heads.
+/// Iterates over the blocks by their heads.
 private struct BlockWalk {
     let bytes: ByteView
     let path: String

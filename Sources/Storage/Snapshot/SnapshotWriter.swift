@@ -1,11 +1,11 @@
-/// Makes snapshot files: into a data directory, beside any path, or into a stream.
+/// Writes snapshot files: into a data directory, to any path, or into a stream.
 import Base
 
-/// Turns pieces into the bytes of a snapshot, front to back. What `output` holds is to be carried off and removed by
-/// the caller now and then; nothing in it is looked at again.
+/// Encodes pieces as a snapshot, sequentially. The caller periodically writes out `output` and calls `removeOutput`;
+/// the encoder never revisits it.
 public struct SnapshotEncoder: ~Copyable {
     public var output = ByteBuffer(capacity: 512 << 10)
-    /// Bytes that have been carried off.
+    /// Bytes already removed from `output`.
     private var carriedBytes = 0
     private var blockCount: UInt32 = 0
     private var openPieces: [UInt32]
@@ -24,16 +24,16 @@ public struct SnapshotEncoder: ~Copyable {
         header.encode(to: &output)
     }
 
-    /// Bytes made so far.
+    /// Bytes encoded so far.
     public var byteCount: Int { carriedBytes + output.count }
 
-    /// Says that what `output` held has been carried off.
+    /// Call after writing out `output`.
     public mutating func removeOutput() {
         carriedBytes += output.count
         output.removeAll()
     }
 
-    /// Adds a piece of a partition's state; a reader gets it back as a whole. Partitions may take turns.
+    /// Adds a piece of a partition's state, which a reader gets back whole. Partitions may be interleaved.
     public mutating func append(partition: Int, _ piece: ByteView) {
         precondition(!isFinished && !isEnded[partition], "a piece of partition \(partition) after its end")
         if openPieces[partition] == 0 { openCount += 1 }
@@ -48,7 +48,7 @@ public struct SnapshotEncoder: ~Copyable {
         } while done < piece.count
     }
 
-    /// The partition is complete.
+    /// Marks the partition as complete.
     public mutating func end(partition: Int) {
         precondition(!isFinished && !isEnded[partition], "partition \(partition) ends twice")
         isEnded[partition] = true
@@ -84,8 +84,8 @@ public struct SnapshotEncoder: ~Copyable {
     }
 }
 
-/// A snapshot on its way into a file. It is written under another name and gets its own when it is complete and on
-/// disk: whatever has the name is whole.
+/// Writes a snapshot to a temporary file, and renames it once it is complete and durable, so a file under the final
+/// name is always complete.
 public struct SnapshotWriter<D: Disk>: ~Copyable {
     private static var writeBytes: Int { 1 << 20 }
 
@@ -96,7 +96,7 @@ public struct SnapshotWriter<D: Disk>: ~Copyable {
     private var encoder: SnapshotEncoder
     private var written = 0
 
-    /// Into any place, inside a data directory or not. What is at `path` is replaced when the snapshot is complete.
+    /// Writes to any path. An existing file is replaced when the snapshot is complete.
     public init(_ path: String, on disk: D, _ header: SnapshotHeader) throws(StorageError) {
         self.disk = disk
         self.path = path
@@ -105,7 +105,7 @@ public struct SnapshotWriter<D: Disk>: ~Copyable {
         file = try disk.open(beside, for: .replacing, permissions: FileNames.filePermissions)
     }
 
-    /// As the snapshot `number` of a data directory.
+    /// Writes snapshot `number` of a data directory.
     public init(
         number: UInt64, in directory: borrowing DataDirectory<D>, _ header: SnapshotHeader
     ) throws(StorageError) {
@@ -113,7 +113,7 @@ public struct SnapshotWriter<D: Disk>: ~Copyable {
         try self.init(path, on: directory.disk, header)
     }
 
-    /// A writer that goes without finishing takes its file with it.
+    /// An unfinished writer removes its file.
     deinit {
         guard let file else { return }
         disk.close(file)
@@ -132,7 +132,7 @@ public struct SnapshotWriter<D: Disk>: ~Copyable {
         if encoder.output.count >= Self.writeBytes { try flush() }
     }
 
-    /// Completes the file; it is on disk under its name on return. Gives its length.
+    /// Completes the file, makes it durable under its name, and returns its length.
     public mutating func finish(_ footer: SnapshotFooter) throws(StorageError) -> Int {
         encoder.finish(footer)
         try flush()

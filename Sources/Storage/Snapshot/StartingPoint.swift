@@ -1,19 +1,19 @@
-/// Where recovery begins: the newest snapshot that is whole, or an older one if the log reaches back to it; and how
-/// snapshots come to count and go.
+/// Chooses where recovery starts: the newest intact snapshot, or an older one if the log reaches back to it. Also
+/// commits and removes snapshots.
 import Base
 
 public struct StartingPoint: Sendable {
-    /// Nil: from the beginning of the log, with nothing.
+    /// Nil to start empty, from the beginning of the log.
     public let snapshot: SnapshotReader?
     public let facts: SnapshotFacts?
     /// The log is to be replayed from here on.
     public let from: UInt64
-    /// Why newer snapshots were passed over.
+    /// Why newer snapshots were skipped.
     public let passedOver: [StorageError]
     /// In a repair: something before `from` is missing, and only the peers have it.
     public let isIncomplete: Bool
 
-    /// Reads the whole of every snapshot it considers. With `repairing`, begins wherever anything can be read.
+    /// Verifies every snapshot that it considers. With `repairing`, it starts from whatever is readable.
     public static func find<D: Disk>(
         in directory: borrowing DataDirectory<D>, _ manifest: Manifest, repairing: Bool = false
     ) throws(StorageError) -> StartingPoint {
@@ -56,8 +56,8 @@ public struct StartingPoint: Sendable {
 }
 
 extension DataDirectory {
-    /// Makes a finished snapshot count, durably, then removes the files of those it displaces and returns their facts.
-    /// The log before `manifest.logNeededFrom` may go afterwards.
+    /// Commits a finished snapshot to the manifest, then removes the files of those that it displaces and returns their
+    /// facts. The log before `manifest.logNeededFrom` may be removed afterwards.
     @discardableResult
     public borrowing func keep(
         _ snapshot: SnapshotFacts, in manifest: inout Manifest, keeping count: Int, durablePosition: UInt64
@@ -70,15 +70,15 @@ extension DataDirectory {
         return removed
     }
 
-    /// Puts a manifest with fewer snapshots in the place of `manifest`. The files go first, because a full disk has no
-    /// room for the new manifest before. A start passes over an old snapshot that is listed and missing.
+    /// Replaces `manifest` with one that has fewer snapshots. The files are removed first, because a full disk has no
+    /// room for the new manifest. Recovery skips an old snapshot that is listed but missing.
     public borrowing func shorten(_ manifest: inout Manifest, to shorter: Manifest) throws(StorageError) {
         for old in manifest.snapshots.dropLast(shorter.snapshots.count) { try removeSnapshot(old.fileName) }
         try shorter.write(to: self)
         manifest = shorter
     }
 
-    /// Removes what a crash has left in `snapshot/`: halves, and whole ones that never came to count.
+    /// Removes a crash's leftovers from `snapshot/`: partial files, and complete ones that were never committed.
     public borrowing func sweepSnapshots(_ manifest: Manifest) throws(StorageError) {
         let listed = Set(manifest.snapshots.map(\.fileName))
         for name in try disk.list(snapshotPath) where !listed.contains(name) {
@@ -93,7 +93,7 @@ extension DataDirectory {
         do throws(StorageError) {
             try disk.remove(FileNames.join(snapshotPath, name))
         } catch {
-            // Gone already: what was to be removed.
+            // It was already removed.
             guard error.errno == StorageError.noEntry else { throw error }
         }
     }

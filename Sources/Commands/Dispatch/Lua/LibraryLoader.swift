@@ -1,4 +1,4 @@
-/// Runs the texts of libraries in the Lua of one thread: to examine them for the catalog, and to call their functions.
+/// Runs libraries in one thread's Lua state, to examine them for the catalog and to call their functions.
 import Base
 import CLua
 import NodeState
@@ -8,7 +8,7 @@ public final class LibraryLoader {
         let field: String
         /// By function name in lower case. Nil while the library is not loaded.
         var numbers: [String: Int32]?
-        /// How often the text took longer than a loop allows.
+        /// How often loading exceeded the time allowed on an event loop.
         var interruptions = 0
     }
 
@@ -23,11 +23,11 @@ public final class LibraryLoader {
     /// The last generation of the catalog that this thread has seen while it held `StoredCode.partition`.
     private var generation: UInt64 = 0
 
-    /// After so many, a loop hands calls over without trying. One may be due to a stalled machine.
+    /// After this many, a loop hands calls to the script thread without trying. A single one may be a machine stall.
     private static let interruptionsMax = 3
-    /// A library's error can contain any of its values, and the catalog keeps it.
+    /// Bounded because a library's error can contain any of its values, and the catalog stores it.
     private static let failureBytesMax = 1024
-    /// The client never sees it: the executor takes the command back.
+    /// The client never sees this error: the executor rolls the command back.
     private static let interrupted = CommandError.fixed("ERR Loading a library was interrupted")
 
     init(_ state: OpaquePointer, _ host: ScriptHost, _ node: Node, memoryBytesMax: Int) {
@@ -41,10 +41,10 @@ public final class LibraryLoader {
 
     // MARK: calling
 
-    /// Whether this thread may hold libraries that have gone.
+    /// Whether this thread may still have removed libraries loaded.
     public var isBehind: Bool { !loaded.isEmpty && generation != node.scripts.generation }
 
-    /// Takes the result of `readLibraries`, and frees the libraries that have gone.
+    /// Adopts the generation returned by `readLibraries`, and unloads removed libraries.
     public func follow(generation: UInt64) {
         if generation == self.generation { return }
         self.generation = generation
@@ -87,17 +87,17 @@ public final class LibraryLoader {
         return numbers
     }
 
-    // MARK: examining
+    // MARK: validation
 
-    /// The functions that a text registers. Nothing of it stays in this thread's Lua.
+    /// The functions that a text registers. Leaves nothing behind in this thread's Lua state.
     func functions(of text: LibraryText) throws(CommandError) -> [LibraryFunction] { discard(try run(text)) }
 
-    /// Completes the catalog. Throws if the command is interrupted.
+    /// Examines all unexamined libraries. Throws if the command is interrupted.
     func examineStored() throws(CommandError) {
         while let library = catalog.nextUnexamined { try examine(library) }
     }
 
-    /// One library that is new or due for a retry. Returns whether there was one.
+    /// Examines one library that is new or due for a retry. Returns whether there was one.
     public func examineNext() -> Bool {
         guard let library = catalog.takeDue() else { return false }
         let bytesBefore = a2_script_memory(state)
@@ -116,7 +116,7 @@ public final class LibraryLoader {
             examined.state = .failed(error)
         }
         for warning in catalog.record(examined, memoryBytesMax: memoryBytesMax) { node.process.log(3, warning) }
-        // After a retry the library may hide functions that threads have called already.
+        // After a successful retry, the library may shadow functions that threads have cached.
         if case .failed = library.state, case .loaded = examined.state { node.scripts.noteChange() }
     }
 
@@ -125,7 +125,7 @@ public final class LibraryLoader {
         return registration.functions
     }
 
-    // MARK: running a text
+    // MARK: running source code
 
     private func runStored(_ library: Library) throws(CommandError) -> Registration {
         let interruptions = loaded[library.id]?.interruptions ?? 0
@@ -161,7 +161,7 @@ public final class LibraryLoader {
 
     // MARK: memory
 
-    /// One library's variables must not leave scripts and other libraries without memory. The next call loads it again.
+    /// One library's variables must not starve scripts and other libraries of memory. The next call reloads it.
     public func unloadIfCrowded() {
         guard a2_script_memory(state) > memoryBytesMax / 2 else { return }
         a2_script_collect(state)

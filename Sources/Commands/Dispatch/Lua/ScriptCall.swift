@@ -1,9 +1,9 @@
-/// What EVAL, EVALSHA and FCALL are called with.
+/// The parsed arguments of EVAL, EVALSHA and FCALL.
 import Base
 import NodeState
 
 public struct ScriptCall {
-    /// What the first argument is.
+    /// The kind of the first argument.
     public enum Source {
         case text(ScriptHash)
         case hash(ScriptHash)
@@ -13,7 +13,7 @@ public struct ScriptCall {
     public let source: Source
     /// Arguments that are KEYS; ARGV follows them.
     let keys: Range<Int>
-    /// EVAL_RO and its kin.
+    /// One of the _RO variants.
     public let isReadOnly: Bool
 
     public static let noSuchScript = CommandError.fixed("NOSCRIPT No matching script. Please use EVAL.")
@@ -38,7 +38,7 @@ public struct ScriptCall {
 
     public var kind: ScriptKind { if case .function = source { .function } else { .script } }
 
-    /// What error texts call the script.
+    /// Passes the script's name as used in error messages.
     @inline(__always)
     func withName<Result>(_ arguments: Arguments, _ body: (ByteView) -> Result) -> Result {
         guard case .text(let hash) = source else { return body(arguments[1]) }

@@ -1,14 +1,14 @@
-/// What a running script asks of the node.
+/// The callbacks from a running script into the node.
 ///
-/// LuaJIT calls functions of C, which cannot be generic: so they find this class, and the executor's is its heir.
+/// LuaJIT calls C functions, which cannot be generic, so they call this class, which the executor subclasses.
 import Base
 import CLua
 import NodeState
 
 open class ScriptHost {
-    /// Nil unless the text of a library runs.
+    /// Nil unless a library is being loaded.
     var registration: Registration?
-    /// The command was interrupted while it examined stored libraries, so the script thread is to finish those first.
+    /// The command was interrupted while examining stored libraries, so the script thread must finish those first.
     public var awaitsLibraries = false
 
     public init() {}
@@ -17,19 +17,19 @@ open class ScriptHost {
     open func run(_ call: a2_script_call) -> ByteView? { nil }
     /// `redis.acl_check_cmd`.
     open func permits(_ call: a2_script_call) -> a2_script_permission { .denied }
-    /// Asked during a long run. False ends the script.
+    /// Polled during a long run. Returning false aborts the script.
     open func goesOn() -> Bool { true }
-    /// Whether the command under way has to end, as opposed to a library that has met its own time limit.
+    /// Whether the current command must stop, as opposed to a library reaching its own time limit.
     open var isInterrupted: Bool { false }
     /// Interrupts the command so that the script thread runs it. False if this thread has to run it.
     open func handOver() -> Bool { false }
-    /// The text of a library has its own time limit while it runs.
+    /// Loading a library has its own time limit.
     open func setLoading(_ isLoading: Bool) {}
     /// `os.clock`.
     open func clockSeconds() -> Double { 0 }
     open func log(_ level: Int32, _ text: ByteView) {}
 
-    /// As C wants it. The host has to outlive the state that is opened with it.
+    /// The C callback table. The host must outlive the Lua state that is opened with it.
     var functions: a2_script_host {
         a2_script_host(
             context: Unmanaged.passUnretained(self).toOpaque(),
@@ -59,15 +59,15 @@ open class ScriptHost {
 /// The functions that a library has registered so far.
 struct Registration {
     private(set) var functions: [LibraryFunction] = []
-    /// Their numbers in this thread's Lua, by name in lower case.
+    /// Their references in this thread's Lua state, by lowercase name.
     private(set) var numbers: [String: Int32] = [:]
     private var bytesLeft: Int
 
-    /// Lua holds a description once, however many functions share it, so its memory limit does not cover the copies. This limit
-    /// depends on no setting: all nodes agree on it.
+    /// Lua stores a shared description once, so its memory limit does not cover the per-function copies. This limit
+    /// depends on no setting, so that all nodes agree on it.
     init(textBytes: Int) { bytesLeft = (8 << 20) + 2 * textBytes }
 
-    /// Nil, or why the function is refused.
+    /// Returns an error message if the function is rejected.
     mutating func add(_ given: a2_script_function) -> StaticString? {
         let name = ByteView(given.name)
         let bytes = LibraryFunction.bytes(nameBytes: name.count, descriptionBytes: given.description.count)

@@ -1,10 +1,10 @@
-/// Lua on one thread: the first script opens it, and it keeps what it has compiled.
+/// One thread's Lua state. It is opened by the first script and caches compiled code.
 import Base
 import CLua
 import NodeState
 import RESP
 
-/// A script or a function in the Lua of one thread.
+/// A compiled script or function in one thread's Lua state.
 public struct CompiledCode {
     let function: Int32
     public let rules: ScriptRules
@@ -12,13 +12,13 @@ public struct CompiledCode {
 
 public final class ScriptState {
     private let state: OpaquePointer
-    /// The state calls it without retaining it.
+    /// The Lua state holds an unretained pointer to it.
     private let host: ScriptHost
-    /// With the `ScriptStore.generation` in which the node last knew each.
+    /// Each with the `ScriptStore.generation` at which it was last known to exist.
     private var scripts: [ScriptHash: (code: CompiledCode, generation: UInt64)] = [:]
     public let libraries: LibraryLoader
 
-    /// A script made anew for each call must not fill the memory.
+    /// Bounds the cache, for clients that generate a new script for every call.
     private static let scriptsMax = 1000
     private var memoryBytesMax: Int { libraries.memoryBytesMax }
 
@@ -39,7 +39,7 @@ public final class ScriptState {
         a2_script_set_memory_max(state, bytes)
     }
 
-    /// Between scripts, and only where it takes microseconds.
+    /// Called between scripts. Collects only if the heap is small enough to take microseconds.
     public func collectGarbage() { if memoryBytes < 1 << 20 { a2_script_collect(state) } }
 
     public func known(_ hash: ScriptHash, generation: UInt64) -> CompiledCode? {
@@ -70,7 +70,7 @@ public final class ScriptState {
         return code
     }
 
-    /// The reply is as the client reads it, and valid until the next run.
+    /// The reply is RESP-encoded for the client, and valid until the next run.
     public func run(
         _ code: CompiledCode, _ call: ScriptCall, _ arguments: Arguments, protocolVersion: UInt8, seed: UInt64
     ) -> (outcome: a2_script_outcome, reply: ByteView) {

@@ -1,4 +1,4 @@
-/// When this node sends heartbeats, and what its disk has of the fences and cuts in them. `Replicator+Stability` acts on it.
+/// Schedules heartbeats, and tracks which of their fences and cuts are durable.
 import Base
 import Replication
 
@@ -19,21 +19,21 @@ struct HeartbeatPace {
         nextMilliseconds = now.monotonicMilliseconds + pause
     }
 
-    /// What the heartbeat itself has entered into the log does not make the node busy.
+    /// The heartbeat's own log entries do not count as activity.
     mutating func skip(to position: UInt64) { self.position = position }
 }
 
-/// The cuts that were last entered into the log, and what has come into it since.
+/// The cuts that were last logged, and what has been logged since.
 struct CutsEntered {
     private var cut = Stamp.zero
     private var settleCut = Stamp.zero
     private var fences = VersionVector()
     private var unixMilliseconds = Int64.min
-    /// Where the backlog ended when it was last looked at.
+    /// The end of the backlog at the last check.
     private(set) var position: UInt64 = 0
     /// No write in the log is later than this.
     private var newsMilliseconds = Int64.max
-    /// Writes stand behind the cuts.
+    /// Writes were logged after the cuts.
     private var hasNews = false
 
     mutating func noteNews(upTo position: UInt64, latestMilliseconds: Int64) {
@@ -42,7 +42,7 @@ struct CutsEntered {
         hasNews = true
     }
 
-    /// Fences that have passed every write in the log say as much as later ones, which would fill an idle node's disk.
+    /// Once the logged fences cover every write in the log, later ones add nothing and would fill an idle node's disk.
     func lacks(cut newCut: Stamp, fences newFences: VersionVector) -> Bool {
         hasNews || isWorthEntering(newCut, over: cut)
             || newFences.stamps.contains { isWorthEntering($0, over: fences[$0.replica]) }
@@ -67,11 +67,11 @@ struct CutsEntered {
     }
 }
 
-/// What the disk has of this node's replication.
+/// The durable part of this node's replication state.
 struct OnDisk {
     var fences = DurableProgress<VersionVector>(VersionVector())
     var cut = DurableProgress<Stamp>(.zero)
     var cutsEntered = CutsEntered()
-    /// Where the log was durable when peers were last told of it.
+    /// The log's durable position when it was last acknowledged to peers.
     var acknowledgedPosition: UInt64 = 0
 }

@@ -1,12 +1,12 @@
 /// The progress of departed replicas, from their removal until their names can be reused.
 import Base
 
-/// Replicas that are gone. This node counts each until it has compared with every member that may have more of its writes.
+/// Departed replicas. This node counts each until it has compared with every member that may have more of its writes.
 struct Departures {
-    /// A name is closed first, and freed later. Each step waits for the settle cut.
+    /// A replica id is closed first, and freed later. Each step waits for the settle cut.
     enum Step { case closing, freeing }
 
-    /// Members out of reach are awaited too: the cut waits for them anyway.
+    /// Unreachable members are awaited too, since the cut waits for them anyway.
     private var comparisons: [(gone: Replica, awaited: [Replica])] = []
     private var steps: [(gone: Replica, step: Step, unixMilliseconds: Int64)] = []
 
@@ -19,7 +19,7 @@ struct Departures {
 
     mutating func cancel(_ gone: Replica) { comparisons.removeAll { $0.gone == gone } }
 
-    /// Returns whether a departure has waited for this member alone.
+    /// Returns whether this completed a departure.
     mutating func noteCompared(with member: Replica) -> Bool {
         for index in comparisons.indices { comparisons[index].awaited.removeAll { $0 == member } }
         let count = comparisons.count

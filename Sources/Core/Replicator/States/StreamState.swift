@@ -4,9 +4,9 @@ import Engine
 import Replication
 
 extension PeerLink {
-    /// The upstream's side: where we are in our own backlog, and what we owe the peer.
+    /// The upstream's state: the position in the local backlog, and what is queued for the peer.
     struct Sending {
-        /// The next frame to be sent stands here in our backlog.
+        /// The backlog position of the next frame to send.
         var cursor: UInt64 = 0
         /// The frame at the cursor, while it is sent in pieces.
         var largeFrame: OutgoingFrame?
@@ -14,21 +14,21 @@ extension PeerLink {
         var acknowledged: UInt64 = 0
         var framesAcknowledged: UInt64 = 0
         var framesSent: UInt64 = 0
-        /// The cursor has passed entries that are not for the peer, who has not heard of it.
+        /// The cursor has skipped entries that are not for the peer, and the new position has not been sent.
         var owesPosition = false
-        /// When it was last said for that reason alone.
+        /// When a position was last sent for that reason alone.
         var positionSaidMilliseconds: Int64 = 0
-        /// Made, and to be sent once the cursor has passed its position, and the bulk lane has been sent up to
+        /// A heartbeat to send once the cursor has passed its position and the bulk lane has been sent up to
         /// `heartbeatBulkEnd`.
         var heartbeat: Heartbeat?
         var heartbeatBulkEnd: UInt64 = 0
-        /// When the heartbeats left that the peer has not acknowledged.
+        /// The send times of unacknowledged heartbeats.
         var unechoed: [Moment] = []
         /// Where in the bulk lane the last state ends.
         var stateEnd: UInt64 = 0
-        /// States asked for, served one after the other.
+        /// Requested states, served one at a time.
         var exports: [Export] = []
-        /// While the peer is served from the log: the cursor is behind the backlog.
+        /// Set while the peer is served from the log, because the cursor has fallen out of the backlog.
         var fromLog: LogCatchUp?
         /// Far more than `RepairPlan` asks for at a time.
         static let exportsMax = 64
@@ -41,40 +41,40 @@ extension PeerLink {
         var hasHead = false
     }
 
-    /// The downstream's side: what has come of the peer's backlog.
+    /// The downstream's state: how much of the peer's backlog has arrived.
     struct Receiving {
-        /// All frames before this position of the peer's backlog have come.
+        /// All frames before this position of the peer's backlog have arrived.
         var receivedPosition: UInt64 = 0
-        /// And all before this have been applied.
+        /// All frames before this position have been applied.
         var appliedPosition: UInt64 = 0
-        /// Of what has been applied, what is on the disk, and what of that the peer was told.
+        /// The applied position that is durable, and the last such position acknowledged to the peer.
         var durable = DurableProgress<UInt64>(0)
         var acknowledgedDurable: UInt64 = 0
         var owesAcknowledgement = false
         var incomingFrame = IncomingFrame()
         var framesReceived: UInt64 = 0
-        /// Those that came by repair instead are counted once nothing of the peer's own is missing.
+        /// Frames superseded by state transfer are counted once none of the peer's own writes is missing.
         var framesApplied: UInt64 = 0
-        /// Monotonic: when that was last more, or a piece of a large frame arrived.
+        /// The monotonic time at which that count last grew, or a piece of a large frame arrived.
         var appliedMilliseconds = Int64.min
         var echoUnixMilliseconds: Int64 = 0
-        /// The stream goes on where it broke off, or we have compared with the peer since it began: nothing of the peer's
-        /// own is missing that is not asked for or on its way.
+        /// The stream was resumed where it broke off, or version vectors have been compared since it began. Any missing
+        /// write of the peer is then requested or in flight.
         var isResumed = false
-        /// A heartbeat that waits until nothing of the peer's own is missing.
+        /// A heartbeat deferred until none of the peer's own writes is missing.
         var heartbeat: Heartbeat?
-        /// The peer's fences when it told its versions: ours too, once all it led in is repaired.
+        /// The peer's fences from its version report. They hold here too once this node has caught up with that report.
         var comparison: VersionVector?
-        /// The versions of all partitions have not come yet.
+        /// The peer's version report has not arrived yet.
         var awaitsVersions = true
         /// See `VersionsReport.isComplete`; nil before the first report.
         var isComplete: Bool?
-        /// Whose pieces are coming.
+        /// The request whose state is being received.
         var stateRequest: UInt64?
         var lagMilliseconds: Int64?
         /// The replicas that the peer counts; nil before its first heartbeat.
         var announcedCounted: [Replica]?
-        /// Not to be asked for its versions before this.
+        /// The earliest time for the next version request.
         var nextLeadMilliseconds: Int64 = 0
     }
 }

@@ -9,33 +9,33 @@ struct WriteRecovery {
         case asking
         /// All peers have answered, and the node has asked them once more.
         case confirming
-        /// The gate opens with the next turn, when the disk has the node's name.
+        /// The write gate opens on the next turn, when the node's replica id is durable.
         case opening
         case decided
     }
 
-    /// What the disk has of the writes that the node has told to peers under its present name.
+    /// Whether the disk has all the writes that the node has sent to peers under its current replica id.
     enum Disk {
         case whole
         case unknown
-        /// Peers have brought back writes that the disk did not have.
+        /// Peers have returned writes that the disk did not have.
         case lacking
     }
 
     private(set) var phase = Phase.decided
     private(set) var disk = Disk.unknown
     private(set) var deadlineMilliseconds: Int64 = 0
-    /// The node has taken writes although some peers had not answered.
+    /// The node has accepted writes although some peers had not answered.
     private(set) var isUnsure = false
     /// The directory was copied from another, or is an older state of itself.
     private(set) var isCopy = false
-    /// The member table on the disk names other nodes.
+    /// The persisted member table lists other nodes.
     var hadPeers = false
-    /// The node writes nothing with a tick at or below this: a former run has promised that.
+    /// An earlier run's fence: the node writes nothing with a tick at or below this.
     private(set) var promisedTick: UInt64 = 0
-    /// A peer cannot resume this node's stream before this position: writes came back that the stream does not have.
+    /// A peer cannot resume this node's stream before this position, because the stream lacks recovered writes.
     var resumableFrom: UInt64 = 0
-    /// The members that a copy has named to its clients as awaited.
+    /// The awaited members that a copied node lists in its error reply.
     var awaited = ""
 
     init(_ recovered: RecoveredState) {
@@ -62,7 +62,7 @@ struct WriteRecovery {
         phase = .confirming
     }
 
-    /// A whole disk does not end an earlier doubt: another run may have had the name before.
+    /// A complete disk does not end an earlier doubt: another run may have used the replica id before.
     mutating func noteAnswers(areComplete: Bool) { isUnsure = !areComplete && (isUnsure || !isWhole) }
 
     mutating func prepareOpening() {
@@ -77,7 +77,7 @@ struct WriteRecovery {
         return true
     }
 
-    /// Something else keeps the gate shut from now on.
+    /// Something else keeps the write gate closed from now on.
     mutating func giveUp() { phase = .decided }
 
     mutating func doubtDisk() {
