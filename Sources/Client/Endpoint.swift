@@ -128,7 +128,7 @@ public struct Endpoint: Sendable, Equatable {
                 continue
             }
             guard rest.count >= 2, let value = UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16) else {
-                throw .usage("a '%' in an address stands before two hexadecimal digits")
+                throw .usage("a '%' in an address must be followed by two hexadecimal digits")
             }
             bytes.append(value)
             rest = rest.dropFirst(2)

@@ -28,8 +28,8 @@ public final class Node: Sendable {
     /// The latest status of the write-ahead log and the snapshots.
     public let persistence = Guarded<PersistenceReport>(PersistenceReport())
     private let loading = Atomic<Bool>(false)
-    /// Which commands need admission checks before they run; a `Care` value.
-    private let care = Atomic<UInt8>(0)
+    /// Which commands need admission checks before they run; a `SlowPath` value.
+    private let slowPath = Atomic<UInt8>(0)
 
     public init(
         replica: Replica, commands: CommandTable, databaseCount: Int, partitions: PartitionArray, backlog: Backlog,
@@ -77,7 +77,7 @@ public final class Node: Sendable {
         get { gates.withLock { $0[reason] } }
         set {
             gates.withLock { $0[reason] = newValue }
-            refreshCare()
+            refreshSlowPath()
         }
     }
 
@@ -98,30 +98,30 @@ public final class Node: Sendable {
         get { loading.load(ordering: .relaxed) }
         set {
             loading.store(newValue, ordering: .relaxed)
-            refreshCare()
+            refreshSlowPath()
         }
     }
 
-    private enum Care {
+    private enum SlowPath {
         static let none: UInt8 = 0
         /// Memory is limited, or a write gate is closed.
         static let ofWrites: UInt8 = 1
         static let ofAll: UInt8 = 2
     }
 
-    private func refreshCare() {
+    private func refreshSlowPath() {
         let isShut = shutGate != nil
         let isLimited = memory.limitBytes > 0
-        care.store(
+        slowPath.store(
             isLoading || !listeners.audience.events.isDisjoint(with: [.new, .miss])
-                ? Care.ofAll : isShut || isLimited ? Care.ofWrites : Care.none, ordering: .relaxed)
+                ? SlowPath.ofAll : isShut || isLimited ? SlowPath.ofWrites : SlowPath.none, ordering: .relaxed)
     }
 
     /// Whether a command may run without admission checks.
     @inline(__always)
     public func admitsPlainly(_ flags: CommandFlags) -> Bool {
-        let care = care.load(ordering: .relaxed)
-        return care == Care.none || care == Care.ofWrites && !flags.contains(.write)
+        let slowPath = slowPath.load(ordering: .relaxed)
+        return slowPath == SlowPath.none || slowPath == SlowPath.ofWrites && !flags.contains(.write)
     }
 
     /// To be called about ten times a second by one loop.
@@ -175,6 +175,6 @@ public final class Node: Sendable {
         listeners.adopt(settings)
         configuration.streams.adopt(settings)
         statistics.adopt(settings)
-        refreshCare()
+        refreshSlowPath()
     }
 }

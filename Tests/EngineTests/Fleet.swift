@@ -132,9 +132,9 @@ final class FleetNode {
 
     // MARK: states
 
-    func join(_ state: [UInt8], fences: VersionVector, adoptsOwnPast: Bool = false) -> StateJoinOutcome {
+    func join(_ state: [UInt8], fences: VersionVector, adoptsOwnWrites: Bool = false) -> StateJoinOutcome {
         let outcome = state.withView { partition.pointee.joinState($0, &bench.context.pointee) }
-        takeOver(fences, adoptsOwnPast)
+        takeOver(fences, adoptsOwnWrites)
         return outcome
     }
 
@@ -152,8 +152,8 @@ final class FleetNode {
         }
     }
 
-    private func takeOver(_ fences: VersionVector, _ adoptsOwnPast: Bool) {
-        if adoptsOwnPast { partition.pointee.causal.adoptOwnPast() }
+    private func takeOver(_ fences: VersionVector, _ adoptsOwnWrites: Bool) {
+        if adoptsOwnWrites { partition.pointee.causal.adoptOwnWrites() }
         for fence in fences.stamps where fence.replica != replica { self.fences.advance(to: fence) }
         adopt()
     }
@@ -360,7 +360,7 @@ struct Fleet {
     }
 
     /// A whole state, sometimes with writes of the sender or the receiver while it is on its way.
-    mutating func transfer(from origin: Int, to node: Int, adoptsOwnPast: Bool = false) {
+    mutating func transfer(from origin: Int, to node: Int, adoptsOwnWrites: Bool = false) {
         nodes[origin].bench.now = now + skew[origin]
         nodes[node].bench.now = now + skew[node]
         var request = ByteBuffer()
@@ -373,25 +373,25 @@ struct Fleet {
         var state = ByteBuffer()
         export.writeHead(nodes[origin].partition, into: &state)
         let fences = nodes[origin].fences
-        let isBusy = plan.writesBetweenSlices && !isQuiet && !adoptsOwnPast && chance(30)
+        let isBusy = plan.writesBetweenSlices && !isQuiet && !adoptsOwnWrites && chance(30)
         while !export.writeSlice(nodes[origin].partition, bucketsMax: isBusy ? 1 : 1000, into: &state) {
             if isBusy, chance(50) { write(origin) }
         }
         shown[origin] = nodes[origin].partition.pointee.latestOwnStamp
         hasBusyStates = hasBusyStates || isBusy
         if isBusy, chance(30) { write(node) }
-        take(state.array, fences, origin, node, adoptsOwnPast)
+        take(state.array, fences, origin, node, adoptsOwnWrites)
     }
 
     private mutating func take(
-        _ state: [UInt8], _ fences: VersionVector, _ origin: Int, _ node: Int, _ adoptsOwnPast: Bool
+        _ state: [UInt8], _ fences: VersionVector, _ origin: Int, _ node: Int, _ adoptsOwnWrites: Bool
     ) {
         nodes[node].bench.now = now + skew[node]
         let receiver = nodes[node]
         let outcome =
-            plan.walks && !adoptsOwnPast
+            plan.walks && !adoptsOwnWrites
             ? receiver.walk(state, fences: fences) { if !isQuiet, chance(8) { write(node) } }.outcome
-            : receiver.join(state, fences: fences, adoptsOwnPast: adoptsOwnPast)
+            : receiver.join(state, fences: fences, adoptsOwnWrites: adoptsOwnWrites)
         trace?.append(
             "\(node) joins \(origin): \(outcome), cut \(nodes[node].cut) settle \(nodes[node].settleCut), partition "
                 + "\(nodes[node].partition.pointee.settleCut) \(nodes[node].partition.pointee.versions)")
@@ -439,7 +439,7 @@ struct Fleet {
         trace?.append("\(node) forgets, back to \(latest)")
         nodes[node].forget(seed: random.next())
         for origin in 0..<plan.members { nextBeat[origin][node] = 0 }
-        for other in others { transfer(from: other, to: node, adoptsOwnPast: true) }
+        for other in others { transfer(from: other, to: node, adoptsOwnWrites: true) }
         losses += 1
         if nodes[node].partition.pointee.latestOwnStamp != latest {
             failures.append("\(node) knows \(nodes[node].partition.pointee.latestOwnStamp) of itself, not \(latest)")

@@ -67,7 +67,7 @@ import Testing
         // As of somebody to whom the author is a peer.
         let outcome = author.partition.pointee.joinState(bytes.view, &author.context.pointee)
         guard case .joined = outcome else { return #expect(Bool(false), "\(outcome)") }
-        author.partition.pointee.causal.adoptOwnPast()
+        author.partition.pointee.causal.adoptOwnWrites()
         author.now = former.now
         let second = try increment(author, 2)
         #expect(peer.receive(second.frame, second.records) == .applied)

@@ -136,7 +136,7 @@ private let start = PartitionBench.start
             let partition = nodes[0].partition
             if !hasFix { partition.pointee.leaveOut(.inheritsFormerWrites) }
             partition.pointee.causal.goOn(as: Replica(node: nodes[0].replica.node, generation: 1))
-            partition.pointee.causal.adoptOwnPast()
+            partition.pointee.causal.adoptOwnWrites()
             let previous = partition.pointee.latestOwnStamp
             #expect(previous.isZero == hasFix)
         }
@@ -407,7 +407,7 @@ private let start = PartitionBench.start
     }
 
     @Test("A node that lost its memory goes on behind its own last frame")
-    func ownPast() {
+    func joinedOwnStamp() {
         let nodes = pair()
         nodes[0].set("k", "1", 1)
         nodes[0].set("k", "2", 2)
@@ -416,7 +416,7 @@ private let start = PartitionBench.start
         nodes[0].forget(seed: 5)
         #expect(nodes[0].take(from: nodes[1]) == .joined(keysChanged: 1))
         #expect(nodes[0].partition.pointee.latestOwnStamp == .zero)
-        nodes[0].partition.pointee.causal.adoptOwnPast()
+        nodes[0].partition.pointee.causal.adoptOwnWrites()
         #expect(nodes[0].partition.pointee.latestOwnStamp == last)
         nodes[0].set("k", "3", 0)
         #expect(nodes[0].sent[2].prev == last)

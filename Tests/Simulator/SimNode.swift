@@ -124,7 +124,7 @@ public final class SimNode {
         executor = Executor(
             node: node, locking: PlainLending(), statistics: statistics, random: SeededRandom(seed: seed))
         #if DEBUG
-            executor.takesBack = true
+            executor.rehearsesRollback = true
         #endif
         session = .allocate(capacity: 1)
         session.initialize(to: Session(id: 1, isAuthenticated: true))
@@ -392,7 +392,7 @@ public final class SimNode {
 
     #if DEBUG
         public func leaveOut(_ faults: Faults) {
-            executor.takesBack = faults.isEmpty
+            executor.rehearsesRollback = faults.isEmpty
             for index in 0..<Slots.partitionCount { node.partitions[index].pointee.leaveOut(faults) }
         }
     #endif

@@ -26,7 +26,7 @@ import NodeState
             plan.faults = faults
             regions = Regions(plan)
             (present, absent) = (Array(0..<members - 1), members - 1)
-            for node in regions.simulation.nodes { node.executor.takesBack = false }
+            for node in regions.simulation.nodes { node.executor.rehearsesRollback = false }
             for (node, command) in before { regions.run(node, command) }
             if hasMet { regions.settle() }
         }

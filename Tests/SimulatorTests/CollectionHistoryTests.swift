@@ -26,7 +26,7 @@ import Testing
     func emptyMember() {
         var regions = Regions(2)
         let node = regions.simulation.nodes[0]
-        node.executor.takesBack = false
+        node.executor.rehearsesRollback = false
         regions.run(0, "PING")
         // In some of so many keys another member has the tag of the empty one.
         for key in 0..<200 {

@@ -19,7 +19,7 @@ import NodeState
         private func filledPair() -> Scenario {
             let scenario = Scenario([[1], [0]], backlogBytes: 1 << 22) { $0.timing.antiEntropyMilliseconds = 30_000 }
             scenario.pass(1500)
-            scenario.node(0).core.executor.takesBack = false
+            scenario.node(0).core.executor.rehearsesRollback = false
             for first in stride(from: 0, to: Self.fieldCount, by: 2000) {
                 scenario.run(0, "HSET {a}hash" + (first..<first + 2000).map { " f\($0) v" }.joined())
             }

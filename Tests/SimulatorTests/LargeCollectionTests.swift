@@ -64,7 +64,7 @@ import NodeState
         private func costs(_ kind: Kind, count: Int) -> [String: Int] {
             var regions = Regions(2)
             // The check behind a draft that the simulator takes back looks at every cell.
-            regions.simulation.nodes[0].executor.takesBack = false
+            regions.simulation.nodes[0].executor.rehearsesRollback = false
             for command in kind.commands(count: count) {
                 regions.run(0, command)
                 regions.synchronize()

@@ -115,7 +115,7 @@ import Testing
                 world.take(1, quota, 10)
                 world.drain(quota, on: 2, for: 2000)
             },
-            Rule("a gift is on the disk before it leaves", .tellsGiftsUnsynced, budget) { world, quota in
+            Rule("a gift is on the disk before it leaves", .sendsTransfersUnsynced, budget) { world, quota in
                 world.drain(quota, on: 2)
                 world.scenario.part(1, 2)
                 world.drain(quota, on: 0, for: 400, every: 20)

@@ -196,6 +196,6 @@ final class QuotaWorld {
 
     func book(_ index: Int) -> QuotaBook { scenario.node(index).core.partition(Slots.partition("{a}")).pointee.quotas }
 
-    /// Questions and gifts.
-    var messageCount: Int { cluster.members.reduce(0) { $0 + book($1).counts.questions + book($1).counts.gifts } }
+    /// Questions and transfers.
+    var messageCount: Int { cluster.members.reduce(0) { $0 + book($1).counts.questions + book($1).counts.transfers } }
 }

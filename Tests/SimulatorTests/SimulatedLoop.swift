@@ -12,7 +12,7 @@ import Replication
 final class SimulatedLoop {
     private let scenario: Scenario
     private let index: Int
-    private let standIn = StandIn()
+    private let scratchClient = ScratchClient()
     /// By client.
     var replies: [UInt64: ReplyValue] = [:]
     var messages: [String] = []
@@ -28,11 +28,11 @@ final class SimulatedLoop {
     /// The reply comes to `replies`, at once or in a later turn.
     func send(_ words: [String], as client: UInt64) {
         act {
-            standIn.session.pointee.place = ClientAddress(loop: 0, slot: 0, client: client)
+            scratchClient.session.pointee.place = ClientAddress(loop: 0, slot: 0, client: client)
             Transaction(words: words.map { Array($0.utf8) }).forEach {
-                _ = core.executor.dispatch($0, $1, reply: standIn.reply, session: standIn.session)
+                _ = core.executor.dispatch($0, $1, reply: scratchClient.reply, session: scratchClient.session)
             }
-            replies[client] = parse(standIn.reply.pointee.takeAll())
+            replies[client] = parse(scratchClient.reply.pointee.takeAll())
         }
     }
 

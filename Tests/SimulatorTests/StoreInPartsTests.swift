@@ -30,7 +30,7 @@ import Testing
         if inParts {
             regions.simulation.nodes[0].afterParts = { executor in
                 prepared = executor.context.pointee.preparedStore
-                let other = StandIn(client: 2)
+                let other = ScratchClient(client: 2)
                 Transaction(words: meanwhile.split(separator: " ").map { Array($0.utf8) }).forEach {
                     _ = executor.dispatch($0, $1, reply: other.reply, session: other.session)
                 }

@@ -21,7 +21,7 @@
         /// Node 0 produces and node 1 consumes. The commands have `#` for the number of the job.
         private func visitsPerJob(_ jobs: Int, _ commands: [String], first: Int) -> Int {
             var regions = Regions(3)
-            for node in 0..<3 { regions.simulation.nodes[node].executor.takesBack = false }
+            for node in 0..<3 { regions.simulation.nodes[node].executor.rehearsesRollback = false }
             for job in 0..<jobs {
                 regions.run(0, commands[0].replacing("#", with: "\(job)"))
                 while regions.simulation.deliver(from: 0, to: 1) {}

@@ -161,7 +161,7 @@ private func read(
             let reader = try LogFrameReader(log.directory, from: 0, entryBytesMax: 4096)
             _ = try read(reader, upTo: before)
             #expect(throws: LogReadFailure.replaced) { _ = try read(reader, upTo: end) }
-            log.enter(.state, [1, 0, LogStateFlags.adoptsOwnPast.rawValue, 5])
+            log.enter(.state, [1, 0, LogStateFlags.adoptsOwnWrites.rawValue, 5])
             try log.flush()
             let recovered = log.writer.endPosition
             let later = try LogFrameReader(log.directory, from: renamed, entryBytesMax: 4096)

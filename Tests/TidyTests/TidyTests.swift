@@ -77,7 +77,8 @@ import Testing
             "Sources/Commands/Dispatch/Rows.swift": "rows that are complete before anybody reads them",
             "Sources/NodeState/Requests/CommandSpec.swift": "rows that are complete before anybody reads them",
             "Sources/NodeState/Requests/CommandTable.swift": "rows that are complete before anybody reads them",
-            "Sources/Engine/Quotas/QuotaHandle.swift": "the node keeps its desk, and the held partition its accounts",
+            "Sources/Engine/Quotas/QuotaHandle.swift":
+                "the node keeps its coordinator, and the held partition its accounts",
             "Sources/Commands/Dispatch/Invocation.swift":
                 "the node outlives every call; counting references would cost each",
             "Sources/NodeState/Listening/PartitionListeners.swift": "guarded by the lock of its partition",

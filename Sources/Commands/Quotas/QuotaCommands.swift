@@ -176,7 +176,7 @@ extension InfoReport {
         let numbers = [
             ("keys", counts.keys), ("admitted", counts.admitted), ("denied", counts.denied),
             ("denied_unsure", counts.deniedUnsure),
-            ("waited", counts.waited), ("questions", counts.questions), ("gifts", counts.gifts),
+            ("waited", counts.waited), ("questions", counts.questions), ("transfers", counts.transfers),
             ("written_off", counts.writtenOff),
             ("owners", owners.count), ("joining", roster.isAdmitted ? 0 : 1), ("isolated", hasLease ? 0 : 1),
         ]

@@ -60,9 +60,10 @@ extension Session {
     }
 
     func run(_ words: [[UInt8]], onNodes name: String) -> Int32 {
-        guard !words.isEmpty else { return fail("@\(name) stands before a command", ExitStatus.usage) }
+        guard !words.isEmpty else { return fail("@\(name) must be followed by a command", ExitStatus.usage) }
         if words[0].first == UInt8(ascii: ":") {
-            return fail("@\(name) stands before a command of the server; :node NODE goes to a node", ExitStatus.usage)
+            return fail(
+                "@\(name) must be followed by a command of the server; :node NODE goes to a node", ExitStatus.usage)
         }
         if name == "all" {
             let found = readCluster()

@@ -4,7 +4,7 @@ import Base
 import OS
 
 final class GroupSurvey: Survey {
-    private struct Standing: Hashable {
+    private struct Position: Hashable {
         let group: [UInt8]
         /// Nil: the group as a whole.
         let consumer: [UInt8]?
@@ -40,12 +40,12 @@ final class GroupSurvey: Survey {
     }
 
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
-        var knowing: [Standing: [String]] = [:]
+        var knowing: [Position: [String]] = [:]
         for (node, stream) in reading.paired(with: found) {
             for group in stream["groups"]?.elements ?? [] {
-                let consumers = (group["consumers"]?.elements ?? []).map { Standing($0, in: group) }
-                for standing in [Standing(group, in: nil)] + consumers {
-                    knowing[standing, default: []].append(node.label)
+                let consumers = (group["consumers"]?.elements ?? []).map { Position($0, in: group) }
+                for position in [Position(group, in: nil)] + consumers {
+                    knowing[position, default: []].append(node.label)
                 }
             }
         }
@@ -68,25 +68,25 @@ final class GroupSurvey: Survey {
             isMissing: found.isEmpty)
     }
 
-    private func row(_ standing: Standing, _ nodes: [String]) -> ViewList.Row {
-        let held = standing.deliveredMilliseconds.map { max(SystemClock.wallMilliseconds - $0, 0) }
+    private func row(_ position: Position, _ nodes: [String]) -> ViewList.Row {
+        let held = position.deliveredMilliseconds.map { max(SystemClock.wallMilliseconds - $0, 0) }
         let texts: [String?] = [
-            standing.undelivered.map { "\($0)" }, "\(standing.pending)", standing.oldest,
+            position.undelivered.map { "\($0)" }, "\(position.pending)", position.oldest,
             held.map(ViewNumber.duration(milliseconds:)),
-            standing.deliveries.map { "\($0)" },
+            position.deliveries.map { "\($0)" },
         ]
         let name =
-            standing.consumer.map { ViewCell("  " + ViewText.key($0), .name) }
-            ?? ViewCell(ViewText.key(standing.group), .strong)
+            position.consumer.map { ViewCell("  " + ViewText.key($0), .name) }
+            ?? ViewCell(ViewText.key(position.group), .strong)
         return ViewList.Row(
             cells: [name] + texts.map { ViewCell($0 ?? "") } + [
                 ViewCell(nodes.count < found.count ? nodes.joined(separator: " ") : "", .warning)
             ],
             json: [
-                "group": .bytes(standing.group), "consumer": standing.consumer.map(JSONValue.bytes) ?? .null,
-                "unread": .number(standing.undelivered),
-                "pending": .integer(standing.pending), "oldest_id": .text(standing.oldest), "held_ms": .number(held),
-                "deliveries": .number(standing.deliveries), "nodes": .list(nodes.map { .text($0) }),
+                "group": .bytes(position.group), "consumer": position.consumer.map(JSONValue.bytes) ?? .null,
+                "unread": .number(position.undelivered),
+                "pending": .integer(position.pending), "oldest_id": .text(position.oldest), "held_ms": .number(held),
+                "deliveries": .number(position.deliveries), "nodes": .list(nodes.map { .text($0) }),
             ])
     }
 }

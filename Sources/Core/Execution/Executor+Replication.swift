@@ -100,7 +100,7 @@ extension Executor {
 
     /// Joins a peer's state into the partition.
     mutating func join(
-        _ partition: Int, state: ByteView, limit: Stamp, adoptsOwnPast: Bool
+        _ partition: Int, state: ByteView, limit: Stamp, adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
         // A join reads the whole state and examines every local cell.
         locking.acquire(partition)
@@ -109,7 +109,7 @@ extension Executor {
         locking.release(partition)
         // A loading node has no clients to protect, and an incremental join takes longer.
         let walk =
-            takesLong && !adoptsOwnPast && !node.isLoading
+            takesLong && !adoptsOwnWrites && !node.isLoading
             ? JoinWalk(state, for: partitions[partition], largeCellsMin: isRehearsal ? 1 : Self.sliceCellsMax) : nil
         if let walk {
             if walk.latestStamp > limit { return .ahead(walk.latestStamp) }
@@ -122,7 +122,7 @@ extension Executor {
         defer { if takesLong { node.process.reserveForJoin(nil) } }
         return Self.reserving(node.backlog.log, upTo: limit) { limit in
             joinReserved(
-                partition, state: state, walk, spare, limit: limit, adoptsOwnPast: adoptsOwnPast)
+                partition, state: state, walk, spare, limit: limit, adoptsOwnWrites: adoptsOwnWrites)
         }
     }
 
@@ -145,7 +145,7 @@ extension Executor {
     }
 
     private mutating func joinReserved(
-        _ partition: Int, state: ByteView, _ walk: JoinWalk?, _ spare: SpareCopy?, limit: Stamp, adoptsOwnPast: Bool
+        _ partition: Int, state: ByteView, _ walk: JoinWalk?, _ spare: SpareCopy?, limit: Stamp, adoptsOwnWrites: Bool
     ) -> StateJoinOutcome {
         locking.acquire(partition)
         defer { locking.release(partition) }
@@ -154,8 +154,8 @@ extension Executor {
             walk?.finish(limit: limit, context)
             ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
         if case .joined = outcome {
-            if adoptsOwnPast { partitions[partition].pointee.causal.adoptOwnPast() }
-            enterState(partition, adoptsOwnPast ? .adoptsOwnPast : [], state, spare: spare)
+            if adoptsOwnWrites { partitions[partition].pointee.causal.adoptOwnWrites() }
+            enterState(partition, adoptsOwnWrites ? .adoptsOwnWrites : [], state, spare: spare)
         }
         writeAmendments(partition)
         node.memory.report(partitions[partition])

@@ -115,12 +115,13 @@ private final class PrivatePartition {
 
     /// Returns whether the handler has succeeded.
     func run(_ outer: borrowing Invocation) -> Bool {
-        let standIn = StandIn()
+        let scratchClient = ScratchClient()
         var call = Invocation(
-            arguments: outer.arguments, command: outer.command, reply: standIn.reply, session: outer.sessionPointer,
+            arguments: outer.arguments, command: outer.command, reply: scratchClient.reply,
+            session: outer.sessionPointer,
             context: context, partitions: PartitionArray(first: partition, strideBytes: 0), node: outer.node)
         context.pointee.drafts = true
-        defer { withExtendedLifetime(standIn) { commit() } }
+        defer { withExtendedLifetime(scratchClient) { commit() } }
         return (try? outer.command.handler(&call)) != nil
     }
 

@@ -28,7 +28,9 @@ extension Executor {
             _ body: (inout Self) -> Void
         ) {
             draftsSeen += 1
-            guard takesBack, draftsSeen % 10 == 0, context.pointee.preparedStore == nil else { return body(&self) }
+            guard rehearsesRollback, draftsSeen % 10 == 0, context.pointee.preparedStore == nil else {
+                return body(&self)
+            }
             let (mark, database, drafts) = (reply.pointee.mark, session.pointee.database, context.pointee.drafts)
             let named = held
             let before = witnesses(named)
@@ -38,7 +40,7 @@ extension Executor {
             undo(held, reply, to: mark)
             for (after, before) in zip(witnesses(named), before) where after != before {
                 preconditionFailure(
-                    "a frame taken back has left \(after.difference(from: before)) of \(before.difference(from: after))"
+                    "a rollback has left \(after.difference(from: before)) of \(before.difference(from: after))"
                 )
             }
             session.pointee.database = database

@@ -46,7 +46,7 @@ extension Executor {
             && partitions[index].pointee.sweepExpired(bucketsMax: bucketsMax, mayWrite: mayWrite, &context.pointee)
         removeSelected(index)
         partitions[index].pointee.settleWhatIsStable(&context.pointee)
-        let drops = partitions[index].pointee.dropSpentResets(hasOwnPast: mayWrite, &context.pointee)
+        let drops = partitions[index].pointee.dropSpentResets(hasAllOwnWrites: mayWrite, &context.pointee)
         let moves = partitions[index].pointee.moveTables(bucketsMax: bucketsMax)
         let frees = partitions[index].pointee.freeAbandoned(bucketsMax: bucketsMax)
         node.memory.report(partitions[index])

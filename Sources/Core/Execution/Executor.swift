@@ -24,7 +24,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     var samplePace = SamplePace()
     #if DEBUG
         /// For the simulator: whether every tenth draft is rolled back and run again.
-        public var takesBack = false
+        public var rehearsesRollback = false
         var draftsSeen = 0
     #endif
     /// The partitions locked for the current command.
@@ -33,7 +33,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     var growth = DraftGrowth()
     /// Try young keys first: an unreachable member may have extended the others.
     var expiredSearches = [ExpiredSearch(.young), ExpiredSearch(.all)]
-    let scratch: StandIn
+    let scratch: ScratchClient
     /// Blocked clients that the current draft has served.
     var served: [(waiter: Waiter, reply: [UInt8])] = []
     /// The current command's client, if it tracks keys.
@@ -54,7 +54,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         self.locking = locking
         self.statistics = statistics
         partitions = node.partitions
-        scratch = StandIn(limitedBy: node)
+        scratch = ScratchClient(limitedBy: node)
         context = .allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: random, audience: node.listeners.audience))
         context.pointee.keepsLargeRecords = node.backlog.log != nil

@@ -35,10 +35,10 @@ extension Executor {
     public mutating func giveBack(_ waiter: Waiter) -> Bool {
         let command = Transaction(words: waiter.restitution)
         if command.partitions.intersects(reserved) { return false }
-        let standIn = StandIn()
-        standIn.session.pointee.database = waiter.database
+        let scratchClient = ScratchClient()
+        scratchClient.session.pointee.database = waiter.database
         startTiming()
-        command.forEach { _ = runKeyed($0, $1, reply: standIn.reply, session: standIn.session) }
+        command.forEach { _ = runKeyed($0, $1, reply: scratchClient.reply, session: scratchClient.session) }
         return true
     }
 

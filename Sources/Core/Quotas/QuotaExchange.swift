@@ -147,7 +147,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    private var withholdsTransfers: Bool { !shares.roster.faults.contains(.tellsGiftsUnsynced) }
+    private var withholdsTransfers: Bool { !shares.roster.faults.contains(.sendsTransfersUnsynced) }
 
     /// Runs `body`, lists the key, and requests tokens if that is due.
     private func pursue<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {

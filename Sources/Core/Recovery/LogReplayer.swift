@@ -151,7 +151,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             return try check(partitions[partition].pointee.reload(state, &context.pointee))
         }
         try check(partitions[partition].pointee.joinState(state, &context.pointee))
-        if flags.contains(.adoptsOwnPast) { partitions[partition].pointee.causal.adoptOwnPast() }
+        if flags.contains(.adoptsOwnWrites) { partitions[partition].pointee.causal.adoptOwnWrites() }
     }
 
     private mutating func replay(_ event: LogEvent) {

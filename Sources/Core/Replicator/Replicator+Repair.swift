@@ -119,7 +119,7 @@ extension Replicator {
         let ownBefore = executor.versions(partition)[replica]
         let outcome = executor.join(
             partition, state: link.state.pointee.view, limit: network.latestFollowed(now),
-            adoptsOwnPast: recovery.isAsking)
+            adoptsOwnWrites: recovery.isAsking)
         switch outcome {
         case .ahead:
             // Treat it like a held frame: request it again until its time has come.

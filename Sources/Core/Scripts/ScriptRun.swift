@@ -18,7 +18,7 @@ public enum LongScriptPolicy {
     @inline(__always)
     func interruption(afterTicks ticks: UInt64, on node: Node) -> Interruption? {
         if ticks > node.scripts.ticksMax.load(ordering: .relaxed) {
-            return .failed(.fixed("ERR The script took longer than script-time-limit allows, and was taken back"))
+            return .failed(.fixed("ERR The script took longer than script-time-limit allows, and was rolled back"))
         }
         if self == .handOver { return ticks > node.scripts.loopTicksMax.load(ordering: .relaxed) ? .takesLong : nil }
         let isKilled = node.scripts.isKilled.load(ordering: .relaxed) || node.scripts.isClosed.load(ordering: .relaxed)
@@ -180,7 +180,8 @@ extension Executor {
         }
         if reply.pointee.hasOverflowed {
             reply.pointee.removeAll(release: ReplyWriter.release)
-            interruption = .failed(.fixed("OOM A command's reply is too large for a script. The script was taken back"))
+            interruption = .failed(
+                .fixed("OOM A command's reply is too large for a script. The script was rolled back"))
         }
         return interruption == nil
     }

@@ -22,7 +22,7 @@ public struct CausalState: ~Copyable {
     /// the cuts so far did not account for.
     private var settlesAfter = Stamp.zero
     /// The latest stamp of this replica from before the last restart.
-    private var formerOwnPast = Stamp.zero
+    private var recoveredOwnStamp = Stamp.zero
     var dependencyChain = Dependencies()
     /// The version vector, and the removes that arrived before the writes they remove. This replica's entry may lag behind
     /// `latestOwnStamp`.
@@ -34,8 +34,8 @@ public struct CausalState: ~Copyable {
     /// For each replica, the latest write that a cell may hold beyond the version vector.
     private var ahead = VersionVector() { didSet { holdsAhead = !ahead.stamps.isEmpty } }
     /// The latest stamp of this replica in a joined state, and the dependency vector of that frame.
-    private var ownPast = Stamp.zero
-    private var ownTold = VersionVector()
+    private var joinedOwnStamp = Stamp.zero
+    private var joinedOwnDependencies = VersionVector()
     /// The number of snapshots being written.
     private var walkers = 0
 
@@ -146,7 +146,7 @@ public struct CausalState: ~Copyable {
     /// A member may have folded any run of this replica that ended at or before this stamp. The last cut announced
     /// before a restart is unknown, so all earlier writes count.
     @inline(__always)
-    var foldedUpTo: Stamp { max(announcedCut, formerOwnPast) }
+    var foldedUpTo: Stamp { max(announcedCut, recoveredOwnStamp) }
 
     /// The lowest stable cut that any member has announced. History at or before it may be compacted.
     @inline(__always)
@@ -254,12 +254,12 @@ public struct CausalState: ~Copyable {
 
     /// Adopts the sender's record of this replica's own writes. Call after `joinState`, on a node that has lost its
     /// data and has written nothing since.
-    public mutating func adoptOwnPast() {
-        guard draftStamp.isZero, ownPast > latestOwnStamp else { return }
-        latestOwnStamp = ownPast
-        formerOwnPast = ownPast
-        clock.observe(ownPast)
-        receiver.advance(to: ownPast)
+    public mutating func adoptOwnWrites() {
+        guard draftStamp.isZero, joinedOwnStamp > latestOwnStamp else { return }
+        latestOwnStamp = joinedOwnStamp
+        recoveredOwnStamp = joinedOwnStamp
+        clock.observe(joinedOwnStamp)
+        receiver.advance(to: joinedOwnStamp)
         dependencyChain.startOver()
     }
 
@@ -301,9 +301,9 @@ public struct CausalState: ~Copyable {
         for stamp in there.versions.stamps where stamp.replica != replica { receiver.versions.advance(to: stamp) }
         receiver.deferred.purge(receiver.versions)
         receiver.pendingClears.purge(receiver.versions)
-        if there.versions[replica] > ownPast {
-            ownPast = there.versions[replica]
-            ownTold = joiner.head.chains.first { $0.replica == replica }?.versions ?? VersionVector()
+        if there.versions[replica] > joinedOwnStamp {
+            joinedOwnStamp = there.versions[replica]
+            joinedOwnDependencies = joiner.head.chains.first { $0.replica == replica }?.versions ?? VersionVector()
         }
         // This includes the fence from before this node's restart. It promised to write nothing more up to there, and
         // the sender's settled data relies on that.
@@ -322,11 +322,11 @@ public struct CausalState: ~Copyable {
     // MARK: Recovery
 
     /// Resumes from this replica's latest write in the loaded state, on which its next frame in the log builds.
-    mutating func resumeOwnPast() {
-        latestOwnStamp = max(latestOwnStamp, ownPast)
+    mutating func resumeOwnWrites() {
+        latestOwnStamp = max(latestOwnStamp, joinedOwnStamp)
         clock.observe(latestOwnStamp)
         receiver.advance(to: latestOwnStamp)
-        dependencyChain.resume(told: ownTold)
+        dependencyChain.resume(told: joinedOwnDependencies)
     }
 
     mutating func replay(cut: Stamp, settleCut: Stamp, fences: VersionVector) {
@@ -338,7 +338,7 @@ public struct CausalState: ~Copyable {
     mutating func finishReplay(tick: UInt64) {
         dependencyChain.startOver()
         raiseFence(tick: tick)
-        formerOwnPast = latestOwnStamp
+        recoveredOwnStamp = latestOwnStamp
     }
 
     /// The node may have lost own writes and continues as its next generation, whose first frame has no predecessor.
@@ -349,8 +349,8 @@ public struct CausalState: ~Copyable {
         // Zero, unless the log is being replayed over a snapshot taken after this change.
         latestOwnStamp = receiver.versions[replica]
         // Stamps that peers reported for the previous generation do not belong to this one.
-        if !faults.contains(.inheritsFormerWrites) { ownPast = latestOwnStamp }
-        ownTold = VersionVector()
+        if !faults.contains(.inheritsFormerWrites) { joinedOwnStamp = latestOwnStamp }
+        joinedOwnDependencies = VersionVector()
         if faults.contains(.dropsSnapshotDependencies) { dependencyChain.forget(replica) }
         dependencyChain.goOn(as: replica)
     }
@@ -360,9 +360,9 @@ public struct CausalState: ~Copyable {
         receiver.versions = VersionVector()
         receiver.deferred = Deferred()
         receiver.pendingClears = PendingClears()
-        (ahead, fences, ownTold) = (VersionVector(), VersionVector(), VersionVector())
+        (ahead, fences, joinedOwnDependencies) = (VersionVector(), VersionVector(), VersionVector())
         (cut, announcedByAll, settlesAfter) = (.zero, .zero, .zero)
-        (latestOwnStamp, ownPast, formerOwnPast) = (.zero, .zero, .zero)
+        (latestOwnStamp, joinedOwnStamp, recoveredOwnStamp) = (.zero, .zero, .zero)
         dependencyChain = Dependencies()
     }
 }

@@ -11,7 +11,7 @@ extension Partition {
     public mutating func reload(_ state: ByteView, _ context: inout ExecutionContext) -> StateJoinOutcome {
         precondition(keyCount == 0 && versions.stamps.isEmpty, "a snapshot loaded over keys")
         let outcome = joinState(state, &context)
-        if case .joined = outcome { causal.resumeOwnPast() }
+        if case .joined = outcome { causal.resumeOwnWrites() }
         return outcome
     }
 
@@ -34,7 +34,7 @@ extension Partition {
         guard outcome == .applied else { return outcome }
         causal.latestOwnStamp = stamp
         // The node had all its earlier writes when it wrote this frame.
-        dropSpentResets(hasOwnPast: true, &context)
+        dropSpentResets(hasAllOwnWrites: true, &context)
         return outcome
     }
 

@@ -9,7 +9,7 @@ extension Partition {
         settleHistories(&context)
         settleCounters(&context)
         settleTouched(.zero)
-        dropSpentResets(hasOwnPast: false, &context)
+        dropSpentResets(hasAllOwnWrites: false, &context)
         guard !isStandalone, momentMilliseconds > settleCut.unixMilliseconds + PruningPace.stallMilliseconds else {
             return
         }
@@ -48,14 +48,14 @@ extension Partition {
 
     /// Processes one slice. Returns whether more may be ready.
     ///
-    /// `hasOwnPast`: every frame that this replica ever wrote is here. Otherwise a peer may still return one that
+    /// `hasAllOwnWrites`: every frame that this replica ever wrote is here. Otherwise a peer may still return one that
     /// continues a run.
     @discardableResult
-    public mutating func dropSpentResets(hasOwnPast: Bool, _ context: inout ExecutionContext) -> Bool {
+    public mutating func dropSpentResets(hasAllOwnWrites: Bool, _ context: inout ExecutionContext) -> Bool {
         if spentResets.isEmpty { return false }
-        let ready = spentResets.takeReady(hasOwnPast: hasOwnPast, causal)
+        let ready = spentResets.takeReady(hasAllOwnWrites: hasAllOwnWrites, causal)
         let leavesAccessAlone = exchange(&context.leavesAccessAlone, with: true)
-        for reset in ready { reset.drop(hasOwnPast: hasOwnPast, &self, &context) }
+        for reset in ready { reset.drop(hasAllOwnWrites: hasAllOwnWrites, &self, &context) }
         context.leavesAccessAlone = leavesAccessAlone
         settleTouched(.zero)
         return ready.count == SpentResets.sliceMax

@@ -99,7 +99,7 @@ struct Meter {
     }
 
     /// After a transfer the bucket refills more slowly, so it may need a whole period again.
-    mutating func noteGift(_ now: QuotaTime) {
+    mutating func noteTransfer(_ now: QuotaTime) {
         if case .bucket(let missing, let upTo, let lastUse) = kind {
             kind = .bucket(missing: missing, refilledUpTo: upTo, lastUse: max(lastUse, now.steady))
         }

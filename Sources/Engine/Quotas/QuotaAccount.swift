@@ -80,7 +80,7 @@ public struct QuotaCounts: Sendable {
     public var deniedUnsure = 0
     public var waited = 0
     public var questions = 0
-    public var gifts = 0
+    public var transfers = 0
     /// Lost budget tokens, as of the last scan of the ledgers.
     public var writtenOff = 0
 
@@ -89,7 +89,7 @@ public struct QuotaCounts: Sendable {
     public mutating func add(_ other: QuotaCounts) {
         (keys, admitted, denied) = (keys + other.keys, admitted + other.admitted, denied + other.denied)
         (deniedUnsure, waited) = (deniedUnsure + other.deniedUnsure, waited + other.waited)
-        (questions, gifts) = (questions + other.questions, gifts + other.gifts)
+        (questions, transfers) = (questions + other.questions, transfers + other.transfers)
         writtenOff &+= other.writtenOff
     }
 }

@@ -138,7 +138,7 @@ public struct QuotaFaults: OptionSet, Sendable {
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
     public static let givesSpentTokens = QuotaFaults(rawValue: 1 << 0)
-    public static let tellsGiftsUnsynced = QuotaFaults(rawValue: 1 << 1)
+    public static let sendsTransfersUnsynced = QuotaFaults(rawValue: 1 << 1)
     public static let noRestAfterCrash = QuotaFaults(rawValue: 1 << 2)
     public static let noDriftMargin = QuotaFaults(rawValue: 1 << 3)
     public static let admitsNewcomerAtOnce = QuotaFaults(rawValue: 1 << 4)

@@ -9,7 +9,7 @@ import Synchronization
 
 public struct QuotaHandle {
     public let key: KeyHandle
-    unowned(unsafe) let desk: QuotaCoordinator
+    unowned(unsafe) let coordinator: QuotaCoordinator
     public unowned(unsafe) let account: QuotaAccount
     public private(set) var now: QuotaTime
 
@@ -31,25 +31,25 @@ public struct QuotaHandle {
 
     /// Nil if the key is not a quota.
     @inline(__always)
-    public init?(_ key: KeyHandle, _ desk: QuotaCoordinator, steadyMilliseconds: Int64) {
+    public init?(_ key: KeyHandle, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64) {
         guard let cells = key.shownCollection()?.entry.collection, cells.pointee.type == .quota else { return nil }
-        self.init(anyKey: key, desk, steadyMilliseconds: steadyMilliseconds)
+        self.init(anyKey: key, coordinator, steadyMilliseconds: steadyMilliseconds)
         if cells.pointee.isTouched || !account.share.hasRule { workOutShare() }
         guard account.share.hasRule else { return nil }
     }
 
     /// Also for a key whose quota has been deleted.
     @inline(__always)
-    public init(anyKey key: KeyHandle, _ desk: QuotaCoordinator, steadyMilliseconds: Int64) {
+    public init(anyKey key: KeyHandle, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64) {
         let wall = key.context.pointee.nowMilliseconds
         let now = QuotaTime(
             steady: steadyMilliseconds, wall: wall, stamp: max(wall, key.partition.pointee.momentMilliseconds))
-        (self.key, self.desk, self.now) = (key, desk, now)
-        account = key.partition.pointee.quotas.find(key) ?? Self.open(key, desk, now)
+        (self.key, self.coordinator, self.now) = (key, coordinator, now)
+        account = key.partition.pointee.quotas.find(key) ?? Self.open(key, coordinator, now)
         if abs(now.wall - now.steady - account.clockOffsetMilliseconds) > QuotaTime.stepMillisecondsMin {
             followClock()
         }
-        if now.steady >= account.share.untilMilliseconds || account.share.rosterVersion != desk.rosterVersion {
+        if now.steady >= account.share.untilMilliseconds || account.share.rosterVersion != coordinator.rosterVersion {
             workOutShare()
         }
         if account.share.faults.contains(.cutsWindowsByWall) {
@@ -58,8 +58,8 @@ public struct QuotaHandle {
     }
 
     @inline(never)
-    private static func open(_ key: KeyHandle, _ desk: QuotaCoordinator, _ now: QuotaTime) -> QuotaAccount {
-        let roster = desk.roster
+    private static func open(_ key: KeyHandle, _ coordinator: QuotaCoordinator, _ now: QuotaTime) -> QuotaAccount {
+        let roster = coordinator.roster
         let booking = key.quotaLedger.booking(of: roster.own.node)
         // A ledger without a rule only has parts to return, and any rate will do for that.
         guard
@@ -69,14 +69,14 @@ public struct QuotaHandle {
         let account = QuotaAccount(DatabaseKey(key.place), hash: key.hash, rule)
         restore(account, booking, roster, now)
         key.partition.pointee.quotas.insert(account)
-        desk.isUsed.store(true, ordering: .relaxed)
+        coordinator.isUsed.store(true, ordering: .relaxed)
         return account
     }
 
     /// Handles a wall clock step, which misdates bookings: rereads a restored one, or marks this process' own as stale.
     @inline(never)
     private func followClock() {
-        let roster = desk.roster
+        let roster = coordinator.roster
         account.clockOffsetMilliseconds = now.wall - now.steady
         account.forgetShare()
         guard account.spending.isRestored else { return (account.spending.hasNews, account.spending.ahead) = (true, 0) }
@@ -136,8 +136,8 @@ public struct QuotaHandle {
 
     @inline(never)
     func workOutShare() {
-        var share = QuotaAccount.Share(rosterVersion: desk.rosterVersion)
-        let (roster, ledger, present) = (desk.roster, key.quotaLedger, key.quotaRule)
+        var share = QuotaAccount.Share(rosterVersion: coordinator.rosterVersion)
+        let (roster, ledger, present) = (coordinator.roster, key.quotaLedger, key.quotaRule)
         follow(present ?? rule, roster)
         (share.hasRule, share.faults) = (present != nil, roster.faults)
         share.isAlone = roster.isAlone
@@ -242,22 +242,24 @@ extension KeyHandle {
     }
 
     /// A budget cannot be created while a deleted one's cells are being removed, nor while its owners are unknown.
-    public func mayMakeBudget(_ desk: QuotaCoordinator, steadyMilliseconds: Int64) -> Bool {
+    public func mayMakeBudget(_ coordinator: QuotaCoordinator, steadyMilliseconds: Int64) -> Bool {
         let ledger = quotaLedger
         if ledger.isClosing, !partition.pointee.isStandalone { return false }
         return !ledger.deals.isEmpty
-            || desk.mayDivide(steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds)
+            || coordinator.mayDivide(steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds)
     }
 
     /// QUOTASET. `left` is for a restored budget. Returns false, changing nothing, if the budget cannot be made yet.
-    public func setQuota(_ rule: QuotaRule, left: Int64? = nil, _ desk: QuotaCoordinator, steadyMilliseconds: Int64)
+    public func setQuota(
+        _ rule: QuotaRule, left: Int64? = nil, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64
+    )
         -> Bool
     {
         if rule.kind == .budget {
-            let (ledger, roster) = (quotaLedger, desk.roster)
+            let (ledger, roster) = (quotaLedger, coordinator.roster)
             // On a standalone node a DEL is stable at once.
             let isNew = ledger.deals.isEmpty || partition.pointee.isStandalone && quotaRule?.kind != .budget
-            guard mayMakeBudget(desk, steadyMilliseconds: steadyMilliseconds) else { return false }
+            guard mayMakeBudget(coordinator, steadyMilliseconds: steadyMilliseconds) else { return false }
             if isNew, partition.pointee.isStandalone { for cell in ledger.budgetCells { change(cell) { $0.delete() } } }
             if isNew, let left {
                 change(.opening) { cell in Array("\(rule.limit - left)".utf8).withView { cell.set(.bytes($0)) } }

@@ -110,7 +110,7 @@ extension QuotaHandle {
     public func noteShortage(of amount: Int64) -> Bool {
         if let hindrance {
             // A node that has just started will hear from its peers shortly.
-            let roster = desk.roster
+            let roster = coordinator.roster
             return hindrance != .resting && hindrance != .closing
                 && roster.members.allSatisfy { $0.isReachable || $0.retirement != nil || $0.owner == roster.own }
         }
@@ -119,7 +119,7 @@ extension QuotaHandle {
         let isNews = !isHungry || amount < account.demand.hunger.amount
         (account.demand.hunger, account.demand.shortMilliseconds) = ((amount, now.steady), now.steady)
         if isNews || now.steady >= account.demand.nextLookMilliseconds { lookForGivers() }
-        if isNews, !account.demand.isListed, !account.demand.isAsking { desk.call(for: account.key) }
+        if isNews, !account.demand.isListed, !account.demand.isAsking { coordinator.call(for: account.key) }
         return account.demand.isAsking
     }
 
@@ -128,7 +128,7 @@ extension QuotaHandle {
         account.demand.nextLookMilliseconds = now.steady + 50
         guard !account.demand.isAsking, !chooseGivers().isEmpty else { return }
         account.demand.question = .wanted
-        desk.call(for: account.key)
+        coordinator.call(for: account.key)
     }
 
     /// Marks an approximate quota's booking as stale.
@@ -136,13 +136,13 @@ extension QuotaHandle {
         guard !account.share.isAlone, !exchange(&account.spending.hasNews, with: true), !account.demand.isListed else {
             return
         }
-        desk.call(for: account.key)
+        coordinator.call(for: account.key)
     }
 
     /// Picks one sufficient offer at random, weighted by size; for a blocked request, several that suffice together.
     private func chooseGivers() -> [UInt8] {
         guard hindrance == nil, account.share.hasRule, isHungry || runsDry else { return [] }
-        let (ledger, roster) = (key.quotaLedger, desk.roster)
+        let (ledger, roster) = (key.quotaLedger, coordinator.roster)
         let holdings = holdings(ledger, roster)
         let offers = roster.members.filter(\.isReachable).map { member -> (node: UInt8, tokens: Double) in
             let node = member.owner.node
@@ -225,7 +225,7 @@ extension QuotaHandle {
         account.demand.question =
             nodes.isEmpty ? .none : .open(nodes: nodes, untilMilliseconds: now.steady + patienceMilliseconds)
         if nodes.isEmpty { return nil }
-        let roster = desk.roster
+        let roster = coordinator.roster
         let holdings = holdings(key.quotaLedger, roster)
         account.demand.asked.removeAll { nodes.contains($0.node) }
         for member in roster.members where nodes.contains(member.owner.node) {
@@ -269,7 +269,7 @@ extension QuotaHandle {
 
     /// If all nodes are short, shares slowly follow demand: the node with most per demand pays the one with least.
     private func evenOut() {
-        let roster = desk.roster
+        let roster = coordinator.roster
         if let (node, tokens) = account.demand.pledge {
             let paid = roster.reaches(node) ? min(tokens, free) : 0
             if paid > 0 { give(tokens: paid, to: QuotaOwner(node)) }

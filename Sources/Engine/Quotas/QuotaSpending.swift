@@ -8,7 +8,7 @@ extension QuotaHandle {
         if let hindrance = account.share.hindrance { return hindrance }
         // No node ever takes over another's budget, so a budget needs no lease.
         if account.share.isAlone || rule.isApproximate || rule.kind == .budget { return nil }
-        return desk.hasLease(steady: now.steady, wall: now.wall) || account.share.faults.contains(.noIsolation)
+        return coordinator.hasLease(steady: now.steady, wall: now.wall) || account.share.faults.contains(.noIsolation)
             ? nil : .isolated
     }
 
@@ -34,7 +34,7 @@ extension QuotaHandle {
     public func retryMilliseconds(for amount: Int64) -> Int64 {
         if amount <= available { return 0 }
         if rule.kind == .budget ? amount > remaining : amount > rule.size { return -1 }
-        if hindrance == .resting, let left = desk.roster.unbookedRest?.millisecondsLeft(rule, now), left > 0 {
+        if hindrance == .resting, let left = coordinator.roster.unbookedRest?.millisecondsLeft(rule, now), left > 0 {
             return left
         }
         if hindrance != nil || rule.kind == .budget { return 1000 }
@@ -63,7 +63,7 @@ extension QuotaHandle {
         if rule.isApproximate { return noteNews() }
         guard rule.isBooked else {
             // A joining node with a slower clock enters this fixed window later.
-            return desk.noteUnbookedUse(
+            return coordinator.noteUnbookedUse(
                 steady: now.steady + (rule.kind == .fixed ? QuotaTime.wallErrorMillisecondsMax : 0))
         }
         account.spending.ahead -= amount
@@ -109,7 +109,7 @@ extension QuotaHandle {
     /// Spends from or adds to a budget. The ledger records every change, so a crash loses no tokens.
     @inline(never)
     public func changeStock(by amount: Int64) {
-        add(amount, to: desk.roster.own)
+        add(amount, to: coordinator.roster.own)
         workOutShare()
         awaitDisk()
     }
@@ -157,14 +157,14 @@ extension QuotaHandle {
     /// a crash never rolls back a transfer that a peer has received.
     func give(parts wanted: Int64, to receiver: QuotaOwner, paysDebt: Bool = false) {
         let parts = min(wanted, freeParts(paysDebt: paysDebt))
-        guard parts > 0, fits(-parts, desk.roster.own), fits(parts, receiver) else { return }
-        add(-parts, to: desk.roster.own)
+        guard parts > 0, fits(-parts, coordinator.roster.own), fits(parts, receiver) else { return }
+        add(-parts, to: coordinator.roster.own)
         add(parts, to: receiver)
         key.context.pointee.quotas.needsDisk = true
-        account.spending.meter.noteGift(now)
+        account.spending.meter.noteTransfer(now)
         // Tokens booked in advance would now count as a debt.
         book()
-        key.partition.pointee.quotas.counts.gifts += 1
+        key.partition.pointee.quotas.counts.transfers += 1
         workOutShare()
     }
 

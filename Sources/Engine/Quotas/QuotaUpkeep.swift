@@ -9,10 +9,10 @@ extension QuotaHandle {
     /// Returns whether the account is still needed.
     fileprivate func keepUp() -> Bool {
         workOutShare()
-        let (ledger, roster) = (key.quotaLedger, desk.roster)
+        let (ledger, roster) = (key.quotaLedger, coordinator.roster)
         account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
         // Bookings expire by the wall clock, which peers have not confirmed yet.
-        guard desk.mayDivide(steady: now.steady, wall: now.wall) || rule.isApproximate else { return true }
+        guard coordinator.mayDivide(steady: now.steady, wall: now.wall) || rule.isApproximate else { return true }
         if rule.kind == .fixed { holdClock() }
         renewBooking()
         if account.share.debtParts > 0 { payDebt(ledger, roster) }
@@ -88,7 +88,7 @@ extension QuotaHandle {
 
     /// A leaving node transfers its share of a budget, which no other node could take over.
     public func bequeath() {
-        guard rule.kind == .budget, let heir = desk.roster.members.first(where: \.isReachable) else { return }
+        guard rule.kind == .budget, let heir = coordinator.roster.members.first(where: \.isReachable) else { return }
         give(parts: .max, to: heir.owner)
     }
 }
@@ -99,11 +99,13 @@ extension UnsafeMutablePointer<Partition> {
     }
 
     public func withQuota<Result>(
-        _ key: DatabaseKey, _ desk: QuotaCoordinator, steadyMilliseconds: Int64,
+        _ key: DatabaseKey, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64,
         _ context: UnsafeMutablePointer<ExecutionContext>,
         _ body: (QuotaHandle) -> Result
     ) -> Result {
-        key.withPlace { body(QuotaHandle(anyKey: handle($0, context), desk, steadyMilliseconds: steadyMilliseconds)) }
+        key.withPlace {
+            body(QuotaHandle(anyKey: handle($0, context), coordinator, steadyMilliseconds: steadyMilliseconds))
+        }
     }
 
     /// The keys that have a ledger in the bucket at `position`, and the next bucket's position.
@@ -122,11 +124,12 @@ extension UnsafeMutablePointer<Partition> {
 
     /// One slice: a bucket of ledgers, which peers may have written, and some of the accounts.
     public func keepQuotasUp(
-        _ desk: QuotaCoordinator, steadyMilliseconds now: Int64, _ context: UnsafeMutablePointer<ExecutionContext>
+        _ coordinator: QuotaCoordinator, steadyMilliseconds now: Int64,
+        _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
         let (keys, next) = quotaLedgers(from: pointee.quotas.ledgerPosition)
         for key in keys {
-            let lost = withQuota(key, desk, steadyMilliseconds: now, context) {
+            let lost = withQuota(key, coordinator, steadyMilliseconds: now, context) {
                 $0.account.share.hasRule ? $0.writtenOff : 0
             }
             pointee.quotas.writtenOffSoFar &+= Int(lost)
@@ -138,7 +141,7 @@ extension UnsafeMutablePointer<Partition> {
             let account = pointee.quotas.accounts[place]
             let stays =
                 now < account.nextUpkeepMilliseconds
-                || withQuota(account.key, desk, steadyMilliseconds: now, context) { $0.keepUp() }
+                || withQuota(account.key, coordinator, steadyMilliseconds: now, context) { $0.keepUp() }
             if !stays { pointee.quotas.remove(at: place) }
             pointee.quotas.upkeepPlace = stays ? place + 1 : place
         }

@@ -40,10 +40,10 @@ struct SpentResets {
     }
 
     /// Removes one slice of the resets that may be dropped from the queue.
-    mutating func takeReady(hasOwnPast: Bool, _ causal: borrowing CausalState) -> [Reset] {
+    mutating func takeReady(hasAllOwnWrites: Bool, _ causal: borrowing CausalState) -> [Reset] {
         var ready: [Reset] = []
         while ready.count < Self.sliceMax,
-            let next = queue.pop(whereItem: { causal.mayDrop($0.dot, cellTick: $0.cell.tick, hasOwnPast) })
+            let next = queue.pop(whereItem: { causal.mayDrop($0.dot, cellTick: $0.cell.tick, hasAllOwnWrites) })
         {
             ready.append(next.item)
         }
@@ -52,14 +52,14 @@ struct SpentResets {
 }
 
 extension SpentResets.Reset {
-    func drop(hasOwnPast: Bool, _ partition: inout Partition, _ context: inout ExecutionContext) {
+    func drop(hasAllOwnWrites: Bool, _ partition: inout Partition, _ context: inout ExecutionContext) {
         guard let table = cell.table(in: partition),
             let position = table.pointee.find(
                 cell.hash,
                 where: { $0.isUnsettled && partition.hash(of: $0.key) == cell.hash && $0.spentResets.contains(dot) })
         else { return }
         let entry = position.entry
-        guard partition.causal.mayDrop(dot, cellTick: entry.stamp.tick, hasOwnPast) else {
+        guard partition.causal.mayDrop(dot, cellTick: entry.stamp.tick, hasAllOwnWrites) else {
             return partition.spentResets.insert(dot, of: cell.written(at: entry.stamp))
         }
         let hasExpired = entry.isGone && entry.hasDeadline && partition.collection(of: table) == nil
@@ -85,10 +85,10 @@ extension CausalState {
         return spent.first { $0.replica == replica && $0 <= latestOwnStamp }
     }
 
-    fileprivate func mayDrop(_ dot: Stamp, cellTick: UInt64, _ hasOwnPast: Bool) -> Bool {
+    fileprivate func mayDrop(_ dot: Stamp, cellTick: UInt64, _ hasAllOwnWrites: Bool) -> Bool {
         if cellTick <= settleCut.tick || faults.contains(.dropsResetsEarly) { return true }
         let author = dot.replica
-        if author == replica { return hasOwnPast && dot <= latestOwnStamp }
+        if author == replica { return hasAllOwnWrites && dot <= latestOwnStamp }
         // The increments that it removes may still be in flight.
         guard receiver.versions.covers(dot) else { return false }
         // Heartbeats give the progress of an author that writes nothing here. Its frames also cover an unreachable

@@ -36,12 +36,12 @@ struct StateJoiner {
         precondition(partition.pointee.draftStamp.isZero, "a state arrived while a frame is being drafted")
         let known = partition.pointee.causal.stateContext
         // Written before the two had heard of each other: the cut here does not account for it.
-        let meetsStrangers = document.earliestParts.contains { $0 <= known.settleCut && !known.knows($0.replica) }
+        let meetsUnknownReplica = document.earliestParts.contains { $0 <= known.settleCut && !known.knows($0.replica) }
         if document.latestStamp > limit { return .ahead(document.latestStamp) }
         // No later local write may be stamped at or below the sender's cut.
         partition.pointee.causal.clock.observe(document.latestWrite)
         if known.hasApplied(document.head.context) { return .joined(keysChanged: 0) }
-        if meetsStrangers { partition.pointee.causal.postponeSettling() }
+        if meetsUnknownReplica { partition.pointee.causal.postponeSettling() }
         var joiner = StateJoiner(document.head, known, keepsNames: keepsNames, partition, context)
         joiner.raisesCut = joiner.mayRaiseCut(to: document.head, known)
         joinCells(&joiner)
@@ -76,29 +76,29 @@ struct StateJoiner {
     /// Whether the sender's cuts also hold here after the join. They do not if a replica unknown to the sender has
     /// writes up to them, here or possibly in flight.
     private func mayRaiseCut(to head: StateHead, _ known: StateContext) -> Bool {
-        let strangers = known.versions.stamps.filter { !head.context.knows($0.replica) }
-        if strangers.isEmpty { return true }
+        let unknownReplicas = known.versions.stamps.filter { !head.context.knows($0.replica) }
+        if unknownReplicas.isEmpty { return true }
         let limit = head.cut
-        for stranger in strangers where stranger.replica != partition.pointee.replica {
-            if known.coverage(of: stranger.replica).asCut < limit.asCut { return false }
+        for unknown in unknownReplicas where unknown.replica != partition.pointee.replica {
+            if known.coverage(of: unknown.replica).asCut < limit.asCut { return false }
         }
-        func isStrange(_ stamp: Stamp) -> Bool {
-            stamp <= limit && strangers.contains { $0.replica == stamp.replica }
+        func isUnknown(_ stamp: Stamp) -> Bool {
+            stamp <= limit && unknownReplicas.contains { $0.replica == stamp.replica }
         }
-        var hasStrange = false
+        var hasUnknown = false
         for database in 0..<partition.pointee.databaseCount {
             var position: UInt64? = 0
-            while let at = position, !hasStrange {
+            while let at = position, !hasUnknown {
                 position = partition.pointee.visitCells(database, from: at) { _, slot in
                     if let state = slot.entry.unsettledState {
-                        hasStrange = hasStrange || state.hasPart(isStrange)
+                        hasUnknown = hasUnknown || state.hasPart(isUnknown)
                     } else {
-                        hasStrange = hasStrange || isStrange(slot.entry.stamp)
+                        hasUnknown = hasUnknown || isUnknown(slot.entry.stamp)
                     }
                 }
             }
         }
-        return !hasStrange
+        return !hasUnknown
     }
 
     private func rule(_ context: StateContext) -> StateJoin {

@@ -24,7 +24,7 @@ public enum FramesOfEntry {
         case .state:
             guard case .state(_, let flags, _) = LogRecord(kind: kind, content) else { throw .malformed }
             if flags.contains(.replaces) { return .replaced }
-            return flags.contains(.adoptsOwnPast) ? .recovered : .none
+            return flags.contains(.adoptsOwnWrites) ? .recovered : .none
         case .keyStates, .event, nil: return .none
         }
     }

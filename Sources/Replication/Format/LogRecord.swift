@@ -35,7 +35,7 @@ public struct LogStateFlags: OptionSet, Sendable {
     /// The state replaces the partition's contents.
     public static let replaces = LogStateFlags(rawValue: 1)
     /// The sender's record of this replica's own writes was adopted.
-    public static let adoptsOwnPast = LogStateFlags(rawValue: 2)
+    public static let adoptsOwnWrites = LogStateFlags(rawValue: 2)
 }
 
 /// A node-wide event.

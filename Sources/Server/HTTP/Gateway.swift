@@ -64,7 +64,7 @@ enum Gateway {
             return .fixed(
                 isHealthy()
                     ? HTTPResponse(type: "text/plain", "OK".utf8)
-                    : HTTPResponse(.unavailable, error: "a loop stands still"))
+                    : HTTPResponse(.unavailable, error: "an event loop is not responding"))
         case "ready": return text("A2.READY", type: "text/plain")
         case "metrics": return text("A2.METRICS", type: "text/plain; version=0.0.4; charset=utf-8")
         case "v1" where request.path == words("v1", "status"):

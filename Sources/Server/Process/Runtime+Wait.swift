@@ -14,16 +14,16 @@ extension Runtime {
     private static let logMillisecondsMax: Int64 = 60_000
 
     /// How long the peer thread may take after the drain: the hand-over, and two seconds to close the links.
-    private static let farewellMillisecondsMax = ReplicationTiming().handOverMilliseconds + 3_500
+    private static let handOverMillisecondsMax = ReplicationTiming().handOverMilliseconds + 3_500
 
     private struct Drain {
         let reason: String
         let sinceMilliseconds: Int64
         /// When the clients were drained or timed out, and the hand-over to peers began.
-        var farewellMilliseconds: Int64?
+        var handOverMilliseconds: Int64?
 
         var untilMilliseconds: Int64 {
-            farewellMilliseconds.map { $0 + farewellMillisecondsMax } ?? sinceMilliseconds + drainMillisecondsMax
+            handOverMilliseconds.map { $0 + handOverMillisecondsMax } ?? sinceMilliseconds + drainMillisecondsMax
         }
     }
 
@@ -45,15 +45,15 @@ extension Runtime {
                 shared.node.scripts.isClosed.store(true, ordering: .relaxed)
                 if request.kind == .graceful { beginDrain() }
             }
-            if drain?.farewellMilliseconds == nil, let until = drain?.untilMilliseconds,
+            if drain?.handOverMilliseconds == nil, let until = drain?.untilMilliseconds,
                 shared.loopsRunning.load(ordering: .acquiring) == 0 || now >= until
             {
-                drain?.farewellMilliseconds = now
+                drain?.handOverMilliseconds = now
                 shared.peers.mailbox.post(.end)
             }
             guard let drain else { continue }
             let isOver =
-                drain.farewellMilliseconds != nil
+                drain.handOverMilliseconds != nil
                 && (!shared.peers.isRunning.load(ordering: .acquiring) || now >= drain.untilMilliseconds)
             if second != nil || request.kind == .immediate || isOver {
                 if second == nil { endLog() }

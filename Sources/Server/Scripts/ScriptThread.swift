@@ -21,7 +21,7 @@ final class ScriptJob: @unchecked Sendable {
     /// It would examine libraries while holding its partitions, stalling replication, so it waits until that is done.
     let awaitsLibraries: Bool
     /// Holds the client's session meanwhile.
-    let standIn: StandIn
+    let scratchClient: ScratchClient
     var effect = Effect.none
     /// It has spent quota tokens, which must be durable before the reply.
     var needsDisk = false
@@ -33,7 +33,7 @@ final class ScriptJob: @unchecked Sendable {
         self.client = client
         self.command = command
         self.partitions = partitions
-        standIn = StandIn(client: client.client, limitedBy: node)
+        scratchClient = ScratchClient(client: client.client, limitedBy: node)
     }
 }
 
@@ -106,7 +106,7 @@ final class ScriptThread {
             }
             setClock(executor.context, SystemClock.wallMilliseconds)
             executor.runInParts(
-                command, arguments, job.standIn.session, announce: { reserve(PartitionSet()) },
+                command, arguments, job.scratchClient.session, announce: { reserve(PartitionSet()) },
                 run: {
                     run(job, in: job.partitions, &$0)
                     // Freeing the prepared result's memory needs no partition.
@@ -131,7 +131,7 @@ final class ScriptThread {
         }
         setClock(executor.context, now)
         // The job may have waited a long time, so check its user again.
-        let session = job.standIn.session
+        let session = job.scratchClient.session
         if let user = shared.node.users[session.pointee.user.name], user.continues(session.pointee.user) {
             session.pointee.user = user
         } else {
@@ -139,7 +139,8 @@ final class ScriptThread {
         }
         executor.startTiming()
         job.command.forEach { command, arguments in
-            job.effect = executor.dispatch(command, arguments, reply: job.standIn.reply, session: job.standIn.session)
+            job.effect = executor.dispatch(
+                command, arguments, reply: job.scratchClient.reply, session: job.scratchClient.session)
         }
     }
 

@@ -95,7 +95,7 @@ struct WriteRecovery {
     }
 
     mutating func promise(_ tick: UInt64) {
-        assert(tick >= promisedTick, "a promise is never taken back")
+        assert(tick >= promisedTick, "a promise never falls")
         promisedTick = tick
     }
 }

@@ -3,7 +3,7 @@ import Commands
 import NodeState
 import RESP
 
-public final class StandIn {
+public final class ScratchClient {
     public let session = UnsafeMutablePointer<Session>.allocate(capacity: 1)
     public let reply = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
 
