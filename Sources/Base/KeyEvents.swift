@@ -21,7 +21,7 @@ public struct KeyEvents: OptionSet, Sendable, CustomStringConvertible {
     public static let onKeyChannel = KeyEvents(rawValue: 1 << 11)
     public static let onEventChannel = KeyEvents(rawValue: 1 << 12)
     public static let miss = KeyEvents(rawValue: 1 << 13)
-    /// No letter: `notify-keyspace-events-from-peers`.
+    /// Has no letter; set by `notify-keyspace-events-from-peers`.
     public static let fromPeers = KeyEvents(rawValue: 1 << 14)
     /// The letter A.
     private static let usual = KeyEvents(rawValue: 1 << 10 - 1)

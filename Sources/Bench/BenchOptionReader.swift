@@ -1,4 +1,4 @@
-/// Reads the values of flags; what they mean together is checked in BenchOptions.
+/// Reads the values of flags. `BenchOptions` checks their combinations.
 import Base
 import Client
 import OS

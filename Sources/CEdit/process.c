@@ -104,7 +104,7 @@ int a2_run_shell(const char *command, const void *bytes, size_t count) {
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) < 0) return -errno;
     int was_quiet = a2_terminal_cook();
-    // Ctrl-C is meant for what runs, not for the console.
+    // Ctrl-C is meant for the child process, not for the console.
     pid_t child = fork();
     if (child < 0) {
         int error = errno;

@@ -9,7 +9,7 @@ public struct WriteGate: Sendable, Equatable {
         case barred
         /// The clock leads those of the peers. Owner: `Replicator.checkClock`.
         case clock
-        /// A member says that the node was removed, and no other is reachable. Owner: `PeerNetwork.checkMembership`.
+        /// A member has reported the node's removal, and no other is reachable. Owner: `PeerNetwork.checkMembership`.
         case membershipInDoubt
         /// Owner: `PeerNetwork.noteClaim`.
         case claimedByOtherCluster

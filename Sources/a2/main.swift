@@ -60,7 +60,7 @@ private func fail(_ message: String, _ status: Int32) -> Int32 {
     return status
 }
 
-/// Help for what the operands name: nothing, a subcommand, or a subcommand and its verb.
+/// Help for the program, a subcommand or a verb, as the operands select.
 private func help(_ arguments: Arguments) throws(UsageError) -> Int32 {
     Terminal.print(try Help.text(forWords: arguments.operands))
     return ExitStatus.success

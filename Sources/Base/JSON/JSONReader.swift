@@ -1,7 +1,7 @@
-/// A reader of JSON (RFC 8259), with places in its errors.
+/// A JSON reader (RFC 8259) whose errors give line and column.
 ///
-/// Stricter than the letter of the RFC where that helps a configuration: a key given twice is an error, and a
-/// whole number must fit 64 bits.
+/// It is stricter than the RFC, to catch mistakes in configuration files: a duplicate key is an error, and an integer
+/// must fit in 64 bits.
 
 public struct JSONReader {
     private var scanner: TextScanner

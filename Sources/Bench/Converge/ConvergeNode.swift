@@ -50,7 +50,7 @@ struct ConvergeConnections {
         return values
     }
 
-    /// Whether all nodes are the same now: their digests, or where one has none the values of the keys.
+    /// Whether all nodes are equal, by digest or, if a node has none, by the values of the keys.
     func areEqual(_ nodes: [ConvergeNode], prefix: String, count: Int) throws(BenchFailure) -> Bool {
         if nodes.allSatisfy(\.hasDigest) {
             var first: String?

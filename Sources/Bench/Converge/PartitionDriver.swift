@@ -49,7 +49,7 @@ final class PartitionDriver: Sendable {
         do {
             try drive(board, connections, &current)
         } catch {
-            // Whatever happened, no link stays cut.
+            // Restore the links after any failure.
             if let cut = current { try? set(cut.plan, "UP", connections) }
             throw error
         }

@@ -53,7 +53,7 @@ final class VisibilityObserver: Sendable {
         }
     }
 
-    /// Goes on until the load has ended.
+    /// Runs until the load has ended.
     func observe(_ board: RunBoard) throws(BenchFailure) {
         Thread.keepTimersPrecise()
         let connections = try ConvergeConnections(nodes)

@@ -7,7 +7,7 @@ public struct CommandTemplate: Sendable, Equatable {
         case key
         /// The number of a key alone, in twelve digits.
         case keyNumber
-        /// The same, and zero where no keys are drawn: it has to be a number.
+        /// The same, but zero if no keys are drawn, because a score must be a number.
         case score
         case value
         /// A number from `low` to `high`, inclusive.

@@ -78,7 +78,7 @@ struct LoadPlan: Sendable {
     var tracksKeys = false
     /// Keep every interval's histograms, encoded.
     var logsHistograms = false
-    /// Connections that are lost may come back; else the run ends when all are gone.
+    /// Lost connections may reconnect. Otherwise the run ends when the last one is lost.
     var outlastsOutages = false
 
     var isOpen: Bool { mode.isOpen }

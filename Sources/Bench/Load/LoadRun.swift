@@ -111,7 +111,7 @@ enum LoadRun {
         return result(board, signal: signal)
     }
 
-    /// Starts a plan's threads; they begin when the board says so.
+    /// Starts a plan's threads, which wait for the start time on the board.
     static func start(_ plan: LoadPlan, _ board: RunBoard) throws(BenchFailure) -> [Thread] {
         do {
             _ = ProcessFacts.raiseDescriptorLimit(to: plan.clients * plan.targets.count + 64)

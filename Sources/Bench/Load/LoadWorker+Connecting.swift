@@ -95,7 +95,7 @@ extension LoadWorker {
         abandonPending(index, as: "CONNECTION")
         drop(index)
         connections[index].retryAt = SystemClock.monotonicNanoseconds + Self.retryNanoseconds
-        // A client that takes turns goes on with its other connections.
+        // A round-robin client continues with its other connections.
         if startAt > 0, isClosedLoop, plan.takesTurns {
             var other = connections[index].successor
             while other != index, connections[other].state != .open { other = connections[other].successor }

@@ -1,8 +1,7 @@
-/// `a2 bench compare A.json B.json`: what changed, and whether that is more than noise.
+/// `a2 bench compare A.json B.json`: the differences between two results, and whether they exceed the noise.
 ///
-/// The noise of a metric is estimated from its samples: the runs of a file where it has several of one name, else
-/// the intervals of its one run. A difference counts when it is beyond twice the standard error of both sides
-/// together and beyond the threshold.
+/// A metric's noise is estimated from the runs of the same name, or from the intervals if there is only one run. A
+/// difference counts if it exceeds both the threshold and twice the combined standard error.
 import Base
 import OS
 import Options

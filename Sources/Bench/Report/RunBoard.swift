@@ -126,7 +126,7 @@ final class RunBoard: Sendable {
         return (total - before, min(max(before, 0), wanted))
     }
 
-    /// Gives claimed requests back that were never sent.
+    /// Returns claimed requests that were never sent.
     func giveBack(_ count: Int) {
         if plan.requests != nil { unclaimed.add(count, ordering: .relaxed) }
     }

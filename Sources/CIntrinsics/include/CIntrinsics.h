@@ -1,5 +1,5 @@
-// What Swift has no spelling for and the pure core needs: prefetch, angles, the CRC32C
-// instruction, memory comparison, memory that may be refused. No system calls, no state.
+// Primitives that the pure core needs and Swift lacks: prefetch, trigonometry, the CRC32C instruction, memory
+// comparison, fallible allocation. No system calls, no state.
 #pragma once
 
 #include <math.h>

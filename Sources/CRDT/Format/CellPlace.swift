@@ -1,13 +1,13 @@
-/// Where a cell stands. A cell is what has a value and a history of its own: the value of a key, an element of a
-/// collection, and the marks from which a collection's deadline follows.
+/// The identifier of a cell. A cell has its own value and history: it is the value of a key, an element of a
+/// collection, or the marks that determine a collection's deadline.
 ///
 ///     place = database + short · 32 (1), key (length, bytes) [[tag(1)] part]
 ///           | 31 + short · 32 (1), [tag(1)] part     in the same database and under the same key as the last place in a collection
 ///     short = a `ValueType` tag below 6 (0 for the key's own value) · 6: the tag follows in a byte of its own
 ///     part  = varint: 0 all of the collection · 1 its deadline · an element's length + 2, and its name
 ///
-/// Records, states and what is remembered of removes all spell it this way. The `bookmark` of the buffer and of the reader is the
-/// place that the short form refers to. The first place of a frame, of a state's head and of each slice has the long form.
+/// Records, states and deferred removes all use this encoding. The short form refers to the `bookmark` of the buffer or
+/// reader. The first place of a frame, of a state's head and of each slice has the long form.
 import Base
 
 public struct CellPlace {

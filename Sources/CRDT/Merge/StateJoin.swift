@@ -18,7 +18,7 @@ public struct StateJoin: Sendable {
     public let there: StateContext
     /// The other side has applied everything applied here, so its state is the join.
     public let isDominated: Bool
-    /// Both have applied what either may have settled.
+    /// Each side has applied all writes that the other may have settled.
     let sharesPast: Bool
 
     public init(here: StateContext, there: StateContext) {

@@ -119,8 +119,8 @@ public struct KeyState: Equatable, Sendable {
         if cell.epoch <= cut { cell.epoch = .zero }
         let time = unixMilliseconds ?? cut.unixMilliseconds
         let seen = living(at: time)
-        // Some parts survived a deadline and others expired. The next write tells all nodes which are which; until then
-        // no node may drop either.
+        // Only some parts survived a deadline. No node may drop any until the next write has replicated which ones
+        // expired.
         if seen.cell.exists, seen.cell != cell { return }
         if modified <= cut {
             if seen.cell.exists, cell.isSaturated {

@@ -1,5 +1,4 @@
-/// What follows from a row without being written in it: Redis' names of its flags, and its
-/// key specs as COMMAND INFO reports them.
+/// Derives from a row the Redis names of its flags, and its key specs as COMMAND INFO reports them.
 import Base
 import NodeState
 import RESP

@@ -6,7 +6,7 @@ public enum Effect {
     case none
     /// Run what MULTI queued.
     case exec
-    /// Visit the partitions one after the other, then reply.
+    /// Visit the partitions one by one, then reply.
     case walk(Walk)
     /// WATCH the keys of the call; UNWATCH all.
     case watch

@@ -1,4 +1,4 @@
-/// DUMP and RESTORE: a value as one opaque string that Redis takes as well.
+/// DUMP and RESTORE: a value as one opaque string in Redis' format.
 import Base
 import CRDT
 import Engine

@@ -38,7 +38,7 @@ private enum Verdict {
     case waits
 }
 
-/// A client waits until `QuotaCoordinator.changeCount` has moved on, or for so long.
+/// The client waits until `QuotaCoordinator.changeCount` changes or the timeout passes.
 public struct TokenWait: Sendable {
     public let changeCount: UInt64
     public let milliseconds: Int64

@@ -38,7 +38,7 @@ struct AgreementLook: Equatable {
 
     var isEqual: Bool { fingerprints.allSatisfy { $0 == fingerprints.first } }
 
-    /// All that any of the nodes has applied.
+    /// The union of the nodes' version vectors.
     var union: VersionVector {
         var union = VersionVector()
         for versions in versions { union.formUnion(versions) }
@@ -68,7 +68,7 @@ struct AgreementLook: Equatable {
     }
 }
 
-/// A node that has not applied writes of a replica that another node had at an earlier look.
+/// A node that lacks writes which another node had in an earlier reading.
 struct MissingWrites: Equatable {
     var node: Int
     var replica: Replica
@@ -85,7 +85,7 @@ struct PartitionLooks: Equatable {
         looks.indices.map { looks[$0].agreement(after: former.looks[$0]) }
     }
 
-    /// The writes that some node had at the former look and another still lacks, by node and replica.
+    /// The writes that some node had in the former reading and another still lacks, by node and replica.
     func missing(since former: PartitionLooks, unixMilliseconds now: Int64) -> [MissingWrites] {
         var found: [MissingWrites] = []
         for (look, before) in zip(looks, former.looks) {

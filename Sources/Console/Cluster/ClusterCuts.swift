@@ -4,7 +4,7 @@
 struct ClusterCut: Equatable {
     var node: Int
     var others: [Int]
-    /// For how long none of them has heard the node.
+    /// The time since any of them last heard from the node.
     var silentMilliseconds: Int64?
     var reason: String?
 }
@@ -22,7 +22,7 @@ extension ClusterReading {
         [link(reader: node, writer: other), link(reader: other, writer: node)].compactMap(\.silentMilliseconds).max()
     }
 
-    /// For how long no other node has heard one that is down or cut off.
+    /// The time since any other node last heard from one that is down or cut off.
     func silentMilliseconds(of node: Int) -> Int64? {
         nodes.indices.filter { $0 != node }.compactMap { link(reader: $0, writer: node).silentMilliseconds }.min()
     }

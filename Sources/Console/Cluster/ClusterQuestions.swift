@@ -1,4 +1,4 @@
-/// The queries behind the views: each gathers data from the nodes and returns a view.
+/// The queries for the console's views: each gathers data from the nodes and returns a view.
 import Base
 import OS
 

@@ -129,7 +129,7 @@ struct LinkReading: Equatable {
     var state: State
     /// The reader's lag behind the writer; nil if unknown, as when nothing arrives.
     var lagMilliseconds: Int64?
-    /// While the link is down or connecting: for how long the reader has heard nothing of the writer.
+    /// While the link is down or connecting: the time since the reader last heard from the writer.
     var silentMilliseconds: Int64?
     /// Unacknowledged writes as counted by the writer; nil if it does not answer.
     var pendingFrames: Int64?

@@ -102,7 +102,7 @@ struct KeyEditing {
 
     /// Nil on success; otherwise the value that another client wrote meanwhile.
     private func write(_ wanted: EditableValue) throws -> EditableValue? {
-        // A key can be touched and stay the same.
+        // WATCH also fires for a write that leaves the value unchanged.
         for _ in 0..<10 {
             _ = try session.askOwner(request("WATCH", key))
             // Plain `session.ask` would reconnect and lose the WATCH.

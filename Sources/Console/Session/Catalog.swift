@@ -75,7 +75,7 @@ struct Catalog: Sendable {
 
     // MARK: From the server
 
-    /// The reply of COMMAND DOCS; it replaces what was known of each command it names.
+    /// Replaces the entries with the reply of COMMAND DOCS, keeping known flags and key positions.
     mutating func readDocs(_ reply: ReplyValue) {
         guard !reply.isError, let pairs = reply.entries, !pairs.isEmpty else { return }
         let former = entries

@@ -1,6 +1,6 @@
-/// The console's own commands, `:set`, `:help` and the like: typed, or given with -c.
+/// The console's own commands, such as `:set` and `:help`, typed or given with -c.
 ///
-/// To add one: a row of Options/ConsoleCommands, and what it does here. The views of the cluster are a table of their own.
+/// To add one, add a row in Options/ConsoleCommands and its action here. The cluster views have their own table.
 import Base
 import Client
 import OS

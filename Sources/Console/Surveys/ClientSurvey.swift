@@ -1,4 +1,4 @@
-/// `:clients`: the connections of all nodes, and what the blocked ones wait for.
+/// `:clients`: the connections of all nodes, and why the blocked ones are waiting.
 import Base
 import OS
 

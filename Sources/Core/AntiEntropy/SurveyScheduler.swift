@@ -8,7 +8,7 @@ import Engine
 import Replication
 
 struct SurveyScheduler {
-    /// What the finished survey is for.
+    /// The use of the finished survey.
     enum Purpose {
         /// The next partition of the link's `Round`.
         case round

@@ -7,7 +7,7 @@ import RESP
 import Synchronization
 
 extension Executor {
-    /// About a hundred microseconds of buckets.
+    /// A slice of this many buckets takes about 100 µs.
     public static var walkBucketsMax: Int { 256 }
 
     /// Visits the walk's next partition once. Returns whether the walk is done.

@@ -1,8 +1,8 @@
-/// Runs commands against the partitions of a node and turns what they wrote into frames.
+/// Runs commands against a node's partitions and turns their writes into frames.
 ///
-/// One per loop. A command runs where it arrives: the partitions of its keys are acquired in ascending order,
-/// the handler runs, each partition it wrote gets its frame, the partitions are released. What is checked
-/// before that stands in `Admission`, MULTI in `Executor+Transaction`, walks in `Executor+Walk`.
+/// Each loop has one. It locks the partitions of a command's keys in ascending order, runs the handler, writes a frame
+/// for each changed partition, and unlocks. `Admission` has the checks before that; MULTI is in `Executor+Transaction`,
+/// and scans of all partitions are in `Executor+Walk`.
 import Base
 import CRDT
 import Commands

@@ -1,11 +1,11 @@
-/// Whether this node is a member, is leaving or is out, and which members say that it was removed.
+/// This node's membership phase, and the removal notices that it has received.
 import Base
 import Replication
 
 /// A member's notice that this node is no longer a member.
 struct RemovalNotice {
     let author: Replica
-    /// The row of the member table that says so.
+    /// The row of the member table that records the removal.
     let entry: MemberEntry
     let monotonicMilliseconds: Int64
 }
@@ -51,7 +51,7 @@ struct MembershipState {
         removalNotices.removeAll { $0.monotonicMilliseconds < monotonicMilliseconds }
     }
 
-    /// The rows that say that this node is gone.
+    /// Clears the notices and returns their rows of the member table.
     mutating func acceptNotices() -> [MemberEntry] {
         defer { removalNotices = [] }
         return removalNotices.map(\.entry)

@@ -1,7 +1,7 @@
 /// One connection to a peer.
 ///
-/// The node that dialled is the upstream: its frames flow to the acceptor, whose acknowledgements flow back. The shell
-/// only moves the bytes.
+/// The node that dialled is the upstream: its frames flow to the acceptor, whose acknowledgements flow back. The peer
+/// thread only moves the bytes.
 import Base
 import Replication
 
@@ -42,7 +42,7 @@ final class PeerLink {
     private var tableTold: UInt64 = 0
     /// The connection did not take all of the output when it was last tried.
     var waitsForRoom = false
-    /// A member has told the peer that it was removed.
+    /// A member has notified the peer of its removal.
     var isShutOut = false
 
     /// The state of the replication stream, which the `Replicator` owns. It is stored here because each frame uses it.

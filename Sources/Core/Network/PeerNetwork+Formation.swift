@@ -17,7 +17,7 @@ extension PeerNetwork {
         formation = ClusterFormation(phase, settings, ticket: formation.ticket)
     }
 
-    /// Schedules the questions that a waiting node has for the other nodes.
+    /// Schedules a waiting node's polls of the other nodes.
     func askContacts(_ now: Moment) {
         for address in formation.addresses { addTarget(address) }
         for index in targets.indices where formation.isDue(targets[index].address) {

@@ -66,7 +66,7 @@ extension PeerNetwork {
         return !links.contains { $0.isEstablished && $0.peer?.replica == other && $0.isShutOut }
     }
 
-    /// A member has shut this node out, and no other member is reachable.
+    /// A member has reported this node's removal, and no other member is reachable.
     var isDoubted: Bool { node[gate: .membershipInDoubt] != nil }
 
     private func endDoubt() {

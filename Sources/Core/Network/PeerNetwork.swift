@@ -1,8 +1,8 @@
 /// A node's links to its peers: dialling, handshakes, the member table and failure detection.
 ///
-/// It is a state machine without sockets, clocks or threads. The shell (Server's peer thread, or the simulator) opens
-/// connections when an action asks for it, and moves the bytes. The network handles the messages of membership and
-/// health itself, and passes every other message to the `PeerProtocol` that owns its kind.
+/// It is a state machine without sockets, clocks or threads. Its driver (the peer thread, or the simulator) opens
+/// connections when an action asks for it, and moves the bytes. The network handles membership and health messages
+/// itself, and passes every other message to the `PeerProtocol` that owns its kind.
 import Base
 import NodeState
 import Replication
@@ -19,7 +19,7 @@ public final class PeerNetwork {
     var random: SeededRandom
     var actions: [PeerAction] = []
     private var protocols: [RegisteredProtocol] = []
-    /// The time of the call from the shell that is being handled.
+    /// The time that the driver passed to the current call.
     private var now = Moment(unixMilliseconds: 0, monotonicMilliseconds: 0)
 
     /// Ascending by number.

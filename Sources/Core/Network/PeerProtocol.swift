@@ -37,7 +37,7 @@ extension PeerProtocol {
 
 /// Every protocol handles an event before the code that raised it continues.
 enum PeerEvent {
-    /// The shell has called with a new time.
+    /// The driver has called with a new time.
     case clockSet
     /// INFO and A2.PEERS are out of date.
     case statusChanged
@@ -63,7 +63,7 @@ enum PeerEvent {
     case duplicateDetected, duplicateGone
 
     // Replication raises these, for protocols whose messages are ordered with the writes.
-    /// The upstream has told the peer where its stream begins, and has sent no frame yet.
+    /// The upstream has sent the start position of its stream, but no frame yet.
     case streamStarted(PeerLink)
     /// The end of the backlog has been read, and the frames up to there are about to be sent.
     case framesDue

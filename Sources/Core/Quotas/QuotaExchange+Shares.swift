@@ -142,7 +142,7 @@ extension QuotaExchange {
 
     /// Seeds that have not answered may form a cluster of their own.
     private var hasHeardMostSeeds: Bool {
-        // Newcomers that have dialled this node must not outvote the seeds of its configuration.
+        // Joiners that have dialled this node must not outvote its configured seeds.
         let hasFoundCluster = otherHolders.contains { $0.isAdmitted }
         let seeds = network.targets.filter { !$0.isSelf && !network.isDeserted($0) && ($0.isSeed || hasFoundCluster) }
         return 2 * (seeds.count(where: { replicator.hasTold($0) }) + 1) > seeds.count + 1

@@ -21,7 +21,7 @@ public struct RecoveredState: Sendable {
     public var isCopy: Bool
     public var meters: Meters
 
-    /// What is known of the tokens that the previous process spent.
+    /// How much is known about the tokens that the previous process spent.
     public enum Meters: Sendable {
         /// It booked them all, or there was no previous process.
         case known

@@ -52,7 +52,7 @@ extension Replicator {
     }
 }
 
-/// Whether this node's clock may make stamps.
+/// Whether this node's clock is trusted for stamps.
 struct ClockWatch {
     private enum Trust {
         case trusted

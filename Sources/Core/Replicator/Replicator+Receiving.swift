@@ -211,7 +211,7 @@ extension Replicator {
         }
     }
 
-    /// Tells the peer how far its backlog has been applied here.
+    /// Sends the peer the position up to which its backlog has been applied here.
     func acknowledge(_ link: PeerLink) {
         guard link.receiving.owesAcknowledgement else { return }
         link.receiving.owesAcknowledgement = false

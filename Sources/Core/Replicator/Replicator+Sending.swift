@@ -47,7 +47,7 @@ extension Replicator {
         }
     }
 
-    /// The shell has read a part of the log for a link, or could not.
+    /// The driver has read a part of the log for a link, or failed to.
     func logRead(link number: Int, _ outcome: LogReadOutcome) {
         guard let link = network.link(number), let catchUp = link.sending.fromLog else { return }
         if !catchUp.finishRead(outcome, link) { jump(link) }

@@ -15,7 +15,7 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let trustsJoiner = ReplicatorFaults(rawValue: 1 << 50)
     /// A joiner that abandons its cluster keeps the data that it has loaded.
     public static let keepsPartialData = ReplicatorFaults(rawValue: 1 << 51)
-    /// A node lists the members of a table as its companions although it has heard from none of them.
+    /// A node's handshake lists the members of its table although it has heard from none of them.
     public static let namesUnheardMembers = ReplicatorFaults(rawValue: 1 << 53)
     /// The handshake of a dead process completes after its successor has joined.
     public static let acceptsLateHandshake = ReplicatorFaults(rawValue: 1 << 54)
@@ -48,7 +48,7 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let leavesFencesOfGone = ReplicatorFaults(rawValue: 4096)
     /// Under `fsync always`, version reports and states are sent before their writes are durable.
     public static let tellsUnsynced = ReplicatorFaults(rawValue: 8192)
-    /// A published message does not wait for what was written before it.
+    /// A published message does not wait for earlier writes.
     public static let messagesPassFrames = ReplicatorFaults(rawValue: 16384)
 
     /// Not a fault: prefers freed replica ids to unused ones, so that tests exercise their reuse.

@@ -1,7 +1,7 @@
-/// All that runs on the peer thread: the network, and the protocols on it.
+/// The network and the protocols on it: everything that runs on the peer thread.
 ///
-/// The shell passes the events of connections to `network`, calls `turn` when time has passed or frames were written, and
-/// carries out the network's actions. A new protocol is made and registered here.
+/// The driver passes connection events to `network`, calls `turn` when time has passed or frames were written, and
+/// carries out the network's actions. New protocols are created and registered here.
 import Base
 import Commands
 import Engine
@@ -49,7 +49,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         reporter.publish(now)
     }
 
-    /// Does what is due and fills the links' outputs. Returns the latest monotonic time for the next call.
+    /// Runs the due timers and fills the links' outputs. Returns the latest monotonic time for the next call.
     public func turn(_ now: Moment) -> Int64 {
         network.setClock(now)
         replicator.advanceFormation(now)

@@ -1,4 +1,4 @@
-/// A command's grip on a collection. Valid until the command returns.
+/// A command's handle to a collection. Valid until the command returns.
 ///
 /// Elements are cells, and have the same handles as keys. A frame has one record per cell, so every operation that may write
 /// several elements opens a draft. A single write goes straight into the frame.

@@ -112,7 +112,7 @@ final class ExpirySweep {
             }
             earliest = min(earliest, deadline)
             if deadline <= now, mayBeContested || entry.kind == .collection { lingering.append(entry) }
-            // What is gone for another reason stays so.
+            // An entry that is already flagged as gone keeps its flag.
             if deadline <= now, !entry.isGone, entry.isExpired(at: now) {
                 entry.isGone = true
                 newlyGone += 1

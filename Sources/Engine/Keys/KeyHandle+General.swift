@@ -146,7 +146,7 @@ extension Partition {
 }
 
 extension KeyState {
-    /// Makes this the key's state, in the most compact form that says it all.
+    /// Stores this as the key's state, in the most compact lossless form.
     func store(for handle: KeyHandle) {
         var state = self
         let (partition, isStandalone, settleCut) = (

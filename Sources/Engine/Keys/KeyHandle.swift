@@ -1,6 +1,6 @@
-/// A command's grip on one key, or on one element of a collection: partition, table, hash and name, worked out once.
+/// A command's handle to a key or an element of a collection. It caches the partition, table, hash and name.
 ///
-/// It is valid while the partition is locked, that is until the command returns. This file reads; `KeyHandle+Write` writes.
+/// It is valid until the command returns and unlocks the partition. This file reads; `KeyHandle+Write` writes.
 import Base
 import CRDT
 
@@ -43,7 +43,7 @@ public struct KeyHandle {
 
     public func isIn(_ other: UnsafeMutablePointer<Partition>) -> Bool { partition == other }
 
-    /// Whether every member has a write with this stamp, and knows that of the others.
+    /// Whether all members have announced a stable cut that covers this stamp.
     public func isSettled(_ stamp: Stamp) -> Bool { stamp <= partition.pointee.settleCut || isStandalone }
 
     /// The table that holds the entry.

@@ -165,7 +165,7 @@ public struct CausalState: ~Copyable {
         dependencyChain.startOver()
     }
 
-    /// Takes over the node's cuts, and the fences up to which it has applied everything of each replica.
+    /// Adopts the node's cuts, and the fences up to which it has applied all writes of each replica.
     mutating func adopt(cut: Stamp, settleCut: Stamp, fences: VersionVector) {
         self.cut = max(self.cut, cut)
         if !isWalked { announcedByAll = max(announcedByAll, settleCut) }

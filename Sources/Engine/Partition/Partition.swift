@@ -158,7 +158,7 @@ public struct Partition: ~Copyable {
         resurrectedKeys.noteRemoval(latestOwnStamp)
     }
 
-    /// Takes over the node's cuts and fences. Cells that can settle now wait for `settleWhatIsStable`.
+    /// Adopts the node's cuts and fences. Cells that can settle now wait for `settleWhatIsStable`.
     public mutating func adopt(cut: Stamp, settleCut: Stamp, fences: VersionVector) {
         causal.adopt(cut: cut, settleCut: settleCut, fences: fences)
         resurrectedKeys.settle(settleCut)

@@ -1,4 +1,4 @@
-/// Compaction at causal stability: works off the queues of unsettled cells as the settle cut advances.
+/// Compaction at causal stability: processes the queues of unsettled cells as the settle cut advances.
 import Base
 import CRDT
 

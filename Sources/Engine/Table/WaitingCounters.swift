@@ -185,7 +185,7 @@ extension CompactCounter {
         self.init(plain: number, stamp: entry.stamp, deadline: entry.effectiveDeadline, isSettled: isSettled)
     }
 
-    /// Makes this the key's state, in the most compact form that says it all.
+    /// Stores this as the key's state, in the most compact lossless form.
     func store(shown: Int64, at position: SlotPosition?, for handle: KeyHandle) {
         let partition = handle.partition
         if hasResets {

@@ -1,7 +1,7 @@
-/// What a state shows, added up: the digest of a snapshot, and how many keys of which kind are in it.
+/// The digest of a snapshot's visible data, and its key counts by kind.
 ///
-/// The sum is that of `PartitionDigest`, so that a snapshot can be compared with a node by A2.DIGEST: over all
-/// partitions, of the keys that are there at a time. It does not depend on the order of partitions or keys.
+/// It sums as `PartitionDigest` does, over the keys that exist at a given time, so A2.DIGEST can compare a snapshot
+/// with a node. The sum does not depend on the order of partitions or keys.
 import Base
 import CRDT
 

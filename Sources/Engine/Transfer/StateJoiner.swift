@@ -35,7 +35,7 @@ struct StateJoiner {
     ) -> StateJoinOutcome {
         precondition(partition.pointee.draftStamp.isZero, "a state arrived while a frame is being drafted")
         let known = partition.pointee.causal.stateContext
-        // Written before the two had heard of each other: the cut here does not account for it.
+        // These writes predate the first contact with their replica, so the local cut does not account for them.
         let meetsUnknownReplica = document.earliestParts.contains { $0 <= known.settleCut && !known.knows($0.replica) }
         if document.latestStamp > limit { return .ahead(document.latestStamp) }
         // No later local write may be stamped at or below the sender's cut.

@@ -86,7 +86,7 @@ public final class ClientEvents: Sendable {
         }
     }
 
-    /// Shows the loops that have events, if any was posted since the last call.
+    /// Calls `wake` for each loop that has events, if any was posted since the last call.
     @inline(__always)
     public func wakeLoops(_ wake: (Int) -> Void) {
         guard needsWakeUp.load(ordering: .relaxed), needsWakeUp.exchange(false, ordering: .acquiringAndReleasing) else {

@@ -1,4 +1,4 @@
-/// All rows, and how a name finds its row.
+/// All command rows, and their lookup by name.
 ///
 /// Lookup is a small open-addressed table over the folded name: two loads and a comparison.
 import Base
@@ -6,7 +6,7 @@ import Base
 public struct CommandTable: Equatable, @unchecked Sendable {
     /// Top-level commands in the order of their groups.
     public let commands: UnsafeBufferPointer<CommandSpec>
-    /// Every row, subcommands behind their parents; `CommandSpec.index` is the position here.
+    /// The number of rows, including subcommands. Each has a `CommandSpec.index` below it.
     public let rowCount: Int
     /// The ACL categories of every row, by `CommandSpec.index`. Not an array, so that a copy of the table counts no reference.
     let categories: UnsafeMutableBufferPointer<[CommandCategory]>

@@ -1,5 +1,5 @@
-/// Reading what `JSONWriter` wrote, one value after the other: lines, or the elements of one array. Only the value at
-/// hand is in memory.
+/// Reads the output of `JSONWriter` one value at a time: lines, or the elements of one array. Only the current value is
+/// in memory.
 import Base
 
 struct JSONInput {

@@ -44,7 +44,7 @@ final class TextSnapshot: SnapshotSource {
     let name: String
     /// Set if the source is not a file.
     private let contents: FileContents?
-    /// Once the caller has asked for a single partition.
+    /// All partitions' states, cached by the first request for a single one.
     private var states: [Int: [UInt8]]?
 
     init(_ path: String) {
@@ -183,7 +183,7 @@ extension JSONObject {
 }
 
 extension Fingerprint {
-    /// Reads what `hexadecimal` printed.
+    /// Parses the output of `hexadecimal`.
     static func sum(hexadecimal text: String) -> UInt128? {
         let digits = Array(text.utf8)
         guard digits.count == 32 else { return nil }

@@ -1,15 +1,14 @@
-/// The backlog: the recent entries of this node's log, kept in memory for its peers; the tail of the log buffer.
+/// The backlog: a ring buffer of this node's recent log entries, read by its peers and by the log writer.
 ///
-/// One ring for the whole node, written by every loop. Space is reserved while the entry's partition is
-/// locked, so that per partition the order in the ring is the order in which things were applied; the bytes may
-/// land later, which is why each entry stands behind a word that is written last. A position counts bytes since the
-/// start of the node and never wraps; a peer that falls more than the capacity behind has lost its place
-/// and repairs from state instead of slowing anyone.
+/// All loops write to one ring. Space is reserved under the lock of the entry's partition, so a partition's entries are
+/// in the order in which they were applied. The bytes may be copied later, so each entry is preceded by a word that is
+/// written last. A position counts bytes since the node started and never wraps. A peer that falls more than the
+/// capacity behind does not slow down writers: it catches up from the log or by state transfer.
 ///
 /// A large frame has only its header in the ring; see `LargeFrames`.
 ///
-/// Peers are sent what was written here. A node that keeps a log also enters what it took in from others, for the
-/// log alone; see `LogBuffer` for its reader, which must never fall behind.
+/// Peers are sent only local writes. A node with a log also appends the data that it receives, for the log alone. The
+/// log's reader must never be overrun; see `LogBuffer`.
 ///
 ///     word   u64   from the top: position / 8 + 1 (30 bits), kind of the entry (6 bits), length (28 bits)
 ///     entry, padded to 8 bytes
@@ -18,7 +17,7 @@ import CIntrinsics
 import Synchronization
 
 public final class Backlog: @unchecked Sendable {
-    /// What an entry is. The numbers go from 1 to 63, so that zeroed memory is never taken for an entry.
+    /// The kind of an entry, from 1 to 63, so that zeroed memory is never taken for an entry.
     public enum Kind: UInt32, Sendable {
         /// Frames written here.
         case own = 1

@@ -1,19 +1,18 @@
-/// How two nodes show each other that they know the secret of their cluster, before either says anything else.
+/// Mutual authentication: before any other message, both nodes prove that they know the cluster's secret.
 ///
 ///     dialler                                               acceptor
 ///     greeting: version, nonce                           →
 ///                                                        ←  greeting: version, nonce
-///     proof: where it believes to be, code               →
-///                                                        ←  proof: where it is, code
+///     proof: the dialled address, code                   →
+///                                                        ←  proof: its own address, code
 ///     from here on TLS protects the link, or LinkSeal does on a plaintext link
 ///
-/// The dialler proves first, so that a stranger at the port hears no name and gets nothing to try guesses on. Its
-/// code covers the address that it dialled: a stranger who answers at the address of one node and passes everything on to
-/// another is found out there. The codes are made under a label of the role and over both nonces, so neither a recording
-/// nor one's own proof sent back is worth anything. Refusals in here name no node.
+/// The dialler proves first, so an attacker who connects learns no name and gets no code to test guesses against. The
+/// dialler's code covers the dialled address, which exposes a relay from one node's address to another node. Each code
+/// covers the role and both nonces, which prevents replay and reflection. These refusals name no node.
 ///
-/// Over TLS the codes cover the session's channel binding (RFC 9266). A man in the middle has one session with each node, so a
-/// proof that it relays fails. The proofs therefore authenticate the session itself, although no certificate is verified.
+/// Over TLS the codes also cover the channel binding (RFC 9266). A man in the middle has a separate session with each
+/// node, so a relayed proof fails. The proofs thus authenticate the session, although no certificate is verified.
 import Base
 
 /// The address of the acceptor's end of a connection.

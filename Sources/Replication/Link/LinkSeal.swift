@@ -1,5 +1,5 @@
-/// Bytes on a plaintext link of a cluster with a secret, from their proofs on: in pieces that each carry a code which only
-/// the two ends of this link can make. So a stranger on the way can add, change, leave out or repeat nothing.
+/// Authenticates a plaintext link after the proofs of the secret. Each piece carries a code that only the link's two
+/// ends can compute, so an attacker cannot insert, change, drop or replay a piece.
 ///
 ///     length   u32   of the bytes
 ///     check    u32   of the length, as in a message

@@ -48,7 +48,7 @@ public struct QuotaMessage: Equatable, Sendable {
 public struct ShareReport: Equatable, Sendable {
     /// The sender divides every rate among these nodes, or more.
     public var nodes: [UInt8] = []
-    /// It may have spent tokens lately that it has not booked.
+    /// The sender may have spent tokens recently that it has not booked.
     public var hasUnbookedUse = false
     /// The sender retires no node sooner than this after its last acknowledgement to that node.
     public var isolationMilliseconds: Int64 = 0

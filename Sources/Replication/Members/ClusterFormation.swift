@@ -36,7 +36,7 @@ public struct ClusterFormation: Sendable {
 
     public private(set) var phase: Phase
     public private(set) var ticket: UInt64
-    /// The node's set, without itself.
+    /// The nodes that this node polls, without itself.
     public private(set) var addresses: [PeerAddress] = []
     /// The node has founded its cluster in this run, or has joined it.
     public private(set) var hasFounded = false
@@ -95,13 +95,13 @@ public struct ClusterFormation: Sendable {
         phase = .member(id)
     }
 
-    /// `peers` join the set, because they may have the data of the cluster that the node gives up.
+    /// `peers` are polled too, because they may have the data of the cluster that the node gives up.
     public mutating func wait(ticket: UInt64, peers: [PeerAddress]) {
         (phase, self.ticket, contacts, hasFounded, hasJoined) = (.waiting, ticket, [:], false, false)
         add(peers)
     }
 
-    /// A2.INIT. The node asks its set once more, and founds unless a member answers.
+    /// A2.INIT. The node polls once more, and founds a cluster unless a member answers.
     public mutating func force() {
         noteChange()
         forcedStep = step

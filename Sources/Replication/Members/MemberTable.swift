@@ -152,7 +152,7 @@ public struct MemberTable: Equatable, Sendable {
         return changed
     }
 
-    /// Every member counts the joiner: it is one of them. See `MemberTable.missingAcknowledgements`.
+    /// Makes a joiner a member, once every member counts it. See `MemberTable.missingAcknowledgements`.
     @discardableResult
     public mutating func promote(_ replica: Replica) -> Bool {
         guard var entry = current(replica), entry.status == .joining else { return false }

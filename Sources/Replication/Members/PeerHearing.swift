@@ -34,7 +34,7 @@ struct PeerHearing: Sendable {
     let replica: Replica
     /// The peer's highest detector incarnation that any node has reported.
     private(set) var incarnation: UInt64 = 0
-    /// When something last came from the peer itself.
+    /// When the peer was last heard from directly.
     private(set) var heardAtMilliseconds: Int64?
     /// When it was last known to be up, directly or from a report; initially, when monitoring began.
     private var evidenceAtMilliseconds: Int64

@@ -56,7 +56,7 @@ public struct Shareholder: Sendable {
     public let presence: Presence
     /// Merged over the rows of its current directory, or over all rows for a departed node.
     public private(set) var record = ShareRecord()
-    /// It had another directory before, and has not noticed yet.
+    /// The node had another data directory before, and has not recorded that loss yet.
     public let hasUnnotedLoss: Bool
     /// It left by A2.LEAVE, and its share never had unrecorded spending.
     public let hasLeftInOrder: Bool

@@ -96,7 +96,7 @@ public struct Stability: Sendable {
         }
         cut = max(cut, lowest)
         settleCut = max(settleCut, announced)
-        // This node announces no more than its cut. Only if it is no member do its peers alone decide.
+        // This node announces no more than its cut. The peers alone decide only if it is not a member.
         assert(
             settleCut <= max(cut, settledBefore) || members.allSatisfy { $0.announcedCut > cut },
             "the settle cut has passed the cut")

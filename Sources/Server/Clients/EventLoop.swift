@@ -106,7 +106,7 @@ final class EventLoop {
         try acceptor.watch(poller)
     }
 
-    /// Runs until told to stop and all pending replies have been sent.
+    /// Runs until a stop is requested and all pending replies have been sent.
     func run() {
         readClock()
         if index == 0 { executor.loadUsers() }

@@ -8,7 +8,7 @@ enum LoopMessage: Sendable {
     case query(ClientQuery)
     /// See `PendingReply.complete`.
     case reply(PendingReply, bytes: [UInt8], closes: Bool)
-    /// Send this line to your monitors.
+    /// A line for this loop's MONITOR clients.
     case monitorLine([UInt8])
     /// Clients held back by CLIENT PAUSE may go on.
     case resumePaused

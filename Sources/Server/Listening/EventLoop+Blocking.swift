@@ -58,7 +58,7 @@ extension EventLoop {
         blocked.add(waiter, until: steadyMilliseconds + min(waiter.timeoutMilliseconds, 1 << 60) + 1)
     }
 
-    /// False where another thread has come first: then its event is on the way.
+    /// False if another thread has claimed the waiter first; its event will follow.
     @discardableResult
     func withdraw(_ waiter: Waiter) -> Bool {
         guard waiter.claim() else { return false }

@@ -1,4 +1,4 @@
-/// Events from the threads that commit, and how what a client has not asked for gets between its replies.
+/// Handles events from committing threads, and inserts push messages between a client's replies.
 import Base
 import Commands
 import Core

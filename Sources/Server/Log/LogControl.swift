@@ -150,7 +150,7 @@ final class LogControl: Sendable {
         return hasSeenAll
     }
 
-    /// What a crash would mean from now on. Writes acknowledged before the policy became `always` must be durable too.
+    /// How a crash would be recorded from now on. Writes acknowledged before `always` was set must be durable too.
     private func ending(_ isAlways: Bool, _ backlog: Backlog) -> Identity.Ending {
         if !isAlways {
             synchronousFrom.store(.max, ordering: .relaxed)

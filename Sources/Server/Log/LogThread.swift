@@ -40,7 +40,7 @@ final class LogThread {
         try poller.add(control.bell.wakeUp.descriptor, token: 0, for: .read)
     }
 
-    /// Runs until told to stop.
+    /// Runs until a stop is requested.
     func run() {
         do throws(StorageError) {
             while true {

@@ -28,7 +28,7 @@ final class SnapshotThread {
         try poller.add(log.snapshots.wakeUp.descriptor, token: 0, for: .read)
     }
 
-    /// Runs until told to stop.
+    /// Runs until a stop is requested.
     func run() {
         Thread.giveWay()
         while !log.snapshots.isEnding {

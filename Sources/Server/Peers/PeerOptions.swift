@@ -12,7 +12,7 @@ public struct PeerOptions: Sendable {
         case open
         /// No option mentions peers.
         case unasked
-        /// Clients need a password, and peers would need nothing: any process of this machine could be one.
+        /// Clients need a password but peers have no secret, so any local process could pose as a peer.
         case unguarded
 
         /// For the log, in place of addresses.

@@ -36,7 +36,7 @@ final class PeerSocket {
     /// The socket may have more than was read, and room for more than was written.
     var mayHaveInput = false
     var hasRoom = false
-    /// It was accepted, and has proved nothing yet: one of `UnauthenticatedLinks`.
+    /// Accepted and not yet authenticated: one of `UnauthenticatedLinks`.
     var isUnauthenticated = false
     /// Not read until its output has shrunk.
     var isPaused = false
@@ -80,7 +80,7 @@ final class PeerSocket {
         }
     }
 
-    /// Known to the machine.
+    /// Whether the `PeerMachine` knows this socket as a link.
     var isLink: Bool {
         switch state {
         case .open, .closing: true

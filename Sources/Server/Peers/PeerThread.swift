@@ -1,9 +1,8 @@
-/// The thread that links this node with its peers: one epoll, the sockets of all links, the machine's timers.
+/// The thread that links this node with its peers: one epoll, the sockets of all links, and the timers.
 ///
-/// It decides nothing about replication: what comes goes to the machine, what the machine has to send is sent, what it
-/// wants done is done. A turn is: events, mail, read all, the machine's turn, obey, write all. Between turns it sleeps
-/// until a socket, a message, the bell (see `PeerControl`) or a deadline wakes it. Nothing here may block; names are
-/// resolved elsewhere.
+/// It makes no replication decisions. It passes input to the `PeerMachine`, runs the machine's turn, carries out its
+/// actions and sends its output. Between turns it sleeps until a socket, a message, a new frame (see `PeerControl`) or
+/// a deadline wakes it. Nothing here may block; names are resolved on another thread.
 import Base
 import Commands
 import Core
@@ -97,7 +96,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             unixMilliseconds: SystemClock.wallMilliseconds, monotonicMilliseconds: SystemClock.monotonicMilliseconds)
     }
 
-    /// Runs until told to stop.
+    /// Runs until a stop is requested.
     func run() {
         machine.start(now)
         while true {

@@ -1,8 +1,8 @@
-/// How many clients the system's limit of open files allows.
+/// The number of clients that the limit of open files allows.
 import OS
 
 struct DescriptorBudget {
-    /// Descriptors that the process needs besides clients: Redis' count, and two for each loop.
+    /// Descriptors reserved for other uses than clients: 32, as in Redis, and two for each loop.
     let reserved: Int
     /// Requested in addition and not available to clients: for peer links, log files and snapshots. The log cannot
     /// continue without a descriptor for its next file.

@@ -1,4 +1,4 @@
-/// How a node was started: its settings, and what it takes to read them again or write them back.
+/// How a node was started: its settings, and their sources for reloading and rewriting them.
 import OS
 import Options
 

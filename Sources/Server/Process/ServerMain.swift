@@ -5,7 +5,7 @@ import OS
 import Options
 
 public enum ServerMain {
-    /// Serves until told to stop, and returns the exit status.
+    /// Serves until a stop is requested, and returns the exit status.
     public static func run(_ launch: Launch) -> Int32 {
         let logger: Logger
         do {

@@ -1,6 +1,6 @@
-/// The bytes of a log segment.
+/// The format of a log segment.
 ///
-///     segment  header, then batches one behind the other, then zeros
+///     segment  header, then consecutive batches, then zeros
 ///     header   preamble(16) number(8) position(8) previousEnd(8) node(4) generation(4) incarnation(16)
 ///              zero(4) crc(4)
 ///     batch    magic(4) entryCount(4) length(8) position(8) durable(8) unixMilliseconds(8) contentCRC(4) crc(4),
@@ -8,9 +8,9 @@
 ///     entry    length << 6 | kind (4), or 2^26−1 << 6 | kind and the length in 8 bytes; then the bytes
 ///
 /// All numbers are little endian. A position counts bytes of content since the log began. `durable` is the position up
-/// to which the writer knew everything to be on disk: what cannot be read below it is damage, what cannot be read
-/// above it may never have been written. A batch's checksum goes on from that of its segment's header, so that a batch
-/// of another segment is none. `previousEnd` is `position` but after a repair, which leaves a gap.
+/// to which the log was known to be on disk: unreadable data below it is damage, and above it may be a torn write. A
+/// batch's checksum continues that of its segment's header, so a batch from another segment is invalid. `previousEnd`
+/// equals `position`, except after a repair, which leaves a gap.
 import Base
 
 public struct LogSegmentHeader: Equatable, Sendable {

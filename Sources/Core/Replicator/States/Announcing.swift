@@ -23,7 +23,7 @@ struct HeartbeatPace {
     mutating func skip(to position: UInt64) { self.position = position }
 }
 
-/// The cuts that were last logged, and what has been logged since.
+/// The cuts that were last logged, and the entries logged since.
 struct CutsEntered {
     private var cut = Stamp.zero
     private var settleCut = Stamp.zero

@@ -1,4 +1,4 @@
-/// What this node knows of its own former writes. `Replicator+Recovery` acts on it.
+/// The progress of recovering this node's own earlier writes from its peers. `Replicator+Recovery` acts on it.
 ///
 ///     decided → asking → confirming → opening → decided
 ///
