@@ -11,9 +11,10 @@
 static CRYPTO_ONCE once = CRYPTO_ONCE_STATIC_INIT;
 static EVP_MD *sha1, *sha256;
 
+// Other threads may still use OpenSSL when the process exits. The option counts only before its first use, so before main.
+__attribute__((constructor)) static void disable_cleanup(void) { OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL); }
+
 static void fetch(void) {
-    // Other threads may still be hashing when the process exits.
-    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
     sha1 = EVP_MD_fetch(NULL, "SHA1", NULL);
     sha256 = EVP_MD_fetch(NULL, "SHA256", NULL);
 }

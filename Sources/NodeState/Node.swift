@@ -109,12 +109,14 @@ public final class Node: Sendable {
         static let ofAll: UInt8 = 2
     }
 
+    /// Stores under the lock: otherwise a thread that saw an open gate could overwrite the value of one that has closed it.
     private func refreshSlowPath() {
-        let isShut = shutGate != nil
-        let isLimited = memory.limitBytes > 0
-        slowPath.store(
-            isLoading || !listeners.audience.events.isDisjoint(with: [.new, .miss])
-                ? SlowPath.ofAll : isShut || isLimited ? SlowPath.ofWrites : SlowPath.none, ordering: .relaxed)
+        gates.withLock { gates in
+            let checksAll = isLoading || !listeners.audience.events.isDisjoint(with: [.new, .miss])
+            let checksWrites = gates.first != nil || memory.limitBytes > 0
+            slowPath.store(
+                checksAll ? SlowPath.ofAll : checksWrites ? SlowPath.ofWrites : SlowPath.none, ordering: .relaxed)
+        }
     }
 
     /// Whether a command may run without admission checks.

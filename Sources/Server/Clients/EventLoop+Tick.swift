@@ -25,7 +25,8 @@ extension EventLoop {
         endProbation()
         closeSlowHandshakes()
         for client in timedClients where connections[client]?.pointee.clientProtocol?.hasTimedOut(at: now) == true {
-            close(client.slot)
+            // A response that waits for fsync is not the client's delay.
+            if connections[client]?.pointee.isWithheld == false { close(client.slot) }
         }
         timedClients.removeAll { connections[$0] == nil }
         counters.tickMilliseconds.store(now, ordering: .relaxed)
