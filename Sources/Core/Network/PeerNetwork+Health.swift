@@ -28,7 +28,10 @@ extension PeerNetwork {
 
     private func noteCondition(_ peer: Replica, _ former: PeerCondition, _ condition: PeerCondition, _ now: Moment) {
         let name = members.current(peer)?.label ?? "node \(peer)"
-        log(condition == .alive ? .notice : .warning, "\(name) is \(condition.name) (was \(former.name))")
+        var text = "\(name) is \(condition.name) (was \(former.name))"
+        if condition != .alive { text += ": check that node and the network" }
+        if condition == .dead { text += "; if it will not return, expel it (A2.EXPEL)" }
+        log(condition == .alive ? .notice : .warning, text)
         health.note(condition, of: peer, now)
         if condition == .dead { notify(.peerDied) }
     }
@@ -54,7 +57,10 @@ extension PeerNetwork {
         let limit = settings.timing.stabilityMilliseconds
         guard limit > 0 else { return }
         for dead in health.takeDead(before: now.monotonicMilliseconds - limit) {
-            log(.error, "node \(dead) has been dead for \(limit / 1000) s: expelling it (stability-timeout)")
+            log(
+                .error,
+                "node \(dead) has been dead for \(limit / 1000) s: expelling it (stability-timeout). "
+                    + "It can rejoin only with an empty data directory")
             expel(dead.node, isForced: false, now)
         }
     }

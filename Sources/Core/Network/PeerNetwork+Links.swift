@@ -74,7 +74,10 @@ extension PeerNetwork {
         targets[index].finding = .unreachable
         targets[index].nextDialMilliseconds = now.monotonicMilliseconds + delay
         if formation.isWaiting { formation.note(nil, from: targets[index].address) }
-        complain(index, "cannot reach the peer at \(targets[index].address), retrying: \(reason)")
+        complain(
+            index,
+            "cannot reach the peer at \(targets[index].address), retrying: \(reason). "
+                + "Check that it runs and that its peer port is reachable")
     }
 
     func complain(_ index: Int, _ text: String) {
@@ -127,7 +130,8 @@ extension PeerNetwork {
         if let peer = link.peer, !link.isClosing {
             log(
                 .warning,
-                "lost the link \(link.isUpstream ? "to" : "from") \(peer.logName), waiting to reconnect: \(reason)")
+                "lost the link \(link.isUpstream ? "to" : "from") \(peer.logName), waiting to reconnect: \(reason). "
+                    + "If this repeats, check the network and that node's log")
         }
     }
 
@@ -158,7 +162,9 @@ extension PeerNetwork {
     func fail(_ link: PeerLink, _ reason: String) {
         guard !link.isClosing else { return }
         log(
-            .error, "protocol error, closing the link with \(link.peer?.logName ?? link.place): it sent \(reason)"
+            .error,
+            "protocol error, closing the link with \(link.peer?.logName ?? link.place): it sent \(reason). "
+                + "If this repeats, check the network and the versions of both nodes"
         )
         link.send(.refuse(Refusal(.malformedMessage, reason)))
         close(link)
@@ -172,7 +178,10 @@ extension PeerNetwork {
                 let age = now.monotonicMilliseconds - link.openedMilliseconds
                 if age > settings.timing.handshakeMilliseconds { close(link) }
             } else if silence > settings.timing.linkSilenceMilliseconds, let peer = link.peer {
-                log(.warning, "no data from \(peer.logName) for \(silence) ms: closing the link to reconnect")
+                log(
+                    .warning,
+                    "no data from \(peer.logName) for \(silence) ms: closing the link to reconnect. "
+                        + "If this repeats, check the network and that node's load")
                 close(link)
             }
         }
@@ -273,7 +282,8 @@ extension PeerNetwork {
         case .refuse(let refusal):
             if let peer = link.peer { noteShutOut(by: refusal, from: peer.replica, now) }
             noteFork(refusal)
-            if let peer = link.peer { log(.warning, "\(peer.logName) closed the link: \(refusal.text)") }
+            let advice = refusal.code == .expelled ? ". To rejoin, restart this node with an empty data directory" : ""
+            if let peer = link.peer { log(.warning, "\(peer.logName) closed the link: \(refusal.text)\(advice)") }
             close(link)
         case .entrance(let entrance) where !link.isUpstream: link.entrance = entrance
         default: dispatch(message, link, now)

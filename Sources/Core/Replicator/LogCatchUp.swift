@@ -100,7 +100,9 @@ final class LogCatchUp {
         case .failed(let reason):
             if let peer = link.peer {
                 network.log(
-                    .warning, "the partial resync of \(peer.logName) failed, and a full resync follows: \(reason)")
+                    .warning,
+                    "the partial resync of \(peer.logName) failed, and a full resync follows: \(reason). "
+                        + "If this repeats, check the disk")
             }
             return false
         }

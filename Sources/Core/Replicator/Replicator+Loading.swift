@@ -114,7 +114,9 @@ extension Replicator {
 
     /// The node waits again, as a new incarnation and without data. Only a node that has no writes of its own does this.
     func giveUpCluster(because reason: String, _ now: Moment) {
-        log(.warning, "this node discards its data and waits for a cluster: \(reason)")
+        log(
+            .warning,
+            "this node discards its data and waits for a cluster: \(reason). " + "Check that its peers are running")
         node.isLoading = true
         recoveryGate = .recovering
         network.startOver()

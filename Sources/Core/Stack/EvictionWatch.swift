@@ -42,7 +42,8 @@ struct EvictionWatch {
         }
         guard !roomier.isEmpty else { return "" }
         return
-            "this node evicts keys that others have room for, and an eviction deletes a key on every node: maxmemory is "
+            "this node evicts keys that others have room for, and an eviction deletes a key on every node. "
+            + "Give all nodes the same limit: maxmemory is "
             + "\(String(humanBytes: limit)) here, and larger or without limit at "
             + roomier.map(\.label).joined(separator: ", ")
     }

@@ -43,9 +43,16 @@ struct Acceptor {
             do throws(SystemError) { try watch(poller) } catch { pause(poller) }
         }
         let refused = refusals.due(nowMilliseconds: nowMilliseconds)
-        if refused > 0 { shared.logger.warning("more connections refused", ["count": .number(refused)]) }
+        if refused > 0 {
+            shared.logger.warning(
+                "more connections refused", ["count": .number(refused), "hint": "see the last refusal for the reason"])
+        }
         let failed = failures.due(nowMilliseconds: nowMilliseconds)
-        if failed > 0 { shared.logger.error("more connections not accepted", ["count": .number(failed)]) }
+        if failed > 0 {
+            shared.logger.error(
+                "more connections not accepted",
+                ["count": .number(failed), "hint": "check free memory and the limit of open files"])
+        }
     }
 
     /// `adopt` gets the descriptor and the client id of each connection that stays on this loop.
@@ -131,6 +138,7 @@ struct Acceptor {
             [
                 "reason": "\(reason)", "address": .text(Socket.peerAddress(descriptor)),
                 "maxclients": .number(limits.clientsMax), "refused-before": .number(withheld),
+                "hint": "raise maxclients, or set password-file if the reason is protected mode",
             ])
     }
 

@@ -39,7 +39,10 @@ struct ClientWarnings {
         guard let withheld = handshakes.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
         logger.warning(
             "TLS handshake failed",
-            ["reason": .text(reason), "address": .text(address), "failed-before": .number(withheld)])
+            [
+                "reason": .text(reason), "address": .text(address), "failed-before": .number(withheld),
+                "hint": "check that the client uses TLS, trusts this certificate, and sends its own if required",
+            ])
     }
 
     mutating func notePassword(from connection: UnsafeMutablePointer<Connection>) {

@@ -206,7 +206,10 @@ extension PeerThread where Machine: ~Copyable {
         guard let withheld = refusals.note(nowMilliseconds: now.monotonicMilliseconds) else { return }
         shared.logger.warning(
             "peer connection refused",
-            ["address": .text(address), "reason": .text(reason), "refused-before": .number(withheld)])
+            [
+                "address": .text(address), "reason": .text(reason), "refused-before": .number(withheld),
+                "hint": "if the address is not a node of this cluster, restrict access to the peer port",
+            ])
     }
 
     /// Stops accepting for a moment, because a listener that cannot be served would be reported forever.
