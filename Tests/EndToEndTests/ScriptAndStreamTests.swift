@@ -23,7 +23,7 @@ extension EndToEnd {
 
         @Test("An endless script holds up only its keys, and leaves nothing when it is killed", arguments: [1, 3])
         func endless(threads: Int) throws {
-            let server = try startSubject(.init(settings: [("busy-reply-threshold", "10")], threads: threads))
+            let server = try startSubject(.init(settings: [("busy-reply-threshold", "50")], threads: threads))
             let (caller, other, listener) = (try server.connect(), try server.connect(), try server.connect())
             try listener.texts("SUBSCRIBE c")
             try other.texts("WATCH k")

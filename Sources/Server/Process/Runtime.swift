@@ -121,6 +121,8 @@ final class Runtime {
     static func makeShared(
         _ settings: RuntimeSettings, port: Int, peerPort: Int, _ stop: Stop, _ logger: Logger
     ) throws(SystemError) -> ProcessState {
+        // OpenSSL loads its providers at the first hash, which would count against the time of the first script.
+        _ = SHA256.digest(.empty)
         let pages = HugePages()
         let populator = try Populator(pages)
         let source = PageSource(allocate: { populator.allocate($0) }, release: { pages.release($0, $1) })
