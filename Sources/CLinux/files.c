@@ -75,6 +75,8 @@ int a2_file_lock(int descriptor, int exclusive) {
     return RETRY(flock(descriptor, (exclusive ? LOCK_EX : LOCK_SH) | LOCK_NB));
 }
 
+void a2_file_unlock(int descriptor) { flock(descriptor, LOCK_UN); }
+
 void *a2_file_map(int descriptor, size_t length, int *error) {
     void *base = mmap(NULL, length, PROT_READ, MAP_SHARED, descriptor, 0);
     if (base == MAP_FAILED) {

@@ -50,6 +50,8 @@ public enum RawFile {
     /// Non-blocking: EWOULDBLOCK if the lock is held.
     public static func lock(_ file: Int32, exclusively: Bool) -> Int32 { a2_file_lock(file, exclusively ? 1 : 0) }
 
+    public static func unlock(_ file: Int32) { a2_file_unlock(file) }
+
     public static func rename(_ old: String, to new: String) -> Int32 { a2_rename(old, new) }
 
     public static func remove(_ path: String) -> Int32 { a2_remove_file(path) }

@@ -28,6 +28,7 @@ int a2_file_truncate(int descriptor, int64_t length);
 int a2_data_sync(int descriptor);
 // A whole-file lock, tied to the open file. Non-blocking: -EWOULDBLOCK if it is held.
 int a2_file_lock(int descriptor, int exclusive);
+void a2_file_unlock(int descriptor);
 
 // A read-only mapping of the first `length` bytes, null on failure with the negated errno in `error`.
 void *_Nullable a2_file_map(int descriptor, size_t length, int *_Nonnull error);

@@ -34,7 +34,11 @@ public struct SystemDisk: Disk, Sendable {
         return DiskFile(number: try check(RawFile.open(path, for: raw, permissions: permissions), operation, path))
     }
 
-    public func close(_ file: DiskFile) { RawFile.close(file.number) }
+    public func close(_ file: DiskFile) {
+        // A child process that is being spawned shares the open file, and would keep its lock for a moment.
+        RawFile.unlock(file.number)
+        RawFile.close(file.number)
+    }
 
     public func rename(_ old: String, to new: String) throws(StorageError) {
         try check(RawFile.rename(old, to: new), "rename", old)
