@@ -168,7 +168,7 @@ public struct RDBCollectionForm: Sendable {
         return true
     }
 
-    /// Clamped, because Valkey allows later deadlines than HEXPIRE, and a record cannot hold `Int64.max` as one.
+    /// Clamped, because Valkey allows later deadlines than HEXPIRE, and a record cannot hold Int64.max as one.
     private func append(deadline: Int64, to parts: inout NameList, _ text: inout ByteBuffer) {
         text.removeAll()
         text.append(decimal: min(max(deadline, 0), Limits.fieldDeadlineMillisecondsMax))

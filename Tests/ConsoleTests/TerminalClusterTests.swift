@@ -23,7 +23,7 @@ import Testing
         for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "DOWN") }
         try terminal.wait(for: "! node-3 is cut off from node-1 and node-2", seconds: 120)
         for index in 0..<20 { _ = try trio.call(0, "SET", "late:\(index)", "x") }
-        try terminal.type("7/cuts\r")
+        try terminal.type("7/disabled\r")
         try terminal.wait(for: "node-3  A2.LINK disabled the links with node 2", seconds: 120)
         for other in ["1", "2"] { _ = try trio.call(2, "A2.LINK", other, "UP") }
         try terminal.wait(for: "all well, all equal", seconds: 120)

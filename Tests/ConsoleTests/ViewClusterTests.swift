@@ -39,7 +39,8 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
         #expect(list(members["nodes"]).map { $0["state"] as? String } == ["up", "up", "cut-off"], "\(members)")
         let why = try trio.console("nodes", isJSON: false).text
         #expect(why.contains("node-3 is cut off from node-1 and node-2 for "), "\(why)")
-        #expect(why.contains("s: A2.LINK has disabled the link\n"), "\(why)")
+        let unwrapped = why.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        #expect(unwrapped.contains("s: A2.LINK has disabled the link"), "\(why)")
         (status, members) = try trio.document("digest")
         #expect(status == 0 && members["state"] as? String == "in-flight", "\(members)")
         #expect(

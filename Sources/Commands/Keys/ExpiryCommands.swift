@@ -143,7 +143,7 @@ private func expire(_ call: inout Invocation, _ unit: TimeUnit, isRelative: Bool
     let scaled = moment.multipliedReportingOverflow(by: unit == .seconds ? 1000 : 1)
     let sum = scaled.partialValue.addingReportingOverflow(isRelative ? call.nowMilliseconds : 0)
     if scaled.overflow || sum.overflow { throw .invalidExpireTime(call) }
-    // `Int64.max` means "never" in a record.
+    // Int64.max means "never" in a record.
     let deadline = min(sum.partialValue, .max - 1)
     let key = call.key(1)
     guard key.exists, conditions.allow(deadline, after: key.deadlineMilliseconds) else {

@@ -73,7 +73,7 @@ struct ExpiryOption {
             if overflow { throw .invalidExpireTime(call) }
             milliseconds = sum
         }
-        // `Int64.max` means "never" in a record.
+        // Int64.max means "never" in a record.
         return min(milliseconds, .max - 1)
     }
 }

@@ -164,7 +164,7 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
     var deadline: Int64?
     if lifetime > 0 {
         let sum = lifetime.addingReportingOverflow(options.isAbsolute ? 0 : call.nowMilliseconds)
-        // `Int64.max` means "never" in a record. On overflow the deadline wraps as in Redis, so the key is expired.
+        // Int64.max means "never" in a record. On overflow the deadline wraps as in Redis, so the key is expired.
         deadline = min(sum.partialValue, .max - 1)
     }
     if let deadline, deadline <= call.nowMilliseconds {

@@ -13,7 +13,7 @@ public enum MonitoringFiles {
         ),
         (
             "NotJoined", "a2_cluster_member == 0", 10, "critical",
-            "has not joined a cluster or is still loading its data. See a2_waiting_for in INFO."
+            "has not joined a cluster or is still loading its data. A2.READY says what it waits for."
         ),
         ("PeerDown", "a2_peer_up == 0", 2, "warning", "has no link with node {{ $labels.peer }}. A2.PEERS says why."),
         ("Lag", "a2_replication_lag_seconds > 10", 1, "warning", "is more than 10 s behind node {{ $labels.peer }}."),
@@ -27,7 +27,7 @@ public enum MonitoringFiles {
         ),
         (
             "WritesRefused", "a2_takes_writes == 0 or rate(a2_writes_refused_total[5m]) > 0", 1, "critical",
-            "rejects writes. See a2_write_gate in INFO and the log."
+            "rejects writes. A2.READY and the log say why."
         ),
         (
             "MemoryFull", "redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9 and a2_window_bytes", 5,
