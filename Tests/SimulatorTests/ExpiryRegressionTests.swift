@@ -1,4 +1,6 @@
 /// Faults of expiry that the soak has found, each as a directed scenario.
+import Base
+import Engine
 import RESP
 import Testing
 
@@ -25,6 +27,24 @@ import Testing
         regions.synchronize()
         #expect(regions.shown() == ["hash {x 4}"])
     }
+
+    #if DEBUG
+        @Test("A SET removes an expired collection, whether or not a reader has looked at it", arguments: [false, true])
+        func flaggedCollection(isRead: Bool) {
+            var regions = Regions(2)
+            regions.run(0, "SADD k a b")
+            regions.synchronize()
+            regions.run(0, "PEXPIRE k 100")
+            // A change after the deadline makes readers flag the elements one by one.
+            regions.run(1, "SREM k b", later: 200)
+            regions.synchronize()
+            if isRead { #expect(regions.run(0, "EXISTS k") == .integer(0)) }
+            regions.run(0, "SET k v")
+            let partition = regions.simulation.nodes[0].partition(Slots.partition(Regions.key))
+            let cells = partition.pointee.describeCells(of: Array(Regions.key.utf8))
+            #expect(cells.count == 1, "\(cells)")
+        }
+    #endif
 
     @Test("A clock that is set back before a deadline shows the whole collection again")
     func clockSetBack() {

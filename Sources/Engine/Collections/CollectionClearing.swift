@@ -113,7 +113,20 @@ extension UnsafeMutablePointer<Collection> {
     /// Whether there is data to remove, visible or expired, as opposed to only the history of earlier removes.
     var hasAnythingToRemove: Bool {
         let (count, gone) = (pointee.storage.count, pointee.storage.goneCount)
-        return count > gone || pointee.storage.volatileCount > 0
+        return count > gone || pointee.storage.volatileCount > 0 || pointee.flaggedHorizon != 0 && hasHiddenElement()
+    }
+
+    /// Elements that a reader has flagged as expired count as gone, but still have to be removed.
+    @inline(never)
+    private func hasHiddenElement() -> Bool {
+        var position: UInt64? = 0
+        var isFound = false
+        while let at = position, !isFound {
+            position = pointee.storage.visit(at) { slot in
+                if !pointee.storage.isMarks(slot), slot.entry.hasAnythingToRemove { isFound = true }
+            }
+        }
+        return isFound
     }
 
     /// True if removed counters are waiting to settle and no deadline applies. The collection is then emptied and
