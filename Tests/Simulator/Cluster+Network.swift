@@ -128,6 +128,8 @@ extension Cluster {
         if hasCome {
             renewLease(receiver.node)
             node.network.receive(link: receiver.link, &input.pointee, moment(receiver.node))
+            // A server extends its lease before it observes a peer's stamp, so no crash falls between the two.
+            renewLease(receiver.node)
             obey(receiver.node)
             drain(receiver.node)
             planTurn(receiver.node, in: Int64(random.below(4)))
