@@ -29,7 +29,8 @@ import Testing
     }
 
     #if DEBUG
-        @Test("A SET removes an expired collection, whether or not a reader has looked at it", arguments: [false, true])
+        @Test(
+            "A SET removes an expired collection, whether or not a reader has looked at it", arguments: [false, true])
         func flaggedCollection(isRead: Bool) {
             var regions = Regions(2)
             regions.run(0, "SADD k a b")
