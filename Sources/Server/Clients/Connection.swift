@@ -187,6 +187,8 @@ struct Connection: ~Copyable {
     /// Drops all unsent and pending replies, and has the connection closed.
     mutating func abort() {
         for writer in [reply, output] { writer.pointee.removeAll { ReplyWriter.release($0) } }
+        // The rest of a reply may still be appended. The client would take it for the reply to an earlier command.
+        reply.pointee.markOverflowed()
         pendingReplies.removeAll()
         unwantedReplies = nil
         closesAfterReply = true
