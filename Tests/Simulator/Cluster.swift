@@ -439,7 +439,9 @@ public final class Cluster {
         var theirs: [VersionVector] = []
         if let peer = slots[other].node {
             // A node that is leaving still hands on what it has.
-            guard peer.cluster.id == node.cluster.id, !peer.isOutside || peer.isHandingOver else { return false }
+            guard peer.cluster.id == node.cluster.id, !peer.isOutside || peer.isHandingOver && !peer.hasLeft else {
+                return false
+            }
             theirs = Self.watchedPartitions.map(peer.versions)
         } else if let disk = slots[other].disk, disk.cluster.id == node.cluster.id {
             theirs = (disk.isCut ? nil : disk.batches.last?.versions) ?? disk.synced ?? []

@@ -63,6 +63,8 @@ final class ClusterNode {
     var isGivenUp = false
     /// Asked to leave, and not gone before all it has is with somebody else.
     var isHandingOver: Bool { core.node.writeGate?.text.hasPrefix("READONLY this node is leaving") == true }
+    /// The hand-over is complete. No member will link with this process again.
+    var hasLeft: Bool { lines.contains { $0.text.hasSuffix("it has left the cluster and can be stopped") } }
     /// A member refuses it for its name: the operator has to start it empty.
     var isRefused = false
     /// What it has last given to be kept.
