@@ -8,6 +8,7 @@
 ///     4, group, consumer's name     `ConsumerTimes`
 ///     5, group, id (16)             `StreamClaim` of the first delivery: the entry is pending
 ///     6, group, id (16)             `StreamClaim` of a later one
+///     7 to 10                       the state of idempotent XADD; see `IdempotentAdd`
 ///
 /// A *lane* holds the entries added by one replica; every node receives them in id order. Cumulative data has one cell
 /// per writer, and readers merge those. XACK removes cell 5 and XCLAIM writes cell 6, so an acknowledgement wins over a
@@ -17,6 +18,7 @@ import Base
 public enum StreamName: UInt8 {
     case ledger = 1
     case group, progress, consumer, pending, reclaimed
+    case idempotenceLimits, idempotentID, idempotentOrder, idempotenceCounts
 
     public static let entryMark: UInt8 = 0x80
 
@@ -240,6 +242,15 @@ public struct StreamClaim: StreamCellValue {
     public var node: UInt8
     public var deliveredMilliseconds: Int64
     public var deliveries: Int64
+    /// XNACK has released the entry: it is pending without a consumer.
+    public private(set) var isReleased = false
+
+    /// A released entry counts as delivered at time 0, so that any consumer can claim it at once.
+    public static func released(node: UInt8, deliveries: Int64) -> StreamClaim {
+        var claim = StreamClaim([], node: node, at: 0, deliveries: deliveries)
+        claim.isReleased = true
+        return claim
+    }
 
     public init(_ consumer: [UInt8], node: UInt8, at milliseconds: Int64, deliveries: Int64) {
         (self.consumer, self.node, deliveredMilliseconds, self.deliveries) = (
@@ -249,6 +260,7 @@ public struct StreamClaim: StreamCellValue {
 
     public init(_ reader: inout ByteReader) {
         self.init(reader.lengthPrefixed().array, node: reader.byte(), at: reader.zigzag(), deliveries: reader.zigzag())
+        isReleased = reader.isValid && !reader.isAtEnd && reader.byte() == 1
     }
 
     public func encode(to value: inout ByteBuffer) {
@@ -257,6 +269,7 @@ public struct StreamClaim: StreamCellValue {
         value.append(node)
         value.append(zigzag: deliveredMilliseconds)
         value.append(zigzag: deliveries)
+        if isReleased { value.append(1 as UInt8) }
     }
 
     public func idleMilliseconds(at now: Int64) -> Int64 { max(now - deliveredMilliseconds, 0) }
