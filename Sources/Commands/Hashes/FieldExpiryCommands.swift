@@ -1,4 +1,4 @@
-/// Hash field expiration: the HEXPIRE family as in Redis 7.4, and HGETEX, HSETEX and HGETDEL as in Redis 8.0.
+/// Hash field expiration: the HEXPIRE family, HGETEX, HSETEX and HGETDEL. `FieldOptions` parses their options.
 import Base
 import CRDT
 import Engine
@@ -71,8 +71,9 @@ let fieldExpiryCommands: [Command] = [
     Command(
         name: "HSETEX", arity: -6, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("RW UPDATE")],
         arguments:
-            "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
-        summary: "Stores hash fields together with a TTL. FNX requires that none of them exists, FXX that all do.",
+            "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
+        summary:
+            "Stores hash fields together with a TTL. FNX requires that none of them exists, FXX that all do. NX and XX apply to the key.",
         since: "8.0.0", group: "hash", complexity: "O(log N) per field, if N fields of the hash have a TTL.",
         conflict: "the later value of a field wins, together with its TTL; conditions are checked on this node only",
         handler: setAndExpire),
@@ -95,33 +96,15 @@ private func deadlineRow(_ name: StaticString, _ summary: StaticString, handler:
         complexity: "O(1) per field.", tips: "nondeterministic_output", handler: handler)
 }
 
-/// The unit and origin of a time argument.
-private enum FieldTime {
-    case seconds, milliseconds, unixSeconds, unixMilliseconds
-
-    var isRelative: Bool { self == .seconds || self == .milliseconds }
-    var unitMilliseconds: Int64 { self == .seconds || self == .unixSeconds ? 1000 : 1 }
-
-    /// Converts the time at an argument index to Unix milliseconds.
-    func deadline(_ call: borrowing Invocation, at index: Int) throws(CommandError) -> Int64 {
-        let time = try call.arguments.integer(index)
-        if time < 0 { throw .fixed("ERR invalid expire time, must be >= 0") }
-        let (milliseconds, overflow) = time.multipliedReportingOverflow(by: unitMilliseconds)
-        let start = isRelative ? call.nowMilliseconds : 0
-        if overflow || milliseconds > Limits.fieldDeadlineMillisecondsMax - start { throw .invalidExpireTime(call) }
-        return start + milliseconds
-    }
-}
-
 extension Invocation {
-    /// The arguments after `FIELDS numfields`, which starts at `index` and ends the command.
-    fileprivate borrowing func fields(
-        from index: Int, _ badCount: StaticString = "ERR Number of fields must be a positive integer"
-    ) throws(CommandError) -> Range<Int> {
+    /// The fields of a command without options.
+    fileprivate borrowing func fields(from index: Int) throws(CommandError) -> Range<Int> {
         guard arguments.count > index + 1, arguments.isWord(index, "fields") else {
             throw .fixed("ERR Mandatory argument FIELDS is missing or not at the right position")
         }
-        guard let count = arguments[index + 1].canonicalInteger, count > 0 else { throw .fixed(badCount) }
+        guard let count = arguments[index + 1].canonicalInteger, count > 0 else {
+            throw .fixed("ERR Number of fields must be a positive integer")
+        }
         guard count == arguments.count - index - 2 else {
             throw .fixed("ERR The `numfields` parameter must match the number of arguments")
         }
@@ -134,9 +117,8 @@ private func expire(_ call: inout Invocation, _ time: FieldTime) throws(CommandE
     var event: StaticString?
     defer { if let event { hash?.notify(event) } }
     let deadline = try time.deadline(call, at: 2)
-    let conditions = ExpiryConditions(word: call.arguments, 3)
-    let fields = try call.fields(
-        from: conditions.isEmpty ? 3 : 4, "ERR Parameter `numFields` should be greater than 0")
+    let options = try FieldOptions(call, of: .expire)
+    let (conditions, fields) = (options.deadlineConditions, options.fields)
     call.reply.array(fields.count)
     for index in fields {
         let name = call.arguments[index]
@@ -221,45 +203,13 @@ private func take(_ call: inout Invocation) throws(CommandError) {
     }
 }
 
-/// The expiration option of HGETEX and HSETEX.
-private enum FieldExpiry {
-    case none, keep, persist
-    case at(Int64)
-
-    /// Nil if the argument is not an expiration option. A time is read from the next argument.
-    init?(_ call: borrowing Invocation, _ index: Int) throws(CommandError) {
-        let time: FieldTime
-        if call.arguments.isWord(index, "ex") {
-            time = .seconds
-        } else if call.arguments.isWord(index, "px") {
-            time = .milliseconds
-        } else if call.arguments.isWord(index, "exat") {
-            time = .unixSeconds
-        } else if call.arguments.isWord(index, "pxat") {
-            time = .unixMilliseconds
-        } else {
-            return nil
-        }
-        guard index + 1 < call.arguments.count else { throw .notInteger }
-        self = .at(try time.deadline(call, at: index + 1))
-    }
-}
-
 @Sendable
 private func getAndExpire(_ call: inout Invocation) throws(CommandError) {
     let hash = try call.collectionToChange(1, .hash)
     var event: StaticString?
     defer { if let event { hash?.notify(event) } }
-    var expiry = FieldExpiry.none
-    var index = 2
-    if let time = try FieldExpiry(call, index) {
-        expiry = time
-        index += 2
-    } else if call.arguments.isWord(index, "persist") {
-        expiry = .persist
-        index += 1
-    }
-    let fields = try call.fields(from: index)
+    let options = try FieldOptions(call, of: .get)
+    let (expiry, fields) = (options.expiry, options.fields)
     call.reply.array(fields.count)
     for index in fields {
         guard let hash, let field = hash.fieldToChange(call.arguments[index]) else {
@@ -275,65 +225,20 @@ private func getAndExpire(_ call: inout Invocation) throws(CommandError) {
     }
 }
 
-private struct FieldSetting {
-    enum Condition {
-        case none, allNew, allThere
-    }
-
-    private(set) var condition = Condition.none
-    private(set) var expiry = FieldExpiry.none
-    /// Alternating fields and values.
-    private(set) var pairs = 0..<0
-
-    init(_ call: borrowing Invocation) throws(CommandError) {
-        let arguments = call.arguments
-        var index = 2
-        while index < arguments.count {
-            if arguments.isWord(index, "fields") {
-                guard index + 3 < arguments.count else { throw .wrongArity(call.commandName) }
-                guard let count = arguments[index + 1].canonicalInteger, count > 0 else {
-                    throw .fixed("ERR invalid number of fields")
-                }
-                pairs = index + 2..<arguments.count
-                guard pairs.count.isMultiple(of: 2), count == pairs.count / 2 else {
-                    throw .wrongArity(call.commandName)
-                }
-                return
-            }
-            let isNew = arguments.isWord(index, "fnx")
-            if isNew || arguments.isWord(index, "fxx") {
-                guard case .none = condition else {
-                    throw .fixed("ERR Only one of FXX or FNX arguments can be specified")
-                }
-                condition = isNew ? .allNew : .allThere
-                index += 1
-                continue
-            }
-            let time = try FieldExpiry(call, index)
-            guard time != nil || arguments.isWord(index, "keepttl") else {
-                throw .quoting("ERR unknown argument: ", arguments[index], "")
-            }
-            guard case .none = expiry else {
-                throw .fixed("ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified")
-            }
-            expiry = time ?? .keep
-            index += time == nil ? 1 : 2
-        }
-        throw .wrongArity(call.commandName)
-    }
-}
-
 @Sendable
 private func setAndExpire(_ call: inout Invocation) throws(CommandError) {
-    let setting = try FieldSetting(call)
+    let setting = try FieldOptions(call, of: .set)
+    if let mustExist = setting.keyMustExist, try (call.collectionToChange(1, .hash) != nil) != mustExist {
+        return call.reply.integer(0)
+    }
     let hash = try call.collectionToFill(1, .hash)
-    for index in setting.pairs where index.isMultiple(of: 2) == setting.pairs.lowerBound.isMultiple(of: 2) {
-        let isThere = hash.element(call.arguments[index]).exists
-        if setting.condition == .allNew && isThere || setting.condition == .allThere && !isThere {
+    let names = stride(from: setting.fields.lowerBound, to: setting.fields.upperBound, by: 2)
+    if let mustExist = setting.fieldsMustExist {
+        for index in names where hash.element(call.arguments[index]).exists != mustExist {
             return call.reply.integer(0)
         }
     }
-    for index in stride(from: setting.pairs.lowerBound, to: setting.pairs.upperBound, by: 2) {
+    for index in names {
         let field = hash.expiringField(call.arguments[index])
         switch setting.expiry {
         case .none, .persist: field.set(call.arguments.value(index + 1))
