@@ -9,7 +9,7 @@ import PackageDescription
 ///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options TLS
 ///     OS → Base CLinux                  TLS → OS COpenSSL
 ///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
-///     Core Manual → Commands → NodeState CLua   NodeState → Engine RDB RESP Replication Options
+///     Core Manual → Commands → NodeState CLua CXXHash   NodeState → Engine RDB RESP Replication Options
 ///     Engine RDB Replication → CRDT             CRDT RESP Options → Base → CIntrinsics CCrypto   CLua → CCrypto
 let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"] != nil
 
@@ -68,6 +68,7 @@ let package = Package(
         .target(
             name: "CLua", dependencies: ["CCrypto"],
             linkerSettings: [.linkedLibrary("luajit-5.1"), .linkedLibrary("m")]),
+        .target(name: "CXXHash", linkerSettings: [.linkedLibrary("xxhash")]),
         module("Base", ["CIntrinsics", "CCrypto"]),
         module("CRDT", ["Base"]),
         module("RESP", ["Base"]),
@@ -78,7 +79,10 @@ let package = Package(
         module("NodeState", ["Base", "CIntrinsics", "CRDT", "Replication", "Engine", "RDB", "RESP", "Options"]),
         module(
             "Commands",
-            ["Base", "CIntrinsics", "CLua", "CRDT", "Replication", "Engine", "RESP", "Options", "NodeState", "RDB"]),
+            [
+                "Base", "CIntrinsics", "CLua", "CXXHash", "CRDT", "Replication", "Engine", "RESP", "Options",
+                "NodeState", "RDB",
+            ]),
         module("Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands"]),
         module("Manual", ["NodeState", "Commands", "Options"]),
         module("OS", ["Base", "CLinux"]),

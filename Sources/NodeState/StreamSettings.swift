@@ -13,11 +13,20 @@ public final class StreamSettings: Sendable {
     private let mode = Atomic(Mode.auto)
     private let patienceMilliseconds = Atomic<Int64>(0)
     private let nodeEntries = Atomic<Int>(1)
+    private let idempotence = Guarded(IdempotenceLimits(durationSeconds: 1, recordsMax: 1))
+
+    /// For streams without XCFGSET.
+    public var idempotenceLimits: IdempotenceLimits { idempotence.withLock { $0 } }
 
     /// `stream-node-max-entries`: the granularity of approximate trimming.
     public var nodeEntriesMax: Int { nodeEntries.load(ordering: .relaxed) }
 
     func adopt(_ settings: Settings) {
+        idempotence.withLock {
+            $0 = IdempotenceLimits(
+                durationSeconds: settings.integer(.streamIDMPDuration), recordsMax: settings.integer(.streamIDMPMaxSize)
+            )
+        }
         nodeEntries.store(max(settings.integer(.streamNodeMaxEntries), 1), ordering: .relaxed)
         let text = settings.text(.streamRead)
         mode.store(text == "eager" ? .eager : text == "ordered" ? .ordered : .auto, ordering: .relaxed)

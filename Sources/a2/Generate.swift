@@ -49,7 +49,7 @@ private func debianFiles(manDirectory: String) throws(UsageError) -> [GeneratedF
         Maintainer: \(Environment.all["DEBFULLNAME"] ?? "Local build") <\(Environment.all["DEBEMAIL"] ?? "root@localhost")>
         Section: database
         Priority: optional
-        Depends: libc6 (>= 2.36), libedit2, libgcc-s1, libluajit-5.1-2, libssl3, libstdc++6
+        Depends: libc6 (>= 2.36), libedit2, libgcc-s1, libluajit-5.1-2, libssl3, libstdc++6, libxxhash0
         Description: Redis-compatible active-active database
          Every region takes every write, and nodes that have seen the same writes show
          the same data. Start it with: systemctl enable --now a2

@@ -48,7 +48,7 @@ let clusterCommands: [Command] = [
                 "SLOTS", [], 2, "",
                 "Lists slot ranges, each with the node in this region that clients should prefer for it.", slots),
         ]),
-    mode("READONLY"), mode("READWRITE"),
+    mode("READONLY"), mode("READWRITE"), mode("ASKING"),
 ]
 
 private func row(

@@ -24,7 +24,7 @@ let elementScanCommands: [Command] = [
     row(
         "ZSCAN",
         "Reads the next batch of a sorted set, in no particular order, and a cursor to continue from. A member that is present throughout the scan appears exactly once.",
-        group: "sorted-set"
+        group: "sorted-set", arguments: "key cursor [MATCH pattern] [COUNT count] [NOSCORES]"
     ) {
         (call) throws(CommandError) in try scan(&call, .sortedSet)
     },
@@ -66,7 +66,7 @@ private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandErr
             guard glob.matchesName(element.name) else { return }
             found.append(element.name)
             if type == .hash, options.showsValues { element.withBytes { found.append($0) } }
-            if type == .sortedSet {
+            if type == .sortedSet, options.showsValues {
                 score.removeAll()
                 score.append(double: element.score)
                 found.append(score.view)

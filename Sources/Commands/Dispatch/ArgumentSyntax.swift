@@ -235,7 +235,8 @@ extension ArgumentSyntax {
         "seconds", "milliseconds", "offset", "count", "increment", "decrement", "index", "start", "end", "stop",
         "cursor", "numkeys", "db", "destination-db", "index1", "index2", "timeout", "client-id", "numreplicas",
         "numlocal", "protover", "version", "bit", "rank", "len", "num-matches", "partition", "bucket",
-        "max-age", "idle-time", "frequency", "bits", "ttl", "port", "slot", "cluster-bus-port",
+        "max-age", "idle-time", "frequency", "bits", "ttl", "port", "slot", "cluster-bus-port", "integer",
+        "num-vertices",
     ]
 
     private static let doubles = ["longitude", "latitude", "radius", "width", "height", "weight", "score", "float"]

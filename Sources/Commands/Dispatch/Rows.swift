@@ -27,7 +27,8 @@ public struct Command: Sendable {
     }
 
     fileprivate static let groups: [[Command]] = [
-        stringCommands, multiStringCommands, stringRangeCommands, counterCommands, lcsCommands, bitmapCommands,
+        stringCommands, conditionalCommands, boundedIncrementCommands, multiStringCommands, stringRangeCommands,
+        counterCommands, lcsCommands, bitmapCommands,
         bitfieldCommands, setCommands, setRandomCommands, setAlgebraCommands, hashCommands, fieldExpiryCommands,
         hashReadingCommands,
         listCommands, listSearchCommands, listMoveCommands, sortedSetCommands, sortedSetRangeCommands,
@@ -35,7 +36,8 @@ public struct Command: Sendable {
         elementScanCommands, keyCommands, sortCommands, expiryCommands,
         payloadCommands, scanCommands, walkCommands,
         transactionCommands, scriptCommands, functionCommands, blockingCommands, pubSubCommands, streamCommands,
-        streamReadCommands, groupCommands, pendingCommands, streamInfoCommands, quotaCommands, spendingCommands,
+        streamReadCommands, groupCommands, pendingCommands, idempotenceCommands, streamInfoCommands, quotaCommands,
+        spendingCommands,
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, memoryCommands, configurationCommands, infoCommands, debugCommands, accessCommands,
         a2Commands, historyCommands, digestCommands, peerCommands, clusterCommands, metricsCommands,

@@ -1,4 +1,4 @@
-/// Geospatial searches within a circle or a box.
+/// Geospatial searches within a circle, a box or a polygon.
 import Base
 import CRDT
 import Engine
@@ -14,9 +14,9 @@ let geoSearchCommands: [Command] = [
     Command(
         name: "GEOSEARCH", arity: -7, flags: .readOnly, keys: [.one("RO ACCESS")],
         arguments:
-            "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI>> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
+            "key <<FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI>> | BYPOLYGON num-vertices longitude latitude longitude latitude longitude latitude [longitude latitude ...]> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
         summary:
-            "Finds the stored locations within a radius or rectangle, centered on a member or on given coordinates.",
+            "Finds the stored locations within a radius or rectangle, centered on a member or on given coordinates, or within a polygon.",
         since: "6.2.0",
         group: "geo", complexity: searchComplexity,
         handler: { (call) throws(CommandError) in try search(&call, .search) }),
@@ -24,7 +24,7 @@ let geoSearchCommands: [Command] = [
         name: "GEOSEARCHSTORE", arity: -8, flags: [.write, .denyOutOfMemory],
         keys: [KeySpec(1, 1, "OW UPDATE"), KeySpec(2, 2, "RO ACCESS")],
         arguments:
-            "destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI>> [ASC | DESC] [COUNT count [ANY]] [STOREDIST]",
+            "destination source <<FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius <M | KM | FT | MI> | BYBOX width height <M | KM | FT | MI>> | BYPOLYGON num-vertices longitude latitude longitude latitude longitude latitude [longitude latitude ...]> [ASC | DESC] [COUNT count [ANY]] [STOREDIST]",
         summary:
             "Replaces the destination with the locations that GEOSEARCH would find. With STOREDIST, their scores are the distances.",
         since: "6.2.0", group: "geo", complexity: searchComplexity, conflict: storeConflict,
@@ -100,11 +100,11 @@ private struct GeoRequest {
     private var (center, outline) = (Center.none, Outline.none)
 
     private enum Center {
-        case none, member, point
+        case none, member, point, polygon
     }
 
     private enum Outline {
-        case none, circle, box
+        case none, circle, box, polygon
     }
 
     init(_ call: borrowing Invocation, _ kind: Kind) throws(CommandError) {
@@ -187,6 +187,10 @@ private struct GeoRequest {
         _ arguments: borrowing Arguments, _ index: Int
     ) throws(CommandError) -> Int {
         let following = arguments.count - index - 1
+        if outline == .polygon { return 0 }
+        if arguments.isWord(index, "bypolygon"), following >= 1, center == .none, outline == .none {
+            return 2 + 2 * (try readPolygon(arguments, index + 1))
+        }
         if arguments.isWord(index, "frommember"), following >= 1, center != .point {
             if members != nil { shape.center = try place(of: arguments[index + 1]) }
             center = .member
@@ -230,6 +234,18 @@ private struct GeoRequest {
         if width < 0 || height < 0 { throw .fixed("ERR height or width cannot be negative") }
         shape.outline = .box(width: width, height: height)
         shape.unitMetres = try arguments.unitMetres(index + 2)
+    }
+
+    /// Returns the number of vertices.
+    private mutating func readPolygon(_ arguments: Arguments, _ index: Int) throws(CommandError) -> Int {
+        guard let count = arguments[index].canonicalInteger else { throw .fixed("ERR invalid number of vertices") }
+        guard count >= 3, count <= (arguments.count - index - 1) / 2 else {
+            throw .fixed("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices")
+        }
+        let vertices = try (0..<Int(count)).map { (at) throws(CommandError) in try arguments.point(index + 1 + 2 * at) }
+        let polygon = GeoPolygon(vertices: vertices)
+        (shape.center, shape.outline, center, outline) = (polygon.center, .polygon(polygon), .polygon, .polygon)
+        return vertices.count
     }
 
     struct Match {

@@ -1,4 +1,4 @@
-/// The circle or box of a search, and the cells that cover it.
+/// The circle, box or polygon of a search, and the cells that cover it.
 import Base
 import CIntrinsics
 
@@ -6,6 +6,7 @@ struct GeoShape {
     enum Outline {
         case circle(radius: Double)
         case box(width: Double, height: Double)
+        case polygon(GeoPolygon)
     }
 
     var center = GeoPoint(longitude: 0, latitude: 0)
@@ -24,6 +25,7 @@ struct GeoShape {
             let beside = GeoPoint(longitude: center.longitude, latitude: point.latitude)
             guard point.distance(to: beside) <= width * unitMetres / 2 else { return nil }
             return center.distance(to: point)
+        case .polygon(let polygon): return polygon.contains(point) ? center.distance(to: point) : nil
         }
     }
 
@@ -36,6 +38,9 @@ struct GeoShape {
         case .box(let width, let height):
             let (half, up) = (width / 2, height / 2)
             return (half * unitMetres, up * unitMetres, (half * half + up * up).squareRoot() * unitMetres)
+        case .polygon(let polygon):
+            let reach = polygon.vertices.reduce(0) { max($0, center.distance(to: $1)) }
+            return (reach, reach, reach)
         }
     }
 
@@ -57,6 +62,7 @@ struct GeoShape {
     /// The centre's cell and its neighbours, sized to cover the shape, except those that the shape does not touch. The
     /// order matches Redis, because an unsorted search replies in this order.
     var cells: [GeoCell] {
+        if case .polygon(let polygon) = outline { return polygon.cells }
         let bounds = bounds
         var cell = GeoCell(center, step: stepEstimate)
         let isCovered =

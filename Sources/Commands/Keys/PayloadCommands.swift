@@ -27,6 +27,12 @@ let payloadCommands: [Command] = [
         conflict: "counts as a new write: the later string wins, and collections merge",
         categories: "@dangerous", handler: restore),
     Command(
+        name: "RESTORE-ASKING", arity: -4, flags: [.write, .denyOutOfMemory], keys: [.one("OW UPDATE")],
+        arguments: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+        summary: "Works like RESTORE. MIGRATE on a node of a Redis Cluster sends it.", since: "3.0.0",
+        group: "generic", complexity: "The same as RESTORE.", conflict: "merges like RESTORE",
+        categories: "@dangerous", handler: restore),
+    Command(
         name: "A2.RESTORE", arity: -4, flags: [.write, .denyOutOfMemory, .noMulti, .noScript],
         keys: [.one("OW UPDATE")],
         arguments: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",

@@ -51,8 +51,10 @@ struct ScanOptions {
     init(_ arguments: Arguments, from first: Int, of scanned: ValueType?) throws(CommandError) {
         var index = first
         while index < arguments.count {
-            if arguments.isWord(index, "novalues") {
-                guard scanned == .hash else { throw .fixed("ERR NOVALUES option can only be used in HSCAN") }
+            let isNoValues = arguments.isWord(index, "novalues")
+            if isNoValues || arguments.isWord(index, "noscores") {
+                if isNoValues, scanned != .hash { throw .fixed("ERR NOVALUES option can only be used in HSCAN") }
+                if !isNoValues, scanned != .sortedSet { throw .fixed("ERR NOSCORES option can only be used in ZSCAN") }
                 showsValues = false
                 index += 1
                 continue

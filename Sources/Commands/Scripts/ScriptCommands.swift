@@ -72,6 +72,10 @@ let scriptCommands: [Command] = [
                 since: "2.6.0", group: "scripting",
                 complexity: "O(N) for N bytes of source.",
                 conflict: "scripts loaded on any node reach all nodes", handler: load),
+            Command(
+                name: "SHOW", arity: 3, flags: [.noScript, .stale, .managesScripts], arguments: "sha1",
+                summary: "Replies with the source of the script that EVALSHA would run.", since: "8.0.0",
+                group: "scripting", complexity: "O(N) for N bytes of source.", handler: show),
         ]),
 ]
 
@@ -96,6 +100,15 @@ private func exists(_ call: inout Invocation) throws(CommandError) {
         let isKnown = hash.map { call.node.scripts.find($0) != nil || call.loadedScript($0) != nil } ?? false
         call.reply.integer(isKnown ? 1 : 0)
     }
+}
+
+@Sendable
+private func show(_ call: inout Invocation) throws(CommandError) {
+    if let hash = ScriptHash(digits: call.arguments[2]) {
+        if let text = call.loadedScript(hash) { return call.reply.bulk(text) }
+        if let script = call.node.scripts.find(hash) { return call.reply.bulk(bytes: script.text) }
+    }
+    throw .fixed("NOSCRIPT No matching script.")
 }
 
 @Sendable

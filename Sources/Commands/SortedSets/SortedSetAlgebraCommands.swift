@@ -11,12 +11,13 @@ let sortedSetAlgebraCommands: [Command] =
             "ZUNION",
             "Lists the members that occur in any of the inputs, ordered by their combined score. Members of a plain set score 1.",
             sumComplexity,
-            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]", .union),
+            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]",
+            .union),
         reading(
             "ZINTER",
             "Lists the members that occur in all of the inputs, ordered by their combined score. Members of a plain set score 1.",
             intersectionComplexity,
-            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]",
+            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]",
             .intersection),
         reading(
             "ZDIFF", "Lists the members of the first input that occur in none of the others, ordered by score.",
@@ -25,11 +26,12 @@ let sortedSetAlgebraCommands: [Command] =
         storing(
             "ZUNIONSTORE", "Replaces the destination with the result of ZUNION and replies with its size.", "2.0.0",
             sumComplexity,
-            "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]", .union),
+            "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
+            .union),
         storing(
             "ZINTERSTORE", "Replaces the destination with the result of ZINTER and replies with its size.", "2.0.0",
             intersectionComplexity,
-            "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]",
+            "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
             .intersection),
         storing(
             "ZDIFFSTORE", "Replaces the destination with the result of ZDIFF and replies with its size.", "6.2.0",
@@ -97,11 +99,13 @@ private struct SetRequest {
 
     enum Aggregate {
         case sum, lowest, highest
+        /// The sum of the weights of the inputs that have the member.
+        case count
 
         func callAsFunction(_ left: Double, _ right: Double) -> Double {
             switch self {
             // Infinity plus negative infinity is 0.
-            case .sum: (left + right).isNaN ? 0 : left + right
+            case .sum, .count: (left + right).isNaN ? 0 : left + right
             case .lowest: min(left, right)
             case .highest: max(left, right)
             }
@@ -149,6 +153,8 @@ private struct SetRequest {
                     aggregate = .lowest
                 } else if arguments.isWord(index + 1, "max") {
                     aggregate = .highest
+                } else if arguments.isWord(index + 1, "count") {
+                    aggregate = .count
                 } else {
                     throw .syntax
                 }
@@ -181,7 +187,7 @@ private struct SetRequest {
             var score: Double?
             for source in order {
                 guard let present = sources[source]?.memberScore(name) else { continue }
-                let weighted = present * weights[source]
+                let weighted = (aggregate == .count ? 1 : present) * weights[source]
                 let number = weighted.isNaN ? 0 : weighted
                 score = score.map { aggregate($0, number) } ?? number
             }

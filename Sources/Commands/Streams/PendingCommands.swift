@@ -35,6 +35,12 @@ let pendingCommands: [Command] = [
             "O(W log N) per pending entry examined, for a stream of N entries written by W nodes. Examines at most 10 times COUNT.",
         since: "6.2.0",
         conflict: "regions that call it at least every ten seconds take turns", claimIdle),
+    streamRow(
+        "XNACK", -7, [.write, .fast], .one("RW UPDATE"),
+        "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]",
+        "Releases pending entries from their consumers, so that any consumer can claim them at once. SILENT lowers the delivery count by one, and FATAL sets it to the maximum.",
+        complexity: "O(log N) per ID, for a stream of N entries.", since: "8.8.0",
+        conflict: "counts as a claim without a consumer: the later claim wins, and XACK wins over both", release),
 ]
 
 /// Decides which pending entries this node may claim now.
@@ -44,7 +50,7 @@ struct Reclaiming {
     fileprivate let now: Int64
 
     func admits(_ id: StreamID, _ claim: StreamClaim) -> Bool {
-        let overdue = claim.idleMilliseconds(at: now) - idleMilliseconds
+        let overdue = claim.idleMilliseconds(at: now) - (claim.isReleased ? 0 : idleMilliseconds)
         return overdue >= 0
             && turns?.isOurs(lot: id.milliseconds, writer: claim.node, since: now - overdue, at: now) != false
     }
@@ -53,9 +59,16 @@ struct Reclaiming {
 extension StreamClaim {
     func following(_ former: StreamClaim, counts: Bool = true) -> StreamClaim {
         var claim = self
-        claim.deliveries = former.deliveries &+ (counts ? 1 : 0)
+        claim.deliveries = former.deliveries + (counts && former.deliveries < .max ? 1 : 0)
         return claim
     }
+
+    func isIdle(for milliseconds: Int64, at now: Int64) -> Bool {
+        isReleased || idleMilliseconds(at: now) >= milliseconds
+    }
+
+    /// The idle time that XPENDING reports.
+    func shownIdleMilliseconds(at now: Int64) -> Int64 { isReleased ? -1 : idleMilliseconds(at: now) }
 }
 
 extension Invocation {
@@ -107,7 +120,7 @@ private func pending(_ call: inout Invocation) throws(CommandError) {
     var found: [(StreamID, StreamClaim)] = []
     try call.group(of: call.stream(1)).forEachPending(from: low) { id, claim in
         guard id <= high, found.count < limit else { return false }
-        if consumer == nil || claim.consumer == consumer, claim.idleMilliseconds(at: now) >= idle {
+        if consumer == nil || claim.consumer == consumer && !claim.isReleased, claim.isIdle(for: idle, at: now) {
             found.append((id, claim))
         }
         return true
@@ -117,7 +130,7 @@ private func pending(_ call: inout Invocation) throws(CommandError) {
         call.reply.array(4)
         call.reply.id(id)
         call.reply.bulk(bytes: claim.consumer)
-        call.reply.integer(claim.idleMilliseconds(at: now))
+        call.reply.integer(claim.shownIdleMilliseconds(at: now))
         call.reply.integer(claim.deliveries)
     }
 }
@@ -126,10 +139,13 @@ private func summarize(_ group: GroupHandle, _ reply: inout ReplyWriter) {
     let owners = group.consumers.filter { !$0.pending.isEmpty }
     reply.array(4)
     reply.integer(group.pendingCount)
-    for end in [owners.compactMap(\.pending.first).min(), owners.compactMap(\.pending.last).max()] {
-        if let end { reply.id(end) } else { reply.null() }
+    guard let ids = group.pendingBounds else {
+        reply.null()
+        reply.null()
+        return reply.nullArray()
     }
-    if owners.isEmpty { return reply.nullArray() }
+    reply.id(ids.lowerBound)
+    reply.id(ids.upperBound)
     reply.array(owners.count)
     for owner in owners {
         reply.array(2)
@@ -173,7 +189,7 @@ private func claim(_ call: inout Invocation) throws(CommandError) {
             return false
         }
         let former = group.claim(on: id)
-        guard former.map({ $0.idleMilliseconds(at: now) >= idle }) ?? isForced else { return false }
+        guard former.map({ $0.isIdle(for: idle, at: now) }) ?? isForced else { return false }
         var claim = fresh.following(former ?? fresh, counts: !onlyIDs)
         if deliveries >= 0 { claim.deliveries = deliveries }
         if former == nil { group.deliver(id, claim) } else { group.redeliver(id, claim) }
@@ -223,4 +239,69 @@ private func claimIdle(_ call: inout Invocation) throws(CommandError) {
     call.reply.id(cursor)
     call.replyClaimed(claimed.map(\.id), group, onlyIDs: onlyIDs)
     call.reply.ids(deleted)
+}
+
+private struct ReleaseRequest {
+    private enum Mode {
+        case silent, fail, fatal
+    }
+
+    private let mode: Mode
+    private var deliveries: Int64?
+    private(set) var ids: [StreamID] = []
+    private(set) var isForced = false
+
+    init(_ arguments: Arguments) throws(CommandError) {
+        if arguments.isWord(3, "silent") {
+            mode = .silent
+        } else if arguments.isWord(3, "fail") {
+            mode = .fail
+        } else {
+            guard arguments.isWord(3, "fatal") else { throw .fixed("ERR mode must be SILENT, FAIL, or FATAL") }
+            mode = .fatal
+        }
+        var index = 4
+        while index < arguments.count {
+            let following = arguments.count - index - 1
+            if arguments.isWord(index, "ids"), following > 0 {
+                guard let count = arguments[index + 1].canonicalInteger, count > 0 else {
+                    throw .fixed("ERR numids must be a positive integer")
+                }
+                guard count < following else { throw .fixed("ERR number of IDs doesn't match numids") }
+                ids = try arguments.streamIDs(index + 2..<index + 2 + Int(count))
+                index += 2 + ids.count
+            } else if arguments.isWord(index, "retrycount"), following > 0 {
+                let count = try arguments.integer(index + 1)
+                guard count >= 0 else { throw .fixed("ERR Invalid RETRYCOUNT value, must be >= 0") }
+                (deliveries, index) = (count, index + 2)
+            } else {
+                guard arguments.isWord(index, "force") else {
+                    throw .quoting("ERR Unrecognized XNACK option '", arguments[index])
+                }
+                (isForced, index) = (true, index + 1)
+            }
+        }
+        guard !ids.isEmpty else { throw .fixed("ERR syntax error, expected IDS keyword") }
+    }
+
+    func deliveries(after former: Int64) -> Int64 {
+        deliveries ?? (mode == .fatal ? .max : mode == .silent ? max(former, 1) - 1 : former)
+    }
+}
+
+@Sendable
+private func release(_ call: inout Invocation) throws(CommandError) {
+    let group = try call.group(of: call.streamToChange(1))
+    let request = try ReleaseRequest(call.arguments)
+    try call.requireMemory(valueBytes: request.ids.count * call.arguments[2].count)
+    var count = 0
+    for id in request.ids {
+        let former = group.claim(on: id)
+        guard former != nil || request.isForced && group.stream.count(of: id...id) > 0 else { continue }
+        let claim = StreamClaim.released(
+            node: call.node.replica.node, deliveries: request.deliveries(after: former?.deliveries ?? 0))
+        if former == nil { group.deliver(id, claim) } else { group.redeliver(id, claim) }
+        count += 1
+    }
+    call.reply.integer(count)
 }

@@ -71,7 +71,8 @@ private func describe(_ call: inout Invocation) throws(CommandError) {
     let (ledger, first, groups) = (stream.ledger, stream.entries(limit: 1).first, stream.groups)
     let size = call.node.configuration.streams.nodeEntriesMax
     let nodes = (stream.length + size - 1) / size
-    call.reply.map(count == 3 ? 10 : 9)
+    let records = call.idempotence(of: stream)
+    call.reply.map((count == 3 ? 10 : 9) + (records.isUsed ? 6 : 0))
     call.reply.field("length", stream.length)
     call.reply.field("radix-tree-keys", nodes)
     call.reply.field("radix-tree-nodes", nodes + 1)
@@ -79,6 +80,8 @@ private func describe(_ call: inout Invocation) throws(CommandError) {
     call.reply.field("max-deleted-entry-id", ledger.highestDeleted)
     call.reply.field("entries-added", ledger.added)
     call.reply.field("recorded-first-entry-id", first?.id ?? .zero)
+    // Clients of Redis 7 that read this reply by position never see these fields.
+    if records.isUsed { call.reply.describe(records) }
     if count == 3 {
         call.reply.field("groups", groups.count)
         for (name, entry) in [("first-entry", first), ("last-entry", stream.entries(limit: 1, reversed: true).first)] {
@@ -121,24 +124,42 @@ extension ReplyWriter {
         field("lag", lag)
     }
 
+    fileprivate mutating func describe(_ idempotence: IdempotenceHandle) {
+        let (records, counts) = (idempotence.records, idempotence.counts)
+        field("idmp-duration", idempotence.limits.durationSeconds)
+        field("idmp-maxsize", idempotence.limits.recordsMax)
+        field("pids-tracked", Set(records.map(\.producer)).count)
+        field("iids-tracked", records.count)
+        field("iids-added", counts.added)
+        field("iids-duplicates", counts.duplicates)
+    }
+
     fileprivate mutating func describe(_ group: GroupHandle, limit: Int) {
         let consumers = group.consumers
-        begin(group.name, fields: 7)
+        var (ids, releasedCount) = ([StreamID](), 0)
+        group.forEachPending { id, claim in
+            ids.append(id)
+            if claim.isReleased { releasedCount += 1 }
+            return true
+        }
+        begin(group.name, fields: releasedCount > 0 ? 8 : 7)
         progress(of: group)
-        pending(consumers.flatMap(\.pending).sorted(), group, limit: limit, withConsumer: true)
+        field("pel-count", ids.count)
+        if releasedCount > 0 { field("nacked-count", releasedCount) }
+        pending(ids, group, limit: limit, withConsumer: true)
         bulk("consumers")
         array(consumers.count)
         for consumer in consumers {
             begin(consumer.name, fields: 5)
             field("seen-time", consumer.times.seenMilliseconds)
             field("active-time", consumer.times.activeMilliseconds)
+            field("pel-count", consumer.pending.count)
             pending(consumer.pending, group, limit: limit, withConsumer: false)
         }
     }
 
     private mutating func pending(_ ids: [StreamID], _ group: GroupHandle, limit: Int, withConsumer: Bool) {
         let claims = ids.prefix(limit).compactMap { id in group.claim(on: id).map { (id, $0) } }
-        field("pel-count", ids.count)
         bulk("pending")
         array(claims.count)
         for (one, claim) in claims {

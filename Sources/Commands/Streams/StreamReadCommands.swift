@@ -238,7 +238,7 @@ extension Invocation {
         var own: [(StreamID, StreamClaim)] = []
         group.forEachPending(from: after) { id, claim in
             let isHere = claim.node == fresh.node || turns?.nodes.contains(claim.node) != true
-            if id > after, claim.consumer == fresh.consumer, isHere { own.append((id, claim)) }
+            if id > after, claim.consumer == fresh.consumer, !claim.isReleased, isHere { own.append((id, claim)) }
             return own.count < limit
         }
         reply.array(own.count)

@@ -42,6 +42,7 @@ struct StreamTrim {
     /// XADD only.
     private(set) var makesStream = true
     private(set) var wanted = WantedID.next
+    private(set) var idempotence: IdempotenceOption?
     /// The index of the first argument after the options.
     private(set) var end = 2
 
@@ -58,6 +59,11 @@ struct StreamTrim {
                 policy = given
             } else if isOfAdd, arguments.isWord(end, "nomkstream") {
                 makesStream = false
+            } else if isOfAdd, arguments[end].count > 3, let option = try IdempotenceOption(arguments, end) {
+                guard idempotence == nil else {
+                    throw .fixed("ERR syntax error, IDMP/IDMPAUTO specified multiple times")
+                }
+                (idempotence, end) = (option, end + option.valueCount)
             } else {
                 guard isOfAdd else { throw .syntax }
                 wanted = try WantedID(arguments[end])

@@ -33,8 +33,9 @@ let bitmapCommands: [Command] = [
     Command(
         name: "BITOP", arity: -4, flags: [.write, .denyOutOfMemory],
         keys: [.one("OW UPDATE", at: 2), KeySpec(3, -1, "RO ACCESS")],
-        arguments: "<AND | OR | XOR | NOT> destkey key [key ...]",
-        summary: "Combines strings bit by bit into a destination key. Shorter inputs are padded with zero bytes.",
+        arguments: "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]",
+        summary:
+            "Combines strings bit by bit into a destination key, padding shorter ones with zero bytes. DIFF keeps the bits that only the first has, DIFF1 those that it lacks, ANDOR those that it shares; ONE keeps those of exactly one input.",
         since: "2.6.0",
         group: "bitmap", complexity: "O(K*N) for K inputs, the longest of N bytes.",
         conflict: "the result is written as by SET", handler: bitOperation),
@@ -156,39 +157,72 @@ private func bitPosition(_ call: inout Invocation) throws(CommandError) {
 
 // MARK: BITOP
 
-private enum BitOperation {
-    case and, or, xor, not
+private enum BitOperation: CaseIterable {
+    case and, or, xor, not, firstOnly, othersOnly, firstAndOther, exactlyOne
 
-    init(_ arguments: Arguments) throws(CommandError) {
-        if arguments.isWord(1, "and") {
-            self = .and
-        } else if arguments.isWord(1, "or") {
-            self = .or
-        } else if arguments.isWord(1, "xor") {
-            self = .xor
-        } else if arguments.isWord(1, "not") {
-            self = .not
-        } else {
-            throw .syntax
+    var name: StaticString {
+        switch self {
+        case .and: "AND"
+        case .or: "OR"
+        case .xor: "XOR"
+        case .not: "NOT"
+        case .firstOnly: "DIFF"
+        case .othersOnly: "DIFF1"
+        case .firstAndOther: "ANDOR"
+        case .exactlyOne: "ONE"
         }
     }
 
-    /// Combines `source`, padded with zeros, into the `count` bytes at `target`.
-    func combine(_ target: UnsafeMutablePointer<UInt8>, count: Int, with source: ByteView) {
-        switch self {
-        case .and:
+    /// Whether it combines the first source with the union of the others.
+    var contrastsFirst: Bool { self == .firstOnly || self == .othersOnly || self == .firstAndOther }
+
+    /// Writes the result to the `count` bytes at `target`. Sources are padded with zeros.
+    func apply(_ call: borrowing Invocation, to target: UnsafeMutablePointer<UInt8>, count: Int) throws(CommandError) {
+        func source(_ index: Int) throws(CommandError) -> ByteView {
+            let key = call.key(index)
+            return try key.text(of: key.peek())
+        }
+        func intersect(with source: ByteView) {
             Bits.combine(target, with: source) { $0 & $1 }
             a2_memory_zero(target + source.count, count - source.count)
-        case .or: Bits.combine(target, with: source) { $0 | $1 }
-        case .xor: Bits.combine(target, with: source) { $0 ^ $1 }
-        case .not: Bits.combine(target, with: source) { old, _ in ~old }
+        }
+        let first = contrastsFirst ? 4 : 3
+        let start = try source(first)
+        a2_memory_copy(target, start.start, start.count)
+        a2_memory_zero(target + start.count, count - start.count)
+        var repeated = [UInt8](repeating: 0, count: self == .exactlyOne ? count : 0)
+        for index in first + 1..<call.arguments.count {
+            let next = try source(index)
+            if self == .exactlyOne {
+                for at in 0..<next.count { repeated[at] |= target[at] & next.start[at] }
+            }
+            switch self {
+            case .and: intersect(with: next)
+            case .xor: Bits.combine(target, with: next) { $0 ^ $1 }
+            default: Bits.combine(target, with: next) { $0 | $1 }
+            }
+        }
+        if self == .not || self == .firstOnly {
+            Bits.combine(target, with: ByteView(start: target, count: count)) { old, _ in ~old }
+        }
+        switch self {
+        case .and, .or, .xor, .not: break
+        case .firstOnly, .firstAndOther: intersect(with: try source(3))
+        case .othersOnly: Bits.combine(target, with: try source(3)) { $0 & ~$1 }
+        case .exactlyOne: repeated.withView { view in Bits.combine(target, with: view) { $0 & ~$1 } }
         }
     }
 }
 
 @Sendable
 private func bitOperation(_ call: inout Invocation) throws(CommandError) {
-    let operation = try BitOperation(call.arguments)
+    let name = call.arguments[1]
+    guard let operation = BitOperation.allCases.first(where: { name.equalsIgnoringCase(ByteView($0.name)) }) else {
+        throw .syntax
+    }
+    if operation.contrastsFirst, call.arguments.count < 5 {
+        throw .built("ERR BITOP \(operation.name) must be called with at least two source keys.")
+    }
     if operation == .not, call.arguments.count != 4 {
         throw .fixed("ERR BITOP NOT must be called with a single source key.")
     }
@@ -199,6 +233,7 @@ private func bitOperation(_ call: inout Invocation) throws(CommandError) {
     }
     let destination = call.key(2)
     try call.requireMemory(valueBytes: count - ((try? destination.peek().length()) ?? 0))
+    if operation == .exactlyOne { try call.requireMemory(temporaryBytes: count) }
     call.reply.integer(count)
     guard count > 0 else {
         destination.deleteAndNotify()
@@ -206,18 +241,7 @@ private func bitOperation(_ call: inout Invocation) throws(CommandError) {
     }
     let result = CountedBlock.allocate(capacity: count)
     result.count = count
-    let bytes = result.bytes
-    for index in 3..<call.arguments.count {
-        let key = call.key(index)
-        let source = try key.text(of: key.peek())
-        if index == 3 {
-            a2_memory_copy(bytes, source.start, source.count)
-            a2_memory_zero(bytes + source.count, count - source.count)
-        }
-        if index > 3 || operation == .not {
-            operation.combine(bytes, count: count, with: source)
-        }
-    }
+    try operation.apply(call, to: result.bytes, count: count)
     destination.setRaw(result)
     destination.notify(.string, "set")
 }

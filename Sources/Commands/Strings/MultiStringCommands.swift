@@ -27,6 +27,15 @@ let multiStringCommands: [Command] = [
         since: "1.0.1", group: "string", complexity: "O(1) per key.",
         conflict: "may succeed in both regions; the later value of each key wins",
         tips: "request_policy:multi_shard response_policy:agg_min", handler: setManyIfAbsent),
+    Command(
+        name: "MSETEX", arity: -4, flags: [.write, .denyOutOfMemory, .movableKeys],
+        keys: [KeySpec(countedAt: 1, step: 2, "OW UPDATE")],
+        arguments:
+            "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+        summary: "Stores several strings with one TTL. NX requires that none of the keys exists, XX that all do.",
+        since: "8.4.0", group: "string", complexity: "O(1) per key.",
+        conflict: "each key merges as for SET; conditions are checked on this node only",
+        tips: "request_policy:multi_shard response_policy:all_succeeded", handler: setManyExpiring),
 ]
 
 @Sendable
@@ -57,6 +66,22 @@ private func setManyIfAbsent(_ call: inout Invocation) throws(CommandError) {
         return
     }
     setAll(call)
+    call.reply.integer(1)
+}
+
+@Sendable
+private func setManyExpiring(_ call: inout Invocation) throws(CommandError) {
+    guard let count = call.arguments[1].canonicalInteger, 1...Int64(Int32.max) ~= count else {
+        throw .fixed("ERR invalid numkeys value")
+    }
+    let end = 2 + 2 * Int(count)
+    guard end <= call.arguments.count else { throw .fixed("ERR wrong number of key-value pairs") }
+    let options = try SetOptions(call.arguments, from: end, ofOneKey: false)
+    let change = try options.expiry.change(call)
+    for index in stride(from: 2, to: end, by: 2) {
+        guard try options.condition.holds(for: call.key(index)) else { return call.reply.integer(0) }
+    }
+    for index in stride(from: 2, to: end, by: 2) { call.set(call.key(index), toArgument: index + 1, deadline: change) }
     call.reply.integer(1)
 }
 

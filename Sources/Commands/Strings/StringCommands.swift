@@ -14,12 +14,12 @@ let stringCommands: [Command] = [
         name: "SET", arity: -3, flags: [.write, .denyOutOfMemory],
         keys: [.one("RW ACCESS UPDATE VARIABLE_FLAGS")],
         arguments:
-            "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+            "key value [NX | XX | IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         summary:
             "Stores a string under a key, replacing a value of any type. Clears the TTL unless an option sets or keeps one.",
         since: "1.0.0", group: "string",
         conflict:
-            "the later SET wins; concurrent increments are added to it; with NX, two regions may both succeed within the replication lag or during a network partition",
+            "the later SET wins; concurrent increments are added to it; with a condition, two regions may both succeed within the replication lag or during a network partition",
         handler: set),
     Command(
         name: "SETNX", arity: 3, flags: [.write, .denyOutOfMemory, .fast], keys: [.one("OW INSERT")],
@@ -107,59 +107,78 @@ private func set(_ call: inout Invocation) throws(CommandError) {
 
 @inline(never)
 private func setWithOptions(_ call: inout Invocation) throws(CommandError) {
-    let options = try SetOptions(call.arguments)
+    let options = try SetOptions(call.arguments, from: 3, ofOneKey: true)
     let change = try options.expiry.change(call)
     let key = call.key(1)
-    var exists = false
-    if options.repliesPrevious {
-        let previous = key.read()
-        try call.replyValue(key, previous)
-        exists = !previous.isMissing
-    } else if options.condition != .always {
-        exists = key.exists
-    }
-    guard options.condition.holds(exists: exists) else {
+    let holds = try options.condition.holds(for: key)
+    if options.repliesPrevious { try call.replyValue(key, key.read()) }
+    guard holds else {
         if !options.repliesPrevious { call.reply.null() }
         return
     }
-    if case .at(let deadline) = change, deadline <= call.nowMilliseconds {
-        // Already expired, so delete. Writing it would be wrong, because a write made after a deadline survives it.
-        key.announce()
-        key.delete()
-    } else {
-        key.set(call.arguments.value(2), deadline: change)
-    }
-    key.notify(.string, "set")
-    if case .at = change { key.notify(.generic, "expire") }
+    call.set(key, toArgument: 2, deadline: change)
     if !options.repliesPrevious { call.reply.ok() }
 }
 
-private struct SetOptions {
+extension Invocation {
+    @inline(__always)
+    func set(_ key: KeyHandle, toArgument index: Int, deadline change: DeadlineChange) {
+        if case .at(let deadline) = change, deadline <= nowMilliseconds {
+            // Already expired, so delete. Writing it would be wrong, because a write made after a deadline survives it.
+            key.announce()
+            key.delete()
+        } else {
+            key.set(arguments.value(index), deadline: change)
+        }
+        key.notify(.string, "set")
+        if case .at = change { key.notify(.generic, "expire") }
+    }
+}
+
+/// The options of SET and MSETEX.
+struct SetOptions {
     enum Condition {
         case always, ifAbsent, ifPresent
+        case ifValue(ValueCondition)
 
-        func holds(exists: Bool) -> Bool {
+        @inline(__always)
+        func holds(for key: KeyHandle) throws(CommandError) -> Bool {
             switch self {
             case .always: true
-            case .ifAbsent: !exists
-            case .ifPresent: exists
+            case .ifAbsent: !key.exists
+            case .ifPresent: key.exists
+            case .ifValue(let condition): try condition.holds(for: key)
+            }
+        }
+
+        /// A condition may be repeated, but not combined with another.
+        fileprivate mutating func replace(with other: Condition) throws(CommandError) {
+            switch (self, other) {
+            case (.always, _), (.ifAbsent, .ifAbsent), (.ifPresent, .ifPresent): self = other
+            case (.ifValue(let old), .ifValue(let new)) where old.test == new.test: self = other
+            default: throw .syntax
             }
         }
     }
 
-    var condition = Condition.always
-    var repliesPrevious = false
-    var expiry = ExpiryOption()
+    private(set) var condition = Condition.always
+    private(set) var repliesPrevious = false
+    private(set) var expiry = ExpiryOption()
 
-    init(_ arguments: Arguments) throws(CommandError) {
-        var index = 3
+    init(_ arguments: Arguments, from first: Int, ofOneKey: Bool) throws(CommandError) {
+        var index = first
         while index < arguments.count {
-            if arguments.isWord(index, "nx"), condition != .ifPresent {
-                condition = .ifAbsent
-            } else if arguments.isWord(index, "xx"), condition != .ifAbsent {
-                condition = .ifPresent
-            } else if arguments.isWord(index, "get") {
+            if arguments.isWord(index, "nx") {
+                try condition.replace(with: .ifAbsent)
+            } else if arguments.isWord(index, "xx") {
+                try condition.replace(with: .ifPresent)
+            } else if ofOneKey, arguments.isWord(index, "get") {
                 repliesPrevious = true
+            } else if arguments[index].count > 2, ofOneKey, index + 1 < arguments.count,
+                let test = ValueCondition.Test(arguments, index)
+            {
+                index += 1
+                try condition.replace(with: .ifValue(ValueCondition(test, operand: arguments[index])))
             } else {
                 try expiry.take(arguments, &index, alternative: ("keepttl", .keep))
             }

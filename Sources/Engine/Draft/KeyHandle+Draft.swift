@@ -15,7 +15,7 @@ extension KeyHandle {
 
     /// Sends the remaining writes of the frame into the draft. An operation that may write a cell twice calls this first.
     @inline(__always)
-    func openDraft() { context.pointee.drafts = true }
+    public func openDraft() { context.pointee.drafts = true }
 
     /// Makes the values that this frame writes lose against concurrent writes of other nodes: see `CellBase.yields`.
     public func yieldToConcurrentWrites() {

@@ -95,6 +95,14 @@ public struct GroupHandle {
 
     public var pendingCount: Int { stream.places(under: StreamName.pending.prefix(name)).count }
 
+    /// The lowest and the highest pending id.
+    public var pendingBounds: ClosedRange<StreamID>? {
+        let places = stream.places(under: StreamName.pending.prefix(name))
+        guard let last = places.last else { return nil }
+        let ids = [places.lowerBound, last].map { StreamID(endOf: stream.cells.element(at: $0).name) }
+        return min(ids[0], ids[1])...max(ids[0], ids[1])
+    }
+
     public func claim(on id: StreamID) -> StreamClaim? {
         stream.read(StreamName.pending.prefix(name, then: id.bytes)).map { latest(of: id, $0) }
     }
@@ -154,6 +162,7 @@ public struct GroupHandle {
         var found: [[UInt8]: (times: ConsumerTimes, pending: [StreamID])] = [:]
         stream.forEachCell(under: StreamName.consumer.prefix(name)) { found[$0.array] = (ConsumerTimes($1), []) }
         forEachPending { id, claim in
+            if claim.isReleased { return true }
             let time = claim.deliveredMilliseconds
             found[claim.consumer, default: (ConsumerTimes(seen: time, active: time), [])].pending.append(id)
             return true

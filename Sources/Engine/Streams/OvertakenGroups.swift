@@ -40,7 +40,9 @@ extension StreamHandle {
         // Its author had destroyed or reset the group itself. If two regions both recreate a group, it is kept.
         if let group = overtaken.group?.withView({ group($0) }), group.start.epoch >= ledger.nextEpoch { return [] }
         var kinds: [StreamName] = [.group, .progress, .consumer, .pending, .reclaimed]
-        if overtaken.group == nil, length == 0 { kinds.append(.ledger) }
+        if overtaken.group == nil, length == 0 {
+            kinds += [.ledger, .idempotenceLimits, .idempotentID, .idempotentOrder, .idempotenceCounts]
+        }
         var names: [[UInt8]] = []
         for kind in kinds {
             let prefix = overtaken.group.map { kind.prefix($0) } ?? [kind.rawValue]

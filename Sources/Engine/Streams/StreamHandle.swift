@@ -149,9 +149,9 @@ public struct StreamHandle {
 
     // MARK: changing entries
 
-    /// `willTrim`: the command goes on to remove entries, possibly this one.
-    public func add(_ id: StreamID, _ value: ByteView, willTrim: Bool) {
-        if willTrim { cells.key.openDraft() }
+    /// `writesMore`: the command will write other cells, or remove this entry.
+    public func add(_ id: StreamID, _ value: ByteView, writesMore: Bool) {
+        if writesMore { cells.key.openDraft() }
         StreamName.withEntry(id, lane: ownLane) { cells.elementToChange($0).set(.bytes(value)) }
     }
 

@@ -114,7 +114,9 @@ public struct KeySpec: Sendable {
     }
 
     /// Keys that follow a key count at `index`.
-    public init(countedAt index: Int, _ flags: StaticString) { self.init(by: .number, index + 1, 0, flags) }
+    public init(countedAt index: Int, step: Int = 1, _ flags: StaticString) {
+        self.init(by: .number, index + 1, 0, step: step, flags)
+    }
 
     /// The key that follows a keyword.
     public init(behind word: StaticString, from index: Int, _ flags: StaticString) {
@@ -172,9 +174,9 @@ public struct KeySpec: Sendable {
 
     private func countedEnd(in arguments: Arguments) -> Int {
         guard first <= arguments.count, let count = arguments[first - 1].canonicalInteger, count > 0,
-            count <= arguments.count - first
+            count <= (arguments.count - first) / step
         else { return first }
-        return first + Int(count)
+        return first + Int(count) * step
     }
 
     public static func one(_ flags: StaticString, at index: Int = 1) -> KeySpec { KeySpec(index, index, flags) }

@@ -20,7 +20,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
     case quotaWait, quotaIsolation
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
-    case streamNodeMaxEntries, streamRead, streamOrderedWait
+    case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
     case logLevel, logFormat, logFile
 
@@ -47,7 +47,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
         "quota-wait", "quota-isolation",
         "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
-        "stream-node-max-entries", "stream-read", "stream-ordered-wait",
+        "stream-node-max-entries", "stream-read", "stream-ordered-wait", "stream-idmp-duration", "stream-idmp-maxsize",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
         "latency-tracking-info-percentiles",
         "log-level", "log-format", "log-file",
@@ -361,6 +361,12 @@ public enum OptionTable {
         OptionRow(
             .streamOrderedWait, section: "server", .integer(0...natural.upperBound), "5000", changeable: true,
             "Milliseconds that an ordered XREAD waits for an unreachable peer."),
+        OptionRow(
+            .streamIDMPDuration, section: "server", .integer(1...86_400), "100", changeable: true,
+            "Seconds for which XADD with IDMP recognizes a retry, unless XCFGSET sets another time for the stream."),
+        OptionRow(
+            .streamIDMPMaxSize, section: "server", .integer(1...10_000), "100", changeable: true,
+            "Number of idempotent ids that a stream keeps for each producer, unless XCFGSET sets another."),
         OptionRow(
             .slowlogLogSlowerThan, section: "monitoring", .integer(-1...Int.max), "10000", changeable: true,
             "Record commands that take at least this many microseconds in SLOWLOG. 0 records all, and -1 none."),

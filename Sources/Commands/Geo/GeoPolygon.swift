@@ -1,0 +1,55 @@
+/// The polygon of GEOSEARCH BYPOLYGON. As in Valkey, its edges are straight in longitude and latitude.
+import CIntrinsics
+
+struct GeoPolygon {
+    let vertices: [GeoPoint]
+
+    /// Counts the edges that a ray to the east crosses.
+    func contains(_ point: GeoPoint) -> Bool {
+        var (isInside, from) = (false, vertices[vertices.count - 1])
+        for to in vertices {
+            if (to.latitude > point.latitude) != (from.latitude > point.latitude) {
+                let share = (point.latitude - to.latitude) / (from.latitude - to.latitude)
+                if point.longitude < to.longitude + share * (from.longitude - to.longitude) { isInside.toggle() }
+            }
+            from = to
+        }
+        return isInside
+    }
+
+    /// The mean of the vertices on the sphere. Distances are measured from it.
+    var center: GeoPoint {
+        var (x, y, z) = (0.0, 0.0, 0.0)
+        for vertex in vertices {
+            let radius = a2_cosine(vertex.latitude.radians)
+            x += radius * a2_cosine(vertex.longitude.radians)
+            y += radius * a2_sine(vertex.longitude.radians)
+            z += a2_sine(vertex.latitude.radians)
+        }
+        return GeoPoint(longitude: Self.degrees(x, y), latitude: Self.degrees((x * x + y * y).squareRoot(), z))
+    }
+
+    /// The direction of a vector. The arc sine of the smaller component is the accurate one.
+    private static func degrees(_ x: Double, _ y: Double) -> Double {
+        let length = (x * x + y * y).squareRoot()
+        guard length > 0 else { return 0 }
+        let small = a2_arc_sine(min(x.magnitude, y.magnitude) / length).degrees
+        let acute = y.magnitude <= x.magnitude ? small : 90 - small
+        return (x < 0 ? 180 - acute : acute) * (y < 0 ? -1 : 1)
+    }
+
+    /// The cells of the corners of the bounding box, in the finest grid whose cells are at least as large as the box.
+    var cells: [GeoCell] {
+        let (longitudes, latitudes) = (vertices.map(\.longitude).sorted(), vertices.map(\.latitude).sorted())
+        let (west, east) = (longitudes[0], longitudes[vertices.count - 1])
+        let (south, north) = (latitudes[0], latitudes[vertices.count - 1])
+        let share = max((east - west) / 360, (north - south) / (2 * GeoPoint.latitudeMax))
+        let step = (0...GeoCell.stepMax).last { share * Double(1 << $0) < 1 } ?? 0
+        var cells: [GeoCell] = []
+        for (longitude, latitude) in [(west, south), (west, north), (east, south), (east, north)] {
+            let cell = GeoCell(GeoPoint(longitude: longitude, latitude: latitude), step: step)
+            if !cells.contains(cell) { cells.append(cell) }
+        }
+        return cells
+    }
+}
