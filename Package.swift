@@ -5,12 +5,12 @@ import PackageDescription
 /// The layers, bottom up. An arrow means "may import"; Tests/TidyTests enforces it, because SwiftPM does not.
 ///
 ///     a2 → Server Bench Console Offline Manual
-///     Server → Core Storage Options TLS     Offline → Core Storage Client     Storage → Replication OS
+///     Server → Core Storage Options TLS     Offline → Core Storage Client     Storage → Replication OS Consensus
 ///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options TLS
 ///     OS → Base CLinux                  TLS → OS COpenSSL
 ///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
-///     Core Manual → Commands → NodeState CLua CXXHash   NodeState → Engine RDB RESP Replication Options
-///     Engine RDB Replication → CRDT             CRDT RESP Options → Base → CIntrinsics CCrypto   CLua → CCrypto
+///     Core Manual → Commands → NodeState CLua CXXHash   NodeState → Engine RDB RESP Replication Options Consensus
+///     Engine RDB Replication → CRDT   Consensus CRDT RESP Options → Base → CIntrinsics CCrypto   CLua → CCrypto
 let threadSanitizer = ProcessInfo.processInfo.environment["A2_THREAD_SANITIZER"] != nil
 
 /// `A2_DEBUGGER=1 swift build` optimizes nothing and describes every variable. Other builds have line tables only,
@@ -37,7 +37,7 @@ let settings: [SwiftSetting] =
 /// Storage is not listed: compiled this way by Swift 6.3, a `DataDirectory` does not release its lock when it ends.
 let optimizedForTests: Set = [
     "Base", "CRDT", "RESP", "Replication", "Engine", "RDB", "NodeState", "Commands", "Core", "Simulator", "TestSupport",
-    "CRDTTests",
+    "CRDTTests", "Consensus",
 ]
 
 func settings(of name: String) -> [SwiftSetting] {
@@ -74,19 +74,24 @@ let package = Package(
         module("RESP", ["Base"]),
         module("Replication", ["Base", "CIntrinsics", "CRDT"]),
         module("Options", ["Base"]),
+        module("Consensus", ["Base"]),
         module("Engine", ["Base", "CIntrinsics", "CRDT"]),
         module("RDB", ["Base", "CRDT", "CIntrinsics"]),
-        module("NodeState", ["Base", "CIntrinsics", "CRDT", "Replication", "Engine", "RDB", "RESP", "Options"]),
+        module(
+            "NodeState",
+            ["Base", "CIntrinsics", "CRDT", "Replication", "Engine", "RDB", "RESP", "Options", "Consensus"]),
         module(
             "Commands",
             [
-                "Base", "CIntrinsics", "CLua", "CXXHash", "CRDT", "Replication", "Engine", "RESP", "Options",
+                "Base", "Consensus", "CIntrinsics", "CLua", "CXXHash", "CRDT", "Replication", "Engine", "RESP",
+                "Options",
                 "NodeState", "RDB",
             ]),
-        module("Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands"]),
+        module(
+            "Core", ["Base", "CLua", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Consensus"]),
         module("Manual", ["NodeState", "Commands", "Options"]),
         module("OS", ["Base", "CLinux"]),
-        module("Storage", ["Base", "CIntrinsics", "Replication", "OS"]),
+        module("Storage", ["Base", "CIntrinsics", "Replication", "OS", "Consensus"]),
         // Linked dynamically, so that Debian's security updates reach it.
         .target(name: "COpenSSL", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
         module("TLS", ["Base", "OS", "COpenSSL"]),
@@ -98,13 +103,13 @@ let package = Package(
             "Offline",
             [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "RDB", "Commands", "Core", "OS",
-                "Options", "Storage", "TLS", "Client",
+                "Options", "Storage", "TLS", "Client", "Consensus",
             ]),
         module(
             "Server",
             [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
-                "Storage", "TLS", "CLinux",
+                "Storage", "TLS", "CLinux", "Consensus",
             ]),
         .executableTarget(
             name: "a2",
@@ -120,6 +125,7 @@ let package = Package(
             name: "Simulator",
             dependencies: [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "Storage",
+                "Consensus",
             ],
             path: "Tests/Simulator", swiftSettings: settings(of: "Simulator")),
 
@@ -135,6 +141,7 @@ let package = Package(
                 "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
                 "Storage", "Client", "Offline", "TestSupport",
             ]),
+        tests("ConsensusTests", ["Base", "Consensus", "Storage", "Simulator", "TestSupport"]),
         tests("RDBTests", ["Base", "RDB"]),
         tests("RESPTests", ["Base", "RESP"]),
         tests("EngineTests", ["Base", "CRDT", "Engine", "TestSupport"]),

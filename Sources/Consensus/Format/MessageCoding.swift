@@ -1,0 +1,256 @@
+/// The bytes of the messages on a direct link.
+///
+///     length   u64   of the bytes after the checksums
+///     check    u32   CRC32C of the length, so that a flipped bit cannot make the reader wait for ever
+///     crc      u32   CRC32C of everything after it
+///     kind     u8
+///     keyspace u64   for voting messages
+///     body           the fields in the order of their declaration; see `ValueCoding`
+import Base
+
+private enum Kind: UInt8 {
+    case ping = 1
+    case pong, parcel
+    case probe = 16
+    case probeReply, prepare, promise, fetch, entries, refuse, handOver, accept, accepted
+    case snapshotOffer, snapshotRequest, snapshotPiece, owner, application, change, changeRefused
+}
+
+extension DirectMessage {
+    public struct Malformed: Error {}
+
+    private static let prefixBytes = 16
+    private static let bytesMax: UInt64 = 64 << 30
+
+    public func encode(into out: inout ByteBuffer) {
+        let start = out.count
+        out.append(littleEndian: UInt128(0))
+        switch self {
+        case .ping(let milliseconds), .pong(let milliseconds):
+            out.append((self == .ping(sentMilliseconds: milliseconds) ? Kind.ping : .pong).rawValue)
+            out.append(varint: Int(milliseconds))
+        case .parcel(let bytes):
+            out.append(Kind.parcel.rawValue)
+            out.append(bytes)
+        case .voting(let keyspace, let message):
+            let kindOffset = out.count
+            out.append(UInt8(0))
+            out.append(littleEndian: keyspace.rawValue)
+            let kind = out.append(message)
+            out.patch(littleEndian: kind.rawValue, at: kindOffset)
+        }
+        out.patch(littleEndian: UInt64(out.count - start - Self.prefixBytes), at: start)
+        out.patch(littleEndian: crc32c(out.view.slice(start, 8)), at: start + 8)
+        out.patch(littleEndian: crc32c(out.view.dropFirst(start + Self.prefixBytes)), at: start + 12)
+    }
+
+    /// The first message in `bytes`. Nil if it is incomplete.
+    public static func decode(_ bytes: ByteView) throws(Malformed) -> (message: DirectMessage, byteCount: Int)? {
+        guard bytes.count >= prefixBytes else { return nil }
+        let length = bytes.word64(at: 0).littleEndian
+        guard crc32c(bytes.slice(0, 8)) == bytes.word32(at: 8).littleEndian, length <= bytesMax else {
+            throw Malformed()
+        }
+        guard bytes.count - prefixBytes >= Int(length) else { return nil }
+        let body = bytes.slice(prefixBytes, Int(length))
+        var reader = ByteReader(body)
+        guard crc32c(body) == bytes.word32(at: 12).littleEndian, let kind = Kind(rawValue: reader.byte()) else {
+            throw Malformed()
+        }
+        let message: DirectMessage =
+            switch kind {
+            case .ping: .ping(sentMilliseconds: Int64(reader.boundedNumber()))
+            case .pong: .pong(sentMilliseconds: Int64(reader.boundedNumber()))
+            case .parcel: .parcel(reader.view(reader.remaining).array)
+            default: .voting(KeyspaceID(rawValue: reader.littleEndian(UInt64.self)), reader.votingMessage(kind))
+            }
+        guard reader.isValid, reader.isAtEnd else { throw Malformed() }
+        return (message, prefixBytes + body.count)
+    }
+}
+
+extension ByteBuffer {
+    fileprivate mutating func append(_ message: VotingMessage) -> Kind {
+        switch message {
+        case .probe: return .probe
+        case .probeReply(let voter, let promised):
+            append(littleEndian: voter.rawValue)
+            append(promised)
+            return .probeReply
+        case .prepare(let ballot):
+            append(ballot)
+            return .prepare
+        case .promise(let ballot, let promise):
+            append(ballot)
+            append(littleEndian: promise.voter.rawValue)
+            append(promise.last)
+            append(promise.configuration)
+            return .promise
+        case .fetch(let ballot, let previous, let commit):
+            append(ballot)
+            append(previous)
+            append(varint: commit)
+            return .fetch
+        case .entries(let ballot, let previous, let items):
+            append(ballot)
+            append(previous)
+            append(items: items)
+            return .entries
+        case .refuse(let promised):
+            append(promised)
+            return .refuse
+        case .handOver(let ballot, let commit):
+            append(ballot)
+            append(varint: commit)
+            return .handOver
+        case .accept(let accept): return append(accept)
+        case .accepted(let answer): return append(answer)
+        case .snapshotOffer(let ballot, let mark):
+            append(ballot)
+            append(mark)
+            return .snapshotOffer
+        case .snapshotRequest(let ballot, let index, let offset):
+            append(ballot)
+            append(varint: index)
+            append(varint: offset)
+            return .snapshotRequest
+        case .snapshotPiece(let ballot, let piece):
+            append(ballot)
+            return append(piece)
+        case .owner(let report): return append(report)
+        case .application(let applicant, let isLeaving):
+            append(applicant)
+            append(flag: isLeaving)
+            return .application
+        case .change(let change, let index, let ticket):
+            append(change)
+            append(varint: index)
+            append(varint: ticket)
+            return .change
+        case .changeRefused(let ticket, let reason):
+            append(varint: ticket)
+            append(counted: Array(reason.utf8))
+            return .changeRefused
+        }
+    }
+
+    private mutating func append(items: [LogItem]) {
+        append(varint: items.count)
+        for item in items { append(item) }
+    }
+
+    private mutating func append(_ accept: Accept) -> Kind {
+        append(accept.ballot)
+        append(accept.previous)
+        append(items: accept.items)
+        append(varint: accept.commit)
+        append(varint: accept.round)
+        return .accept
+    }
+
+    private mutating func append(_ answer: Accepted) -> Kind {
+        append(answer.ballot)
+        append(littleEndian: answer.voter.rawValue)
+        append(flag: answer.fits)
+        append(varint: answer.end)
+        append(varint: answer.round)
+        append(flag: answer.isReady)
+        return .accepted
+    }
+
+    private mutating func append(_ piece: SnapshotPiece) -> Kind {
+        append(varint: piece.snapshotIndex)
+        append(varint: piece.offset)
+        append(varint: piece.chunks.count)
+        for chunk in piece.chunks { append(counted: chunk) }
+        append(varint: piece.nextOffset ?? 0)
+        return .snapshotPiece
+    }
+
+    private mutating func append(_ report: OwnerReport) -> Kind {
+        append(report.ballot)
+        append(varint: report.service ?? 0)
+        append(varint: report.commit)
+        append(report.configuration)
+        append(varint: report.configurationIndex)
+        for voter in report.voters {
+            append(varint: voter.lagEntries)
+            append(flag: voter.isResponsive)
+        }
+        append(counted: report.summary)
+        return .owner
+    }
+
+    private mutating func append(_ change: KeyspaceChange) {
+        switch change {
+        case .owner(let node): append([0, node ?? 0])
+        case .voters(let nodes):
+            append(UInt8(1))
+            append(counted: nodes ?? [])
+        }
+    }
+}
+
+extension ByteReader {
+    fileprivate mutating func votingMessage(_ kind: Kind) -> VotingMessage {
+        switch kind {
+        case .probe, .ping, .pong, .parcel: .probe
+        case .probeReply: .probeReply(voterID(), promised: ballot())
+        case .prepare: .prepare(ballot())
+        case .promise:
+            .promise(ballot(), LogPromise(voter: voterID(), last: position(), configuration: configuration()))
+        case .fetch: .fetch(ballot(), previous: position(), commit: boundedNumber())
+        case .entries: .entries(ballot(), previous: position(), list { $0.logItem() })
+        case .refuse: .refuse(promised: ballot())
+        case .handOver: .handOver(ballot(), commit: boundedNumber())
+        case .accept:
+            .accept(
+                Accept(
+                    ballot: ballot(), previous: position(), items: list { $0.logItem() }, commit: boundedNumber(),
+                    round: boundedNumber()))
+        case .accepted:
+            .accepted(
+                Accepted(
+                    ballot: ballot(), voter: voterID(), fits: flag(), end: boundedNumber(), round: boundedNumber(),
+                    isReady: flag()))
+        case .snapshotOffer: .snapshotOffer(ballot(), snapshotMark())
+        case .snapshotRequest: .snapshotRequest(ballot(), snapshotIndex: boundedNumber(), offset: boundedNumber())
+        case .snapshotPiece:
+            .snapshotPiece(
+                ballot(),
+                SnapshotPiece(
+                    snapshotIndex: boundedNumber(), offset: boundedNumber(), chunks: list { $0.lengthPrefixed().array },
+                    nextOffset: nonZeroNumber()))
+        case .owner: .owner(ownerReport())
+        case .application: .application(applicant(), isLeaving: flag())
+        case .change: .change(change(), configurationIndex: boundedNumber(), ticket: varint())
+        case .changeRefused: .changeRefused(ticket: varint(), reason: printableText())
+        }
+    }
+
+    private mutating func nonZeroNumber() -> Int? {
+        let number = boundedNumber()
+        return number == 0 ? nil : number
+    }
+
+    private mutating func ownerReport() -> OwnerReport {
+        var report = OwnerReport(
+            ballot: ballot(), service: nonZeroNumber(), commit: boundedNumber(), configuration: configuration(),
+            configurationIndex: boundedNumber(), voters: [], summary: [])
+        for voter in report.configuration.voters {
+            report.voters.append(
+                KeyspaceStatus.VoterStatus(voter: voter, lagEntries: boundedNumber(), isResponsive: flag()))
+        }
+        report.summary = lengthPrefixed().array
+        return report
+    }
+
+    private mutating func change() -> KeyspaceChange {
+        guard flag() else {
+            let node = byte()
+            return .owner(node == 0 ? nil : node)
+        }
+        let nodes = lengthPrefixed().array
+        return .voters(nodes.isEmpty ? nil : nodes)
+    }
+}

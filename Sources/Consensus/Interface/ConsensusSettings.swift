@@ -1,0 +1,70 @@
+/// The protocol's timing and sizes, and the faults that tests inject.
+
+public struct ConsensusSettings: Sendable {
+    public var heartbeatMilliseconds: Int64 = 100
+    /// The least silence before an election. It is at least three round trips, and a random half is added.
+    public var electionMilliseconds: Int64 = 1000
+    /// An owner steps down after this long without a commit quorum.
+    public var quorumLossMilliseconds: Int64 = 5000
+    /// The interval of the owner's reports to all nodes, and of round trip measurements.
+    public var reportMilliseconds: Int64 = 500
+    public var trafficWindowMilliseconds: Int64 = 5000
+    /// How long a node that is no longer a voter keeps its copy.
+    public var retentionMilliseconds: Int64 = 10_000
+    public var changeTimeoutMilliseconds: Int64 = 30_000
+
+    /// The entries in one message, or in one order to the runner. A single entry may be larger.
+    public var messageBytes = 1 << 20
+    /// The entries that one follower has been sent and has not acknowledged.
+    public var windowBytes = 16 << 20
+    public var uncommittedBytes = 64 << 20
+    /// The committed entries that stay in memory.
+    public var cacheBytes = 4 << 20
+    /// A snapshot is taken when the log has grown by this much, and by the size of the last snapshot.
+    public var snapshotAfterBytes = 64 << 20
+
+    public init() {}
+}
+
+/// Fault injection for debug builds: each flag disables one rule, so that tests can show that it is needed.
+public struct ConsensusFaults: OptionSet, Sendable {
+    public let rawValue: UInt32
+    public init(rawValue: UInt32) { self.rawValue = rawValue }
+
+    /// Q2 accepts a majority of all voters, and Q1 does not demand one.
+    public static let takeoverWithoutMajority = ConsensusFaults(rawValue: 1 << 0)
+    public static let promiseBeforeSync = ConsensusFaults(rawValue: 1 << 1)
+    /// A follower acknowledges, and the owner counts itself, before the sync.
+    public static let acknowledgementBeforeSync = ConsensusFaults(rawValue: 1 << 2)
+    /// An owner continues in its ballot after a restart.
+    public static let resumesBallot = ConsensusFaults(rawValue: 1 << 3)
+    public static let keepsOwnLog = ConsensusFaults(rawValue: 1 << 4)
+    public static let takesLongestLog = ConsensusFaults(rawValue: 1 << 5)
+    /// The candidate fills the slots after the best log from older logs, as textbook Paxos does.
+    public static let fillsSlots = ConsensusFaults(rawValue: 1 << 6)
+    /// The owner commits entries of older ballots by counting their copies.
+    public static let commitsBeforeBarrier = ConsensusFaults(rawValue: 1 << 7)
+    /// A follower commits beyond what it has matched with the owner.
+    public static let commitsUnmatched = ConsensusFaults(rawValue: 1 << 8)
+    public static let changesVotersAtOnce = ConsensusFaults(rawValue: 1 << 9)
+    /// The joint configuration ends before it is committed.
+    public static let leavesJointEarly = ConsensusFaults(rawValue: 1 << 10)
+    /// The candidate evaluates Q1 with the voters of its own log.
+    public static let countsOwnVoters = ConsensusFaults(rawValue: 1 << 11)
+    /// A reply waits for its round, but not for the commit of the state that it saw.
+    public static let repliesBeforeCommit = ConsensusFaults(rawValue: 1 << 12)
+    public static let repliesWithoutRound = ConsensusFaults(rawValue: 1 << 13)
+    /// A reply counts a round that began before its batch ran.
+    public static let countsEarlierRound = ConsensusFaults(rawValue: 1 << 14)
+    /// A deposed owner keeps a state that is ahead of the commit.
+    public static let skipsReload = ConsensusFaults(rawValue: 1 << 15)
+    /// A batch of a lost ballot enters the log.
+    public static let appendsLateBatch = ConsensusFaults(rawValue: 1 << 16)
+    /// A snapshot counts before all changes in it are committed.
+    public static let adoptsUncommittedSnapshot = ConsensusFaults(rawValue: 1 << 17)
+    /// A loaded snapshot serves reads before the replay has reached its last index.
+    public static let readsBeforeSnapshotEnd = ConsensusFaults(rawValue: 1 << 18)
+    /// The owner's quorums leave out the voters that appear to be down.
+    public static let quorumsFromHealth = ConsensusFaults(rawValue: 1 << 19)
+    public static let noticesBeforeCommit = ConsensusFaults(rawValue: 1 << 20)
+}

@@ -1,0 +1,85 @@
+/// The messages on the direct link between two nodes.
+
+public enum DirectMessage: Equatable, Sendable {
+    /// `sentMilliseconds` is the sender's clock, and comes back in the pong.
+    case ping(sentMilliseconds: Int64)
+    case pong(sentMilliseconds: Int64)
+    /// A request or a reply, opaque to the protocol.
+    case parcel([UInt8])
+    case voting(KeyspaceID, VotingMessage)
+}
+
+public enum VotingMessage: Equatable, Sendable {
+    // Taking over.
+    /// Asks whether the receiver would support an election. It changes nothing.
+    case probe
+    /// Sent only if the answer is yes.
+    case probeReply(VoterID, promised: Ballot)
+    case prepare(Ballot)
+    case promise(Ballot, LogPromise)
+    /// Asks for the entries after `previous`, or after `commit` if the logs differ there.
+    case fetch(Ballot, previous: LogPosition, commit: Int)
+    case entries(Ballot, previous: LogPosition, [LogItem])
+    /// The receiver's ballot is below the sender's promise.
+    case refuse(promised: Ballot)
+    /// The receiver has the owner's whole log, and shall stand at once.
+    case handOver(Ballot, commit: Int)
+
+    // Committing.
+    case accept(Accept)
+    case accepted(Accepted)
+
+    // Snapshots, for a follower or candidate that needs entries which the sender no longer has.
+    case snapshotOffer(Ballot, SnapshotMark)
+    case snapshotRequest(Ballot, snapshotIndex: Int, offset: Int)
+    case snapshotPiece(Ballot, SnapshotPiece)
+
+    // Between the owner and every node.
+    indirect case owner(OwnerReport)
+    /// The answer to a report.
+    case application(Applicant, isLeaving: Bool)
+    /// It applies only to the configuration at that index, so that a repeated request cannot undo a later one.
+    case change(KeyspaceChange, configurationIndex: Int, ticket: UInt64)
+    case changeRefused(ticket: UInt64, reason: String)
+}
+
+public struct LogPromise: Equatable, Sendable {
+    public var voter: VoterID
+    public var last: LogPosition
+    public var configuration: Configuration
+}
+
+/// Without entries it is a heartbeat.
+public struct Accept: Equatable, Sendable {
+    public var ballot: Ballot
+    public var previous: LogPosition
+    public var items: [LogItem]
+    public var commit: Int
+    public var round: Int
+}
+
+public struct Accepted: Equatable, Sendable {
+    public var ballot: Ballot
+    public var voter: VoterID
+    /// If true, the follower has synced the owner's log up to `end`. If false, the owner shall continue after `end`.
+    public var fits: Bool
+    public var end: Int
+    public var round: Int
+    /// The follower could take over now.
+    public var isReady: Bool
+}
+
+public struct OwnerReport: Equatable, Sendable {
+    public var ballot: Ballot
+    /// Counts the times that the runner has started serving under this ballot. Nil while it does not serve.
+    public var service: Int?
+    public var commit: Int
+    public var configuration: Configuration
+    public var configurationIndex: Int
+    /// In the order of the configuration's voters.
+    public var voters: [KeyspaceStatus.VoterStatus]
+    public var summary: [UInt8]
+
+    /// No change of voters is in progress.
+    var isConfigurationFinal: Bool { configuration.next == nil && configurationIndex <= commit }
+}

@@ -1,0 +1,97 @@
+/// The messages between the protocol and the files of its keyspaces. Each keyspace's requests are served in order.
+
+public enum LogChange: Equatable, Sendable {
+    case promise(Ballot)
+    /// An entry at a used index replaces all entries from there on.
+    case entry(LogItem, index: Int)
+    case commit(Int)
+    /// The snapshot draft becomes the snapshot. The entries after its first index are kept or dropped.
+    case snapshot(SnapshotMark, keepsLog: Bool)
+}
+
+/// The recipient of data that is read from the disk.
+public enum DiskReader: Equatable, Sendable {
+    case runner
+    /// Another node, if this node's promise is still that ballot.
+    case peer(UInt8, Ballot)
+}
+
+public enum DiskOperation: Sendable {
+    /// Opens or creates the folder. One that is new, damaged or a copy gets `newVoter` as its id.
+    case open(newVoter: VoterID, label: [UInt8]?)
+    case remove
+    /// Copies the folder to another keyspace with another voter id, and writes `changes` there.
+    case copy(to: KeyspaceID, newVoter: VoterID, changes: [LogChange])
+    case write([LogChange])
+    case readEntries(ClosedRange<Int>, bytesMax: Int, DiskReader)
+    /// `offset` is 0, or the `nextOffset` of the previous piece.
+    case readSnapshot(offset: Int, bytesMax: Int, DiskReader)
+    /// Appends to the snapshot draft. A new `draft` number starts a new file.
+    case writeDraft(draft: Int, chunks: [[UInt8]])
+    case removeDraft
+}
+
+public struct DiskRequest: Sendable {
+    public let keyspace: KeyspaceID
+    public let operation: DiskOperation
+
+    public init(_ keyspace: KeyspaceID, _ operation: DiskOperation) {
+        self.keyspace = keyspace
+        self.operation = operation
+    }
+}
+
+/// The contents of a folder, all of which are durable.
+public struct StoredVoter: Sendable {
+    public var id: VoterID
+    public var promised: Ballot
+    public var commit: Int
+    public var outline: LogOutline
+
+    public init(id: VoterID, promised: Ballot, commit: Int, outline: LogOutline) {
+        self.id = id
+        self.promised = promised
+        self.commit = commit
+        self.outline = outline
+    }
+}
+
+public struct SnapshotPiece: Equatable, Sendable {
+    /// The first index of the snapshot, which identifies it among those of one node.
+    public var snapshotIndex: Int
+    public var offset: Int
+    public var chunks: [[UInt8]]
+    /// Nil for the last piece.
+    public var nextOffset: Int?
+
+    public init(snapshotIndex: Int, offset: Int, chunks: [[UInt8]], nextOffset: Int?) {
+        self.snapshotIndex = snapshotIndex
+        self.offset = offset
+        self.chunks = chunks
+        self.nextOffset = nextOffset
+    }
+}
+
+public enum DiskOutcome: Sendable {
+    case opened(StoredVoter)
+    case copied(to: KeyspaceID)
+    /// This many more `write` requests are durable.
+    case synced(writeCount: Int)
+    /// The oldest request, and all after it, wait until the disk has room.
+    case full(reason: String)
+    case entries([LogItem], first: Int, DiskReader)
+    case snapshot(SnapshotPiece, DiskReader)
+    /// After a failure the draft is gone.
+    case draftWritten(draft: Int, failure: String?)
+    case warning(String)
+}
+
+public struct DiskReply: Sendable {
+    public let keyspace: KeyspaceID
+    public let outcome: DiskOutcome
+
+    public init(_ keyspace: KeyspaceID, _ outcome: DiskOutcome) {
+        self.keyspace = keyspace
+        self.outcome = outcome
+    }
+}

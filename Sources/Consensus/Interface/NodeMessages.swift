@@ -1,0 +1,119 @@
+/// The messages between the protocol and the rest of a node: the catalog, the origins and the operator's commands.
+
+/// A member of the cluster, as the choice of voters sees it.
+public struct ClusterMember: Equatable, Sendable {
+    public var node: UInt8
+    public var region: String
+    /// It is about to leave, and must stop being a voter.
+    public var isLeaving: Bool
+
+    public init(node: UInt8, region: String, isLeaving: Bool = false) {
+        self.node = node
+        self.region = region
+        self.isLeaving = isLeaving
+    }
+}
+
+public enum KeyspaceChange: Equatable, Sendable {
+    /// Hand over to this node and stay there. Nil follows the traffic.
+    case owner(UInt8?)
+    /// Nil chooses the voters automatically.
+    case voters([UInt8]?)
+}
+
+public enum ConsensusInput: Sendable {
+    /// Create the keyspace's folder if it is missing, and answer `prepared` once it is durable.
+    case prepare(KeyspaceID)
+    /// Take part in a keyspace: on every node, at every start, always with the same first configuration. `label` is
+    /// stored in the folder for offline tools.
+    case open(KeyspaceID, first: Configuration, label: [UInt8])
+    /// Forget the keyspace and delete its folder, whether it is open or not.
+    case drop(KeyspaceID)
+    /// Copy this node's whole log into a new keyspace whose only voter is this node, and answer `recovered`.
+    case recover(KeyspaceID, as: KeyspaceID)
+    /// Forwarded to the owner, and answered with `changed`.
+    case change(KeyspaceID, KeyspaceChange, ticket: UInt64)
+    case runner(KeyspaceID, RunnerReport)
+    /// Send at once, without waiting for a commit.
+    case send(Parcel)
+    /// All members, including this node.
+    case members([ClusterMember])
+    /// The process is stopping: hand over every keyspace, and stand for none.
+    case retire
+}
+
+public enum ConsensusEvent: Sendable {
+    case runner(KeyspaceID, RunnerOrder)
+    case prepared(KeyspaceID, Applicant)
+    /// The first configuration of the new keyspace, or nil if this node has no copy of the old one.
+    case recovered(KeyspaceID, Configuration?)
+    /// `failure` is a whole error reply without the dash, or nil after the change has taken effect.
+    case changed(ticket: UInt64, failure: String?)
+    case received([UInt8], from: LinkEnd)
+    case route(KeyspaceID, KeyspaceRoute)
+    /// Parcels to this node can be sent from now on.
+    case linkOpened(LinkEnd)
+    /// Parcels in either direction may have been lost.
+    case linkClosed(LinkEnd)
+    case notice(String)
+    case warning(String)
+}
+
+/// The nodes to which an origin sends its requests.
+public struct KeyspaceRoute: Equatable, Sendable {
+    /// Nil while no serving owner is known, or there is no link to it.
+    public var owner: UInt8?
+    /// Changes whenever requests that were sent to the owner may have been dropped, even if `owner` is the same.
+    public var epoch = 0
+    /// A reachable voter of this region, or else `nearest`.
+    public var local: UInt8?
+    /// The reachable voter with the lowest round trip, which may be this node.
+    public var nearest: UInt8?
+
+    public init() {}
+}
+
+/// One node's view of a keyspace. The owner sends its figures to all nodes twice a second.
+public struct KeyspaceStatus: Equatable, Sendable {
+    public enum Role: String, Sendable {
+        case owner, candidate, follower
+        /// It copies the log, in order to become a voter.
+        case learner
+        /// It holds no copy, and forwards all requests.
+        case forwarder
+    }
+
+    public struct VoterStatus: Equatable, Sendable {
+        public var voter: Voter
+        /// The committed entries that it lacks.
+        public var lagEntries: Int
+        /// It has answered the owner within the election timeout.
+        public var isResponsive: Bool
+    }
+
+    public var keyspace: KeyspaceID
+    public var role: Role
+    public var owner: UInt8?
+    public var ballot: Ballot
+    public var commit: Int
+    /// The last entry in this node's state, and the first index of its snapshot.
+    public var applied: Int
+    public var snapshotIndex: Int
+    /// The size of this node's log since that snapshot.
+    public var logBytes: Int
+    public var configuration: Configuration
+    public var voters: [VoterStatus]
+    /// Counted on this node since its start.
+    public var reloads: Int
+    public var takeovers: Int
+    public var handOvers: Int
+    public var summary: [UInt8]
+
+    /// The failures that the voters survive when all are up.
+    public var tolerance: FailureTolerance { configuration.tolerance }
+
+    /// The further failures that they survive now. Nil if too many are down to elect an owner.
+    public var remainingTolerance: FailureTolerance? {
+        configuration.tolerance(without: Set(voters.filter { !$0.isResponsive }.map(\.voter.id)))
+    }
+}

@@ -1,0 +1,87 @@
+/// The messages between the protocol and the runner, which holds a keyspace's data. Both directions are FIFO queues.
+///
+/// The runner touches no file and knows no log position of its own entries. The protocol decides when it reloads,
+/// serves and takes a snapshot.
+
+/// One end of a link. `link` differs for each connection, and is 0 for this node itself.
+public struct LinkEnd: Hashable, Sendable {
+    public let node: UInt8
+    public let link: Int
+
+    public init(node: UInt8, link: Int = 0) {
+        self.node = node
+        self.link = link
+    }
+}
+
+/// Opaque bytes for a node, which may be this one. They are lost if there is no link.
+public struct Parcel: Equatable, Sendable {
+    public var node: UInt8
+    public var bytes: [UInt8]
+
+    public init(node: UInt8, bytes: [UInt8]) {
+        self.node = node
+        self.bytes = bytes
+    }
+}
+
+/// The result of running some requests at the owner. Its parcels are sent once the log is committed up to the state
+/// that it saw, and dropped if the owner steps down first.
+public struct Proposal: Sendable {
+    public var ballot: Ballot
+    /// The payload of the entry. Empty for a batch that needs none.
+    public var payload: [UInt8]
+    /// Whether a quorum must confirm the owner after the batch ran. False only for LOCAL and NEAREST reads.
+    public var needsRound: Bool
+    /// One for each request. They also measure the traffic of each region.
+    public var replies: [Parcel]
+    /// Other parcels, such as messages to publish.
+    public var notices: [Parcel]
+
+    public init(ballot: Ballot, payload: [UInt8], needsRound: Bool = true, replies: [Parcel], notices: [Parcel] = []) {
+        self.ballot = ballot
+        self.payload = payload
+        self.needsRound = needsRound
+        self.replies = replies
+        self.notices = notices
+    }
+}
+
+public enum RunnerOrder: Sendable {
+    /// Start from an empty state that serves nothing. Discard the old state and any snapshot walk.
+    case reset
+    /// The next chunk of a snapshot, as it was written. Answer `loaded`.
+    case load([UInt8])
+    /// The snapshot is complete. The next entries may repeat changes that it already contains.
+    case finishLoading
+    /// The payloads of committed entries, in order; possibly none. Answer `applied` with the same index.
+    case apply([[UInt8]], through: Int)
+    /// The state is now a committed one, and may serve LOCAL and NEAREST reads until the next `reset`.
+    case allowReads
+    /// All entries have been applied: run requests, and propose the results under this ballot.
+    case serve(Ballot)
+    /// Run no more requests, drop waiters and watches, and answer `stopped` after the last proposal.
+    case stop
+    /// While true, too much is uncommitted: queue the requests. `serve` implies false.
+    case pause(Bool)
+    /// Begin a snapshot walk between two batches, and answer with its first `snapshotChunk`.
+    case beginSnapshot
+    /// Answer with the next `snapshotChunk`.
+    case continueSnapshot
+    /// End the walk without an answer.
+    case cancelSnapshot
+    /// This node holds no copy any more: free the state.
+    case close
+}
+
+public enum RunnerReport: Sendable {
+    case loaded
+    case applied(through: Int)
+    case propose(Proposal)
+    case stopped
+    case snapshotChunk([UInt8], isLast: Bool)
+    /// Step down, for instance because the clock has jumped. A single voter ignores it.
+    case resign
+    /// A few bytes, such as the number of keys, that every node then finds in `KeyspaceStatus.summary`.
+    case summary([UInt8])
+}

@@ -1,0 +1,147 @@
+/// A voter's persistent state: its promise, its log and its commit index, and how much of them has reached the disk.
+///
+/// Changes take effect in memory at once. Those of one turn are written with one request.
+
+final class VoterLog {
+    let keyspace: KeyspaceID
+    let id: VoterID
+    let context: ProtocolContext
+    let firstConfiguration: Configuration
+    private(set) var outline: LogOutline
+    private(set) var promised: Ballot
+    private(set) var commit: Int
+    /// The latest configuration in the log, committed or not.
+    private(set) var configuration: Configuration
+    private(set) var configurationIndex = 0
+    private(set) var durableIndex: Int
+    private(set) var durablePromise: Ballot
+    /// The oldest write is waiting for disk space.
+    var isDiskFull = false
+
+    private var changes: [LogChange] = []
+    /// The state after each write that has been requested and not yet synced.
+    private var unsynced: [(lastIndex: Int, promised: Ballot)] = []
+    private var writtenCommit: Int
+
+    init(_ keyspace: KeyspaceID, _ stored: StoredVoter, first: Configuration, _ context: ProtocolContext) {
+        self.keyspace = keyspace
+        self.context = context
+        id = stored.id
+        outline = stored.outline
+        (firstConfiguration, configuration) = (first, first)
+        (promised, durablePromise) = (stored.promised, stored.promised)
+        (commit, writtenCommit) = (stored.commit, stored.commit)
+        durableIndex = stored.outline.last.index
+        readConfiguration()
+    }
+
+    var last: LogPosition { outline.last }
+    var isSynced: Bool { changes.isEmpty && unsynced.isEmpty }
+    var isVoter: Bool { configuration.contains(id) }
+    var isOnlyVoter: Bool { configuration.voters.allSatisfy { $0.id == id } }
+    /// No change of voters is in progress.
+    var isConfigurationFinal: Bool { configuration.next == nil && configurationIndex <= commit }
+
+    func configuration(at index: Int) -> Configuration { outline.configuration(at: index)?.value ?? firstConfiguration }
+
+    /// Whether this log equals an owner's, or the best log of an election, up to one of that log's positions. Those
+    /// logs have every committed entry.
+    func agrees(through position: LogPosition) -> Bool { position.index <= commit || outline.contains(position) }
+
+    func send(_ message: VotingMessage, to node: UInt8) { context.send(.voting(keyspace, message), to: node) }
+
+    // MARK: Changes
+
+    func promise(_ ballot: Ballot) {
+        assert(ballot > promised, "a promise never falls")
+        promised = ballot
+        changes.append(.promise(ballot))
+    }
+
+    func append(_ item: LogItem) { put(item, at: last.index + 1) }
+
+    /// Adds another log's entries after a position at which the two agree. The log is cut only where a ballot differs,
+    /// because a repeated message must not remove entries that have been acknowledged since.
+    func merge(_ items: [LogItem], after previous: Int) {
+        var index = previous
+        for item in items {
+            index += 1
+            if !agrees(through: LogPosition(index: index, ballot: item.ballot)) { put(item, at: index) }
+        }
+    }
+
+    private func put(_ item: LogItem, at index: Int) {
+        let replaces = index <= last.index
+        if replaces { limitDurable(to: index - 1) }
+        outline.put(item, at: index)
+        changes.append(.entry(item, index: index))
+        if case .configuration = item.content { readConfiguration() } else if replaces { readConfiguration() }
+    }
+
+    func commit(through index: Int) { commit = max(commit, min(index, last.index)) }
+
+    /// Makes the snapshot draft, which the runner has written, the start of the log.
+    func adopt(_ mark: SnapshotMark, bytesBefore: Int) {
+        outline.adopt(mark, bytesBefore: bytesBefore)
+        noteCommit()
+        changes.append(.snapshot(mark, keepsLog: true))
+    }
+
+    /// Replaces the whole log by the snapshot draft, which came from another node.
+    func install(_ mark: SnapshotMark) {
+        limitDurable(to: commit)
+        outline = LogOutline(after: mark)
+        (commit, writtenCommit) = (mark.first.index, mark.first.index)
+        changes.append(.snapshot(mark, keepsLog: false))
+        readConfiguration()
+    }
+
+    private func limitDurable(to index: Int) {
+        durableIndex = min(durableIndex, index)
+        for write in unsynced.indices { unsynced[write].lastIndex = min(unsynced[write].lastIndex, index) }
+    }
+
+    private func readConfiguration() {
+        (configurationIndex, configuration) = outline.configuration(at: last.index) ?? (0, firstConfiguration)
+    }
+
+    // MARK: The disk
+
+    /// Makes the next write record the commit index.
+    func noteCommit() {
+        guard commit > writtenCommit else { return }
+        writtenCommit = commit
+        changes.append(.commit(commit))
+    }
+
+    /// Requests the write of this turn's changes.
+    func flush() {
+        guard !changes.isEmpty else { return }
+        noteCommit()
+        unsynced.append((last.index, promised))
+        context.output.diskRequests.append(DiskRequest(keyspace, .write(exchange(&changes, with: []))))
+    }
+
+    /// The disk sees the operation after all changes so far.
+    func request(_ operation: DiskOperation) {
+        flush()
+        context.output.diskRequests.append(DiskRequest(keyspace, operation))
+    }
+
+    func noteSynced(writeCount: Int) {
+        (durableIndex, durablePromise) = unsynced[writeCount - 1]
+        unsynced.removeFirst(writeCount)
+        isDiskFull = false
+    }
+
+    func evict() { outline.evict(through: min(commit, durableIndex), keepingBytes: context.settings.cacheBytes) }
+
+    /// Some entries from `first` on, which must be available. Nil if they are on the disk, which then sends them to
+    /// `reader`.
+    func items(from first: Int, through: Int, for reader: DiskReader) -> [LogItem]? {
+        let bytesMax = context.settings.messageBytes
+        if first >= outline.cacheStart { return outline.cached(from: first, through: through, bytesMax: bytesMax) }
+        request(.readEntries(first...min(through, outline.cacheStart - 1), bytesMax: bytesMax, reader))
+        return nil
+    }
+}

@@ -1,0 +1,110 @@
+/// Phase 1 of W-Paxos: a voter collects promises for a new ballot, and copies the best log among them.
+///
+/// It takes one log as a whole, because each entry builds on the state that the previous one left. Fetching that log,
+/// where Raft would refuse a candidate that is behind, lets any region take a keyspace over.
+
+final class Candidacy {
+    private struct Source {
+        let node: UInt8
+        let promise: LogPromise
+    }
+
+    let ballot: Ballot
+    private let log: VoterLog
+    private var context: ProtocolContext { log.context }
+    private var promises: [Source] = []
+    /// The voters of every configuration seen so far.
+    private var invited: [UInt8] = []
+    /// Chosen once the promises are a quorum.
+    private var best: Source?
+    private var fetchedMilliseconds: Int64 = 0
+    /// The time of the last step forward.
+    private(set) var progressMilliseconds: Int64
+
+    /// The log's promise is the new ballot.
+    init(_ log: VoterLog) {
+        self.log = log
+        ballot = log.promised
+        progressMilliseconds = log.context.now
+    }
+
+    var hasWon: Bool { best.map { log.agrees(through: $0.promise.last) } ?? false }
+
+    /// Sends Prepare once the ballot is durable, so that no restart can use it a second time.
+    func startIfDurable() {
+        guard promises.isEmpty, log.isSynced else { return }
+        progressMilliseconds = context.now
+        take(LogPromise(voter: log.id, last: log.last, configuration: log.configuration), from: context.node)
+    }
+
+    /// Repeats what may have been lost. Prepare also keeps the voters from starting another election.
+    func tick() {
+        for node in invited { log.send(.prepare(ballot), to: node) }
+        if let best, context.now - fetchedMilliseconds > context.patienceMilliseconds(best.node) / 2 { fetch() }
+    }
+
+    func take(_ promise: LogPromise, from node: UInt8) {
+        guard best == nil, node == context.node || !promises.isEmpty,
+            !promises.contains(where: { $0.promise.voter == promise.voter })
+        else { return }
+        promises.append(Source(node: node, promise: promise))
+        for voter in promise.configuration.voters where voter.node != context.node && !invited.contains(voter.node) {
+            invited.append(voter.node)
+            log.send(.prepare(ballot), to: voter.node)
+        }
+        best = choose()
+        guard best != nil else { return }
+        progressMilliseconds = context.now
+        fetch()
+        if context.faults.contains(.fillsSlots) { keepSlotsOfOlderLog() }
+    }
+
+    /// A log qualifies if the promises that are no better form a Q1 of the voters that it names. Leaving out a better
+    /// one is the same as losing its message, and gets past an unfinished change whose new voters are gone.
+    private func choose() -> Source? {
+        let faults = context.faults
+        func isNoBetter(_ one: Source, than other: Source) -> Bool {
+            if faults.contains(.takesLongestLog) { return one.promise.last.index <= other.promise.last.index }
+            return faults.contains(.keepsOwnLog) || one.promise.last <= other.promise.last
+        }
+        return promises.first { source in
+            guard isNoBetter(promises[0], than: source) else { return false }
+            let voters = faults.contains(.countsOwnVoters) ? log.configuration : source.promise.configuration
+            return voters.isTakeoverQuorum(needsMajority: !faults.contains(.takeoverWithoutMajority)) { voter in
+                promises.contains { $0.promise.voter == voter.id && isNoBetter($0, than: source) }
+            }
+        }
+    }
+
+    func isFetching(from node: UInt8) -> Bool { best?.node == node }
+
+    func fetch() {
+        guard let best, !hasWon,
+            let previous = log.outline.position(at: min(log.last.index, best.promise.last.index))
+        else { return }
+        fetchedMilliseconds = context.now
+        log.send(.fetch(ballot, previous: previous, commit: log.commit), to: best.node)
+    }
+
+    func take(_ items: [LogItem], after previous: LogPosition, from node: UInt8) {
+        guard isFetching(from: node), !hasWon, log.agrees(through: previous) else { return }
+        let before = log.last
+        log.merge(items, after: previous.index)
+        guard log.last != before else { return }
+        noteProgress()
+        fetch()
+    }
+
+    /// Part of a large message, or a piece of a snapshot, has come from the holder of the best log.
+    func noteProgress() { (progressMilliseconds, fetchedMilliseconds) = (context.now, context.now) }
+
+    private func keepSlotsOfOlderLog() {
+        guard let best, best.promise.last.index < log.last.index else { return }
+        // The candidate's own log is the older one. Its entries after the best log's end survive the fetch.
+        let rest = log.outline.cached(from: best.promise.last.index + 1, through: log.last.index, bytesMax: .max)
+        olderSlots = rest.filter { $0.payload != nil }.map { LogItem(ballot: ballot, $0.content) }
+    }
+
+    /// Empty, except under the fault `fillsSlots`.
+    private(set) var olderSlots: [LogItem] = []
+}

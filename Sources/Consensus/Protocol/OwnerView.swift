@@ -1,0 +1,142 @@
+/// What any node, voter or not, knows of a keyspace's owner: the route for requests, and the operator's pending changes.
+
+final class OwnerView {
+    private struct PendingChange {
+        let change: KeyspaceChange
+        let ticket: UInt64
+        let sinceMilliseconds: Int64
+        var hasReachedOwner = false
+    }
+
+    /// Requests that were sent under another service may have been dropped.
+    private struct Service: Equatable {
+        let link: LinkEnd
+        let ballot: Ballot
+        let number: Int
+    }
+
+    private let log: VoterLog
+    private var context: ProtocolContext { log.context }
+    /// The latest report of the highest ballot, which may be this node's own.
+    private(set) var latest: (report: OwnerReport, node: UInt8, milliseconds: Int64)?
+    private(set) var route: KeyspaceRoute
+    private var service: Service?
+    private var pending: [PendingChange] = []
+
+    /// `route` is the last one that the node has announced for this keyspace.
+    init(_ log: VoterLog, route: KeyspaceRoute) {
+        self.log = log
+        self.route = route
+    }
+
+    /// The report of an owner that is presumed to be alive.
+    var current: (report: OwnerReport, node: UInt8)? {
+        guard let latest, latest.report.ballot >= log.promised else { return nil }
+        let isAlive = context.isLinked(latest.node) && context.isRecent(latest.milliseconds, from: latest.node)
+        return isAlive || latest.node == context.node ? (latest.report, latest.node) : nil
+    }
+
+    /// A forwarder's log is empty, and a former voter's is out of date.
+    var configuration: Configuration {
+        guard let report = latest?.report,
+            report.configurationIndex >= log.configurationIndex || report.ballot > log.last.ballot
+        else { return log.configuration }
+        return report.configuration
+    }
+
+    var hasPendingChanges: Bool { !pending.isEmpty }
+
+    /// Returns whether the report is the latest.
+    func take(_ report: OwnerReport, from node: UInt8) -> Bool {
+        // A deposed owner that is isolated from the voters may still reach this node.
+        if let latest, report.ballot < latest.report.ballot { return false }
+        latest = (report, node, context.now)
+        return true
+    }
+
+    func noteProgress(from node: UInt8) { if latest?.node == node { latest?.milliseconds = context.now } }
+
+    func forgetOwnReport() { if latest?.node == context.node { latest = nil } }
+
+    // MARK: The route
+
+    func updateRoute(allowsReads: Bool) {
+        var found: Service?
+        if let (report, node) = current, let number = report.service {
+            found = Service(
+                link: context.links[Int(node)]?.end ?? LinkEnd(node: node), ballot: report.ballot, number: number)
+        }
+        let readers = configuration.voters.filter {
+            $0.node == context.node ? $0.id == log.id && allowsReads : context.isReachable($0.node)
+        }
+        var next = route
+        next.owner = found?.link.node
+        next.nearest = nearest(of: readers, was: route.nearest)
+        next.local = nearest(of: readers.filter { $0.region == context.region }, was: route.local) ?? next.nearest
+        guard next != route || found != service else { return }
+        next.epoch += 1
+        (route, service) = (next, found)
+        context.output.events.append(.route(log.keyspace, route))
+    }
+
+    /// The previous choice stays unless another is clearly nearer, because each change makes the origins resend.
+    private func nearest(of voters: [Voter], was previous: UInt8?) -> UInt8? {
+        func distance(_ node: UInt8) -> Int64 {
+            if node == context.node { return -1 }
+            let roundTrip = context.links[Int(node)]?.roundTripMilliseconds ?? context.settings.electionMilliseconds
+            return node == previous ? roundTrip * 3 / 4 : roundTrip + 2
+        }
+        return voters.map(\.node).min { distance($0) < distance($1) }
+    }
+
+    // MARK: The operator's changes
+
+    func add(_ change: KeyspaceChange, ticket: UInt64) {
+        pending.append(PendingChange(change: change, ticket: ticket, sinceMilliseconds: context.now))
+    }
+
+    func finish(ticket: UInt64, failure: String?) {
+        guard let index = pending.firstIndex(where: { $0.ticket == ticket }) else { return }
+        pending.remove(at: index)
+        context.output.events.append(.changed(ticket: ticket, failure: failure))
+    }
+
+    func failAll(_ failure: String) { for change in pending { finish(ticket: change.ticket, failure: failure) } }
+
+    /// Finishes the changes that have taken effect or timed out, and returns the requests to repeat for the others.
+    func reviewChanges() -> [(message: VotingMessage, node: UInt8)] {
+        var requests: [(message: VotingMessage, node: UInt8)] = []
+        for change in pending {
+            let age = context.now - change.sinceMilliseconds
+            if isInEffect(change.change) {
+                finish(ticket: change.ticket, failure: nil)
+            } else if age >= context.settings.changeTimeoutMilliseconds {
+                let failure =
+                    "UNCERTAIN the change is not complete yet: check that the named nodes are up and not lagging"
+                finish(ticket: change.ticket, failure: failure)
+            } else if let (report, node) = current {
+                requests.append(
+                    (.change(change.change, configurationIndex: report.configurationIndex, ticket: change.ticket), node)
+                )
+            } else if !change.hasReachedOwner, age >= context.settings.quorumLossMilliseconds {
+                finish(
+                    ticket: change.ticket, failure: "NOQUORUM the keyspace has no owner: too few voters are reachable")
+            }
+        }
+        if !requests.isEmpty { for index in pending.indices { pending[index].hasReachedOwner = true } }
+        return requests
+    }
+
+    private func isInEffect(_ change: KeyspaceChange) -> Bool {
+        guard let (report, node) = current, report.isConfigurationFinal, report.service != nil else { return false }
+        let configuration = report.configuration
+        switch change {
+        case .owner(let pinned): return configuration.pinnedOwner == pinned && (pinned ?? node) == node
+        case .voters(nil): return configuration.namedNodes == nil
+        case .voters(let nodes?):
+            let sorted = Set(nodes).sorted()
+            return configuration.namedNodes == sorted && configuration.voters.map(\.node).sorted() == sorted
+                && sorted.contains(node)
+        }
+    }
+}

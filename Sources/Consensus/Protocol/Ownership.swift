@@ -1,0 +1,268 @@
+/// Phase 2 of W-Paxos: the owner sends its log to all voters, commits with any Q2, and releases the held replies.
+///
+/// Every Accept carries a round number, which the answer repeats. A Q2 that answers a round proves that no other owner
+/// existed when the round began. That makes reads linearizable without leases.
+
+/// The owner's view of one node that receives its log.
+final class FollowerProgress {
+    let node: UInt8
+    /// The voter that answers there. A node that has lost its folder answers as another.
+    var voter: VoterID?
+    /// The next entry to send, and the last one that it has synced.
+    var next: Int
+    var matched = 0
+    var round = 0
+    /// Nil before its first answer.
+    var heardMilliseconds: Int64?
+    var isReady = false
+    /// It is unknown whether the entry before `next` fits, so only heartbeats are sent.
+    var isProbing = false
+    /// Answers to earlier rounds say nothing about `next`.
+    var probeRound = 0
+    var isReadingDisk = false
+    var inFlight = Fifo<(end: Int, byteCount: Int)>()
+    var inFlightBytes = 0
+
+    init(node: UInt8, next: Int) {
+        self.node = node
+        self.next = next
+    }
+}
+
+final class Ownership {
+    private struct HeldParcels {
+        let index: Int
+        let round: Int
+        let parcels: [Parcel]
+    }
+
+    let ballot: Ballot
+    let barrierIndex: Int
+    let sinceMilliseconds: Int64
+    private let log: VoterLog
+    private let context: ProtocolContext
+    private(set) var followers: [FollowerProgress] = []
+    private var held: [HeldParcels] = []
+    private var round = 0
+    private var wantsRound = true
+    /// When the next round is due at the latest.
+    private(set) var roundDueMilliseconds: Int64 = 0
+
+    /// An idle owner announces a commit after this long. A busy one does so with its next entries.
+    private static let commitDelayMilliseconds: Int64 = 2
+
+    init(_ log: VoterLog) {
+        self.log = log
+        context = log.context
+        ballot = log.promised
+        sinceMilliseconds = context.now
+        barrierIndex = log.last.index + 1
+        followers = []
+        replicate(toLearners: [])
+        log.append(LogItem(ballot: ballot, .barrier))
+    }
+
+    var isEstablished: Bool { log.commit >= barrierIndex }
+    var isDrained: Bool { held.isEmpty && log.commit == log.last.index }
+
+    func follower(_ node: UInt8) -> FollowerProgress? {
+        for follower in followers where follower.node == node { return follower }
+        return nil
+    }
+
+    /// Nil for this node, and for a voter whose node has not answered or answers as another voter.
+    func follower(of voter: Voter) -> FollowerProgress? {
+        follower(voter.node).flatMap { $0.voter == voter.id ? $0 : nil }
+    }
+
+    func isResponsive(_ voter: Voter) -> Bool {
+        if voter.id == log.id { return true }
+        guard let heard = follower(of: voter)?.heardMilliseconds, context.isLinked(voter.node) else { return false }
+        return context.now - heard < context.patienceMilliseconds(voter.node)
+    }
+
+    var hasLostQuorum: Bool {
+        let oldest = context.now - context.settings.quorumLossMilliseconds
+        return sinceMilliseconds < oldest && !isQuorum(countsSelf: true) { $0.heardMilliseconds ?? .min >= oldest }
+    }
+
+    /// Sends the log to the voters and to these nodes, and to no others.
+    func replicate(toLearners learners: [UInt8]) {
+        let nodes = (log.configuration.voters.map(\.node) + learners).filter { $0 != context.node }
+        followers.removeAll { !nodes.contains($0.node) }
+        for node in nodes where follower(node) == nil {
+            followers.append(FollowerProgress(node: node, next: log.last.index + 1))
+        }
+    }
+
+    // MARK: Proposals
+
+    /// Holds a batch's parcels until the log is committed through `index`, and a later round is answered.
+    func hold(_ proposal: Proposal, through index: Int) {
+        let faults = context.faults
+        var awaited = proposal.needsRound && !faults.contains(.repliesWithoutRound) ? round + 1 : 0
+        if faults.contains(.countsEarlierRound) { awaited = min(awaited, round) }
+        wantsRound = wantsRound || proposal.needsRound
+        var parcels = proposal.replies
+        if faults.contains(.noticesBeforeCommit) {
+            proposal.notices.forEach(context.deliver)
+        } else {
+            parcels += proposal.notices
+        }
+        held.append(
+            HeldParcels(index: faults.contains(.repliesBeforeCommit) ? 0 : index, round: awaited, parcels: parcels))
+    }
+
+    /// Runs once at the end of a turn, so that one message to each follower covers all the turn's proposals.
+    func flush() {
+        advanceCommit()
+        let isHeartbeat = context.now >= roundDueMilliseconds
+        let isRound = isHeartbeat || wantsRound
+        if isRound {
+            round += 1
+            wantsRound = false
+            roundDueMilliseconds = context.now + context.settings.heartbeatMilliseconds
+        }
+        for follower in followers where context.isLinked(follower.node) {
+            let hasSent = stream(to: follower)
+            if isRound, !hasSent, isHeartbeat || !follower.isProbing { send([], to: follower) }
+        }
+        release()
+    }
+
+    /// Continuous rounds postpone the heartbeat, which a follower that is being probed still needs.
+    func tick() {
+        for follower in followers where follower.isProbing { send([], to: follower) }
+    }
+
+    private func isQuorum(countsSelf: Bool, _ counts: (FollowerProgress) -> Bool) -> Bool {
+        let countsSilent = context.faults.contains(.quorumsFromHealth)
+        return log.configuration.isCommitQuorum { voter in
+            if voter.id == log.id { return countsSelf }
+            return follower(of: voter).map(counts) == true || countsSilent && !isResponsive(voter)
+        }
+    }
+
+    private func advanceCommit() {
+        guard log.commit < log.last.index else { return }
+        let own = context.faults.contains(.acknowledgementBeforeSync) ? log.last.index : log.durableIndex
+        // Copies of an older ballot's entry may still be replaced, however many there are.
+        var best = max(log.commit, context.faults.contains(.commitsBeforeBarrier) ? 0 : barrierIndex - 1)
+        func consider(_ index: Int) {
+            guard index > best, isQuorum(countsSelf: own >= index, { $0.matched >= index }) else { return }
+            best = index
+            log.commit(through: index)
+            guard !followers.isEmpty else { return }
+            roundDueMilliseconds = min(roundDueMilliseconds, context.now + Self.commitDelayMilliseconds)
+        }
+        consider(own)
+        for follower in followers { consider(follower.matched) }
+    }
+
+    private func release() {
+        guard !held.isEmpty else { return }
+        var answered = 0
+        func consider(_ round: Int) {
+            if round > answered, isQuorum(countsSelf: true, { $0.round >= round }) { answered = round }
+        }
+        consider(round)
+        for follower in followers { consider(follower.round) }
+        let commit = log.commit
+        for batch in held where batch.index <= commit && batch.round <= answered {
+            for parcel in batch.parcels { context.deliver(parcel) }
+        }
+        held.removeAll { $0.index <= commit && $0.round <= answered }
+    }
+
+    // MARK: Sending
+
+    /// Sends new entries while the follower's window has room. Returns whether it sent any.
+    private func stream(to follower: FollowerProgress) -> Bool {
+        var hasSent = false
+        while !follower.isProbing, !follower.isReadingDisk, follower.next <= log.last.index,
+            follower.inFlightBytes < context.settings.windowBytes
+        {
+            guard follower.next >= log.outline.firstAvailable else {
+                probe(follower, after: log.outline.snapshotIndex)
+                break
+            }
+            let items = log.items(from: follower.next, through: log.last.index, for: .peer(follower.node, ballot))
+            follower.isReadingDisk = items == nil
+            guard let items else { break }
+            send(items, to: follower)
+            hasSent = true
+        }
+        return hasSent
+    }
+
+    private func send(_ items: [LogItem], to follower: FollowerProgress) {
+        guard let previous = log.outline.position(at: follower.next - 1) else { return }
+        log.send(
+            .accept(Accept(ballot: ballot, previous: previous, items: items, commit: log.commit, round: round)),
+            to: follower.node)
+        guard !items.isEmpty else { return }
+        let byteCount = items.reduce(0) { $0 + $1.byteCount }
+        follower.next += items.count
+        follower.inFlight.append((follower.next - 1, byteCount))
+        follower.inFlightBytes += byteCount
+    }
+
+    func noteRead(_ items: [LogItem], first: Int, for node: UInt8) {
+        guard let follower = follower(node) else { return }
+        follower.isReadingDisk = false
+        if follower.next == first, !follower.isProbing { send(items, to: follower) }
+    }
+
+    /// Stops streaming until the follower confirms that its log fits at `index`.
+    private func probe(_ follower: FollowerProgress, after index: Int) {
+        round += 1
+        (follower.next, follower.isProbing, follower.probeRound) = (index + 1, true, round)
+        (follower.inFlight, follower.inFlightBytes) = (Fifo(), 0)
+    }
+
+    func linkOpened(_ node: UInt8) {
+        guard let follower = follower(node) else { return }
+        probe(follower, after: log.last.index)
+        send([], to: follower)
+    }
+
+    // MARK: Answers
+
+    func take(_ answer: Accepted, from node: UInt8) {
+        guard let follower = follower(node), answer.round <= round else { return }
+        if follower.voter != answer.voter { (follower.voter, follower.matched, follower.round) = (answer.voter, 0, 0) }
+        follower.heardMilliseconds = context.now
+        follower.isReady = answer.isReady
+        follower.round = max(follower.round, answer.round)
+        let isCurrent = answer.round >= follower.probeRound
+        let end = min(answer.end, log.last.index)
+        guard answer.fits else { return isCurrent ? rewind(follower, to: end) : () }
+        follower.matched = max(follower.matched, end)
+        follower.next = max(follower.next, follower.matched + 1)
+        if isCurrent { follower.isProbing = false }
+        while let oldest = follower.inFlight.first, oldest.end <= end {
+            follower.inFlightBytes -= oldest.byteCount
+            follower.inFlight.removeFirst()
+        }
+    }
+
+    private func rewind(_ follower: FollowerProgress, to index: Int) {
+        guard index + 1 < log.outline.firstAvailable, let mark = log.outline.snapshot else {
+            probe(follower, after: index)
+            return send([], to: follower)
+        }
+        // The heartbeats do not fit until it has the snapshot, so each of them renews the offer.
+        probe(follower, after: mark.first.index)
+        log.send(.snapshotOffer(ballot, mark), to: follower.node)
+    }
+
+    /// Whether a live follower is copying the snapshot or old entries, which a new snapshot would take away.
+    var isFeedingFromDisk: Bool {
+        followers.contains { follower in
+            guard let heard = follower.heardMilliseconds, context.isRecent(heard, from: follower.node) else {
+                return false
+            }
+            return follower.next < log.outline.cacheStart
+        }
+    }
+}

@@ -1,0 +1,264 @@
+/// One node's part in one keyspace: its role, the acceptor's side of W-Paxos, and the dispatch to the other parts.
+import Base
+
+/// The state of a node while it owns a keyspace.
+final class Tenure {
+    let ownership: Ownership
+    let changes: VoterChanges
+    let handOver: HandOver
+    var serviceCount = 0
+    var summary: [UInt8] = []
+    /// The last report, and when the next is due.
+    var reported: (service: Int?, configurationIndex: Int, isFinal: Bool)?
+    var reportDueMilliseconds = Int64.min
+
+    init(_ log: VoterLog) {
+        ownership = Ownership(log)
+        changes = VoterChanges(log, ownership)
+        handOver = HandOver(log, ownership, changes)
+    }
+}
+
+final class Participant {
+    enum Role {
+        case follower
+        /// The voters that would support an election, and the highest ballot that they have promised.
+        case probing(supporters: [VoterID], highest: Ballot)
+        case candidate(Candidacy)
+        case owner(Tenure)
+    }
+
+    /// The answer that this node owes to the holder of its promise.
+    private struct Acknowledgement {
+        var node: UInt8
+        /// The log equals the owner's up to here.
+        var matched = 0
+        var round = 0
+        var sentEnd = 0
+        /// An answer is due even if nothing more has been synced.
+        var isDue = false
+    }
+
+    let log: VoterLog
+    let context: ProtocolContext
+    let feed: RunnerFeed
+    let draft: SnapshotDraft
+    let view: OwnerView
+    var role = Role.follower
+    private var acknowledgement: Acknowledgement?
+    /// The candidate to which a Promise is due after the sync.
+    private var promiseRecipient: UInt8?
+    /// When an owner or a candidate was last heard, and when that owner last sent its log.
+    private var contactMilliseconds: Int64?
+    private(set) var acceptMilliseconds: Int64
+    var electionMilliseconds: Int64 = 0
+    var takeoverCount = 0
+    var handOverCount = 0
+    /// Something has happened since the last `flush`.
+    var needsFlush = true
+
+    init(_ log: VoterLog, route: KeyspaceRoute) {
+        self.log = log
+        context = log.context
+        acceptMilliseconds = log.context.now
+        feed = RunnerFeed(log)
+        draft = SnapshotDraft(log, feed)
+        view = OwnerView(log, route: route)
+        let isFounder = log.promised == .zero && log.configuration.founder == context.node
+        if isFounder || log.isOnlyVoter { electionMilliseconds = context.now } else { postponeElection() }
+        if context.faults.contains(.resumesBallot), log.promised.voter == log.id { role = .owner(Tenure(log)) }
+    }
+
+    var tenure: Tenure? { if case .owner(let tenure) = role { tenure } else { nil } }
+    var candidacy: Candidacy? { if case .candidate(let candidacy) = role { candidacy } else { nil } }
+
+    /// Whether this node could become the owner now.
+    var isReady: Bool { feed.isReady && !context.isRetiring && !log.isDiskFull }
+
+    func postponeElection() {
+        let patience = context.patienceMilliseconds(log.configuration)
+        electionMilliseconds = context.now + patience + Int64(context.random.below(Int(patience / 2) + 1))
+    }
+
+    /// An owner or a candidate with the promised ballot, or a higher one, is alive.
+    private func noteContact() {
+        if case .probing = role { role = .follower }
+        guard contactMilliseconds != context.now else { return }
+        contactMilliseconds = context.now
+        postponeElection()
+    }
+
+    /// Promises a higher ballot. Returns false, and refuses the sender, if the ballot is lower.
+    private func observe(_ ballot: Ballot, from node: UInt8) -> Bool {
+        if ballot > log.promised { promise(ballot) }
+        guard ballot == log.promised else {
+            log.send(.refuse(promised: log.promised), to: node)
+            return false
+        }
+        // Only this node itself sends messages under its own ballots.
+        guard ballot.voter != log.id else { return false }
+        noteContact()
+        return true
+    }
+
+    func promise(_ ballot: Ballot) {
+        stepDown(because: "another voter has begun to take over")
+        log.promise(ballot)
+        (acknowledgement, promiseRecipient) = (nil, nil)
+    }
+
+    // MARK: Messages
+
+    func receive(_ message: VotingMessage, from node: UInt8) {
+        switch message {
+        case .accept(let accept): if observe(accept.ballot, from: node) { take(accept, from: node) }
+        case .accepted(let answer): if answer.ballot == log.promised { tenure?.ownership.take(answer, from: node) }
+        case .probe: answerProbe(from: node)
+        case .probeReply(let voter, let promised): noteSupport(of: voter, promised: promised)
+        case .prepare(let ballot): if observe(ballot, from: node) { promiseRecipient = node }
+        case .promise(let ballot, let promise): if ballot == log.promised { candidacy?.take(promise, from: node) }
+        case .fetch(let ballot, let previous, let commit):
+            if observe(ballot, from: node) { answerFetch(after: previous, or: commit, to: node) }
+        case .entries(let ballot, let previous, let items):
+            if ballot == log.promised { candidacy?.take(items, after: previous, from: node) }
+        case .refuse(let promised): if promised > log.promised { promise(promised) }
+        case .handOver(let ballot, let commit):
+            guard observe(ballot, from: node), log.isVoter, isReady else { return }
+            log.commit(through: min(commit, acknowledgement?.matched ?? 0))
+            stand(above: ballot)
+        case .snapshotOffer(let ballot, let mark): if isSource(node, ballot) { takeOffer(mark, from: node) }
+        case .snapshotRequest(let ballot, let index, let offset):
+            guard ballot == log.promised, log.outline.snapshot?.first.index == index else { return }
+            log.request(.readSnapshot(offset: offset, bytesMax: 4 * context.settings.messageBytes, .peer(node, ballot)))
+        case .snapshotPiece(let ballot, let piece):
+            if isSource(node, ballot), draft.take(piece, from: node) { candidacy?.noteProgress() }
+        case .owner(let report): take(report, from: node)
+        case .application(let applicant, let isLeaving):
+            if applicant.voter.node == node { tenure?.changes.note(applicant, isLeaving: isLeaving) }
+        case .change(let change, let index, let ticket):
+            guard index == log.configurationIndex, let reason = tenure?.changes.take(change) else { return }
+            sendOrReceive(.changeRefused(ticket: ticket, reason: reason), to: node)
+        case .changeRefused(let ticket, let reason): view.finish(ticket: ticket, failure: "ERR \(reason)")
+        }
+    }
+
+    func sendOrReceive(_ message: VotingMessage, to node: UInt8) {
+        if node == context.node { receive(message, from: node) } else { log.send(message, to: node) }
+    }
+
+    /// Part of a large message has arrived. Heartbeats and answers are queued after it, so it counts as both.
+    func noteProgress(from node: UInt8) {
+        view.noteProgress(from: node)
+        draft.noteProgress(from: node)
+        if let follower = tenure?.ownership.follower(node), follower.heardMilliseconds != nil {
+            follower.heardMilliseconds = context.now
+        }
+        if let candidacy, candidacy.isFetching(from: node) { candidacy.noteProgress() }
+        guard acknowledgement?.node == node, view.current?.node == node else { return }
+        noteContact()
+        acknowledgement?.isDue = true
+    }
+
+    private func take(_ report: OwnerReport, from node: UInt8) {
+        guard view.take(report, from: node) else { return }
+        // A former voter gets no heartbeats, and its log may not show that it has been removed.
+        if report.ballot >= log.promised, tenure == nil, !report.configuration.contains(log.id) { noteContact() }
+        log.send(.application(context.applicant(log.id), isLeaving: context.isLeaving), to: node)
+        view.updateRoute(allowsReads: feed.allowsReads)
+    }
+
+    private func answerProbe(from node: UInt8) {
+        let hearsOwner = contactMilliseconds.map { context.now - $0 < context.settings.electionMilliseconds } ?? false
+        guard tenure == nil, candidacy == nil, !hearsOwner else { return }
+        log.send(.probeReply(log.id, promised: log.promised), to: node)
+    }
+
+    // MARK: Following
+
+    private func take(_ accept: Accept, from node: UInt8) {
+        acceptMilliseconds = context.now
+        guard log.agrees(through: accept.previous) else {
+            let end = accept.previous.index > log.last.index ? log.last.index : log.commit
+            return sendAccepted(fits: false, end: end, round: accept.round, to: node)
+        }
+        log.merge(accept.items, after: accept.previous.index)
+        let end = accept.previous.index + accept.items.count
+        // Entries after `end` may be an earlier owner's.
+        log.commit(through: context.faults.contains(.commitsUnmatched) ? accept.commit : min(accept.commit, end))
+        var owed = acknowledgement ?? Acknowledgement(node: node)
+        owed.matched = max(owed.matched, end)
+        owed.round = max(owed.round, accept.round)
+        // New entries are answered after their sync. Other rounds need not wait for the disk.
+        owed.isDue = owed.isDue || accept.items.isEmpty || end <= log.durableIndex
+        acknowledgement = owed
+    }
+
+    private func sendAccepted(fits: Bool, end: Int, round: Int, to node: UInt8) {
+        let answer = Accepted(ballot: log.promised, voter: log.id, fits: fits, end: end, round: round, isReady: isReady)
+        log.send(.accepted(answer), to: node)
+    }
+
+    /// Sends the answers whose contents are durable.
+    func sendOwedAnswers() {
+        if let node = promiseRecipient, log.isSynced || context.faults.contains(.promiseBeforeSync) {
+            promiseRecipient = nil
+            let promise = LogPromise(voter: log.id, last: log.last, configuration: log.configuration)
+            log.send(.promise(log.promised, promise), to: node)
+        }
+        guard var owed = acknowledgement else { return }
+        let skipsSync = context.faults.contains(.acknowledgementBeforeSync)
+        let end = skipsSync ? owed.matched : min(owed.matched, log.durableIndex)
+        guard owed.isDue || end > owed.sentEnd, log.durablePromise == log.promised || skipsSync else { return }
+        (owed.sentEnd, owed.isDue) = (end, false)
+        acknowledgement = owed
+        sendAccepted(fits: true, end: end, round: owed.round, to: owed.node)
+    }
+
+    // MARK: Sending and receiving old entries
+
+    private func answerFetch(after previous: LogPosition, or commit: Int, to node: UInt8) {
+        let first = (log.outline.contains(previous) ? previous.index : commit) + 1
+        guard first <= log.last.index else { return }
+        if first < log.outline.firstAvailable, let mark = log.outline.snapshot {
+            return log.send(.snapshotOffer(log.promised, mark), to: node)
+        }
+        if let items = log.items(from: first, through: log.last.index, for: .peer(node, log.promised)) {
+            sendEntries(items, first: first, to: node)
+        }
+    }
+
+    private func sendEntries(_ items: [LogItem], first: Int, to node: UInt8) {
+        guard let previous = log.outline.position(at: first - 1) else { return }
+        log.send(.entries(log.promised, previous: previous, items), to: node)
+    }
+
+    /// Whether this node copies the log of `node` under this ballot.
+    private func isSource(_ node: UInt8, _ ballot: Ballot) -> Bool {
+        ballot == log.promised && tenure == nil && candidacy?.isFetching(from: node) != false
+    }
+
+    private func takeOffer(_ mark: SnapshotMark, from node: UInt8) {
+        guard log.agrees(through: mark.first) else { return draft.takeOffer(mark, from: node) }
+        guard mark.first.index > log.commit else { return }
+        log.commit(through: mark.first.index)
+        candidacy?.fetch()
+    }
+
+    func take(_ outcome: DiskOutcome) {
+        switch outcome {
+        case .synced(let writeCount): log.noteSynced(writeCount: writeCount)
+        case .full: log.isDiskFull = true
+        case .entries(let items, _, .runner): feed.noteRead(items)
+        case .snapshot(let piece, .runner): feed.noteRead(piece)
+        case .entries(let items, let first, .peer(let node, let ballot)):
+            guard ballot == log.promised else { return }
+            if let tenure { return tenure.ownership.noteRead(items, first: first, for: node) }
+            if ballot.voter != log.id { sendEntries(items, first: first, to: node) }
+        case .snapshot(let piece, .peer(let node, let ballot)):
+            if ballot == log.promised { log.send(.snapshotPiece(ballot, piece), to: node) }
+        case .draftWritten(let number, let failure):
+            if draft.noteWritten(draft: number, failure: failure) { candidacy?.fetch() }
+        case .opened, .copied, .warning: break
+        }
+    }
+}

@@ -1,0 +1,94 @@
+/// The state that all keyspaces of a node share: the time, the links, the members and the output.
+import Base
+
+/// The effects of a turn, for the driver to carry out.
+public struct ConsensusOutput: Sendable {
+    public var events: [ConsensusEvent] = []
+    public var diskRequests: [DiskRequest] = []
+    public var messages: [(message: DirectMessage, node: UInt8)] = []
+}
+
+final class ProtocolContext {
+    struct Link {
+        let end: LinkEnd
+        var heardMilliseconds: Int64
+        var roundTripMilliseconds: Int64?
+    }
+
+    let node: UInt8
+    let region: String
+    let isDurable: Bool
+    let settings: ConsensusSettings
+    var random: SeededRandom
+    /// Monotonic milliseconds.
+    var now: Int64 = 0
+    var output = ConsensusOutput()
+    /// By node.
+    var links = [Link?](repeating: nil, count: 256)
+    /// Ascending.
+    var linkedNodes: [UInt8] = []
+    /// Empty until they are known.
+    var members: [ClusterMember] = []
+    var isRetiring = false
+
+    #if DEBUG
+        var faults: ConsensusFaults = []
+    #else
+        var faults: ConsensusFaults { [] }
+    #endif
+
+    init(node: UInt8, region: String, isDurable: Bool, settings: ConsensusSettings, random: SeededRandom) {
+        self.node = node
+        self.region = region
+        self.isDurable = isDurable
+        self.settings = settings
+        self.random = random
+    }
+
+    var isLeaving: Bool { members.contains { $0.node == node && $0.isLeaving } }
+
+    func isLinked(_ node: UInt8) -> Bool { links[Int(node)] != nil }
+
+    func roundTripMilliseconds(_ node: UInt8) -> Int64 { links[Int(node)]?.roundTripMilliseconds ?? 0 }
+
+    /// How long `node` may be silent before it is presumed to be down.
+    func patienceMilliseconds(_ node: UInt8) -> Int64 {
+        max(settings.electionMilliseconds, 3 * roundTripMilliseconds(node))
+    }
+
+    func patienceMilliseconds(_ configuration: Configuration) -> Int64 {
+        configuration.voters.reduce(settings.electionMilliseconds) { max($0, patienceMilliseconds($1.node)) }
+    }
+
+    /// Whether a node's periodic messages are still arriving, given the time of the last.
+    func isRecent(_ milliseconds: Int64, from node: UInt8) -> Bool {
+        now - milliseconds < settings.reportMilliseconds + patienceMilliseconds(node)
+    }
+
+    func isReachable(_ node: UInt8) -> Bool {
+        links[Int(node)].map { isRecent($0.heardMilliseconds, from: node) } ?? false
+    }
+
+    func newVoterID() -> VoterID { VoterID(rawValue: max(random.next(), 1)) }
+
+    func applicant(_ id: VoterID) -> Applicant {
+        Applicant(voter: Voter(id: id, node: node, region: region), isDurable: isDurable)
+    }
+
+    func send(_ message: DirectMessage, to node: UInt8) {
+        if isLinked(node) { output.messages.append((message, node)) }
+    }
+
+    func deliver(_ parcel: Parcel) {
+        guard parcel.node == node else { return send(.parcel(parcel.bytes), to: parcel.node) }
+        output.events.append(.received(parcel.bytes, from: LinkEnd(node: node)))
+    }
+
+    func notice(_ keyspace: KeyspaceID, _ text: String) {
+        output.events.append(.notice("strong keyspace \(keyspace): \(text)"))
+    }
+
+    func warn(_ keyspace: KeyspaceID, _ text: String) {
+        output.events.append(.warning("strong keyspace \(keyspace): \(text)"))
+    }
+}

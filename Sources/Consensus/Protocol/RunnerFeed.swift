@@ -1,0 +1,174 @@
+/// Keeps the runner's state in step with the log: loads it, applies committed entries, and starts and stops serving.
+///
+/// At most one load or apply is unanswered, and a reload waits for all answers. So no answer can refer to a state that
+/// has been discarded.
+
+final class RunnerFeed {
+    enum Phase: Equatable {
+        /// The runner has no state.
+        case absent
+        /// `offset` is the next piece of the snapshot; nil after the last.
+        case loading(offset: Int?)
+        case following
+        case serving(Ballot)
+        /// Proposals may still arrive.
+        case stopping(Ballot)
+        /// The state may be ahead of the commit.
+        case stopped(Ballot)
+    }
+
+    private let log: VoterLog
+    private var context: ProtocolContext { log.context }
+    private(set) var phase = Phase.absent
+    /// The last entry in the runner's state, as far as its reports have arrived.
+    private(set) var position = LogPosition.start
+    private(set) var allowsReads = false
+    /// The state has changes that the log lacks, or the log was replaced.
+    private(set) var needsReload = false
+    private(set) var reloadCount = 0
+    /// Unanswered orders and disk reads.
+    private var awaitedCount = 0
+    /// The end of the unanswered `apply`.
+    private var applying = LogPosition.start
+    /// The commit index when loading began.
+    private var loadTarget = 0
+    private var isPaused = false
+
+    init(_ log: VoterLog) { self.log = log }
+
+    var isIdle: Bool { awaitedCount == 0 }
+
+    var isServing: Bool { if case .serving = phase { true } else { false } }
+
+    /// Whether the runner could serve soon after an election.
+    var isReady: Bool { !needsReload && (phase == .absent || phase == .following && position.index >= loadTarget) }
+
+    /// Whether the state is that of an entry, rather than a partly replayed snapshot.
+    var isConsistent: Bool {
+        !needsReload && (phase == .following || isServing) && position.index >= log.outline.snapshot?.lastIndex ?? 0
+    }
+
+    func order(_ order: RunnerOrder) { context.output.events.append(.runner(log.keyspace, order)) }
+
+    func requireReload() { needsReload = true }
+
+    func noteProposed(_ position: LogPosition) { self.position = position }
+
+    /// Whether the runner's proposals under `ballot` build on the log's last payload.
+    func proposes(under ballot: Ballot) -> Bool {
+        !needsReload && (phase == .serving(ballot) || phase == .stopping(ballot))
+    }
+
+    func serve(_ ballot: Ballot) {
+        (phase, isPaused, allowsReads) = (.serving(ballot), false, true)
+        order(.serve(ballot))
+    }
+
+    func canServe(_ ballot: Ballot) -> Bool {
+        !needsReload && isIdle && (phase == .stopped(ballot) || phase == .following && position.index >= log.commit)
+    }
+
+    func stop() {
+        guard case .serving(let ballot) = phase else { return }
+        (phase, allowsReads) = (.stopping(ballot), false)
+        order(.stop)
+    }
+
+    func pause(_ pauses: Bool) {
+        guard isServing, pauses != isPaused else { return }
+        isPaused = pauses
+        order(.pause(pauses))
+    }
+
+    // MARK: Answers
+
+    func noteStopped() { if case .stopping(let ballot) = phase { phase = .stopped(ballot) } }
+
+    func noteLoaded() { awaitedCount -= 1 }
+
+    func noteApplied() {
+        awaitedCount -= 1
+        position = applying
+    }
+
+    func noteRead(_ items: [LogItem]) {
+        awaitedCount -= 1
+        if !needsReload { apply(items) }
+    }
+
+    func noteRead(_ piece: SnapshotPiece) {
+        awaitedCount -= 1
+        guard !needsReload else { return }
+        phase = .loading(offset: piece.nextOffset)
+        awaitedCount += piece.chunks.count
+        for chunk in piece.chunks { order(.load(chunk)) }
+    }
+
+    // MARK: Orders
+
+    /// Decides whether a former owner can keep its state. `owned` is the ballot that this node owns now.
+    func judgeStoppedState(owned: Ballot?) {
+        guard case .stopped(let ballot) = phase, ballot != owned else { return }
+        phase = .following
+        guard position.index > log.commit || !log.outline.contains(position) else { return }
+        if context.faults.contains(.skipsReload), !needsReload {
+            position = log.outline.position(at: log.commit) ?? position
+        } else {
+            needsReload = true
+        }
+    }
+
+    /// `mayReset` is false while a snapshot chunk is awaited.
+    func advance(mayReset: Bool) {
+        guard isIdle else { return }
+        switch phase {
+        case .absent: if log.last.index > 0 { reset() }
+        case .loading, .following:
+            if needsReload {
+                guard mayReset else { return }
+                reloadCount += 1
+                reset()
+            }
+        case .serving, .stopping, .stopped: return
+        }
+        if case .loading(let offset) = phase { load(from: offset) }
+        if phase == .following { follow() }
+    }
+
+    private func reset() {
+        (needsReload, allowsReads, loadTarget) = (false, false, log.commit)
+        position = log.outline.snapshot?.first ?? .start
+        phase = log.outline.snapshot == nil ? .following : .loading(offset: 0)
+        order(.reset)
+    }
+
+    private func load(from offset: Int?) {
+        guard let offset else {
+            phase = .following
+            return order(.finishLoading)
+        }
+        awaitedCount += 1
+        log.request(.readSnapshot(offset: offset, bytesMax: context.settings.messageBytes, .runner))
+    }
+
+    private func follow() {
+        let isWhole = isConsistent && position.index >= loadTarget
+        if !allowsReads, isWhole || context.faults.contains(.readsBeforeSnapshotEnd) {
+            allowsReads = true
+            order(.allowReads)
+        }
+        guard position.index < log.commit else { return }
+        if let items = log.items(from: position.index + 1, through: log.commit, for: .runner) {
+            apply(items)
+        } else {
+            awaitedCount += 1
+        }
+    }
+
+    private func apply(_ items: [LogItem]) {
+        guard let last = items.last else { return }
+        applying = LogPosition(index: position.index + items.count, ballot: last.ballot)
+        awaitedCount += 1
+        order(.apply(items.compactMap(\.payload), through: applying.index))
+    }
+}

@@ -1,0 +1,191 @@
+/// The one snapshot of a keyspace that is being written: by the runner's walk, or from another node's file.
+
+final class SnapshotDraft {
+    private struct Walk {
+        let logBytesBefore: Int
+        var first: LogPosition?
+        /// Set by the last chunk.
+        var last: LogPosition?
+        var byteCount = 0
+    }
+
+    private struct Transfer {
+        let node: UInt8
+        let ballot: Ballot
+        let mark: SnapshotMark
+        /// Nil after the last piece.
+        var offset: Int? = 0
+        var progressMilliseconds: Int64
+    }
+
+    private enum State {
+        case none
+        case walking(Walk)
+        case receiving(Transfer)
+    }
+
+    private let log: VoterLog
+    private let feed: RunnerFeed
+    private var context: ProtocolContext { log.context }
+    private var state = State.none
+    /// Distinguishes the disk's answers for an abandoned draft.
+    private var number = 0
+    private var isWriting = false
+    /// The runner owes a chunk, possibly of an abandoned walk.
+    private(set) var awaitsChunk = false
+    private var retryMilliseconds: Int64 = .min
+
+    init(_ log: VoterLog, _ feed: RunnerFeed) {
+        self.log = log
+        self.feed = feed
+    }
+
+    func abandon() {
+        switch state {
+        case .none: return
+        case .walking(let walk): if walk.last == nil, !awaitsChunk { feed.order(.cancelSnapshot) }
+        case .receiving: break
+        }
+        (state, isWriting) = (.none, false)
+        number += 1
+        log.request(.removeDraft)
+    }
+
+    private func write(_ chunks: [[UInt8]]) {
+        isWriting = true
+        log.request(.writeDraft(draft: number, chunks: chunks))
+    }
+
+    private func finish() {
+        state = .none
+        number += 1
+    }
+
+    /// Returns whether a received snapshot has replaced the log.
+    func noteWritten(draft: Int, failure: String?) -> Bool {
+        guard draft == number else { return false }
+        isWriting = false
+        if let failure {
+            context.warn(log.keyspace, "a snapshot failed, and will be tried again: \(failure). Free some disk space")
+            retryMilliseconds = context.now + context.settings.retentionMilliseconds
+            abandon()
+        }
+        switch state {
+        case .none: break
+        case .walking(let walk):
+            guard walk.last == nil else { break }
+            awaitsChunk = true
+            feed.order(.continueSnapshot)
+        case .receiving(let transfer): return continueTransfer(transfer)
+        }
+        return false
+    }
+
+    // MARK: The runner's walk
+
+    /// `isLogNeeded`: another node is still reading the old snapshot or the entries after it.
+    func beginIfDue(isLogNeeded: Bool) {
+        if case .receiving(let transfer) = state,
+            context.now - transfer.progressMilliseconds > context.settings.retentionMilliseconds
+        {
+            abandon()
+        }
+        let threshold = max(context.settings.snapshotAfterBytes, log.outline.snapshot?.byteCount ?? 0)
+        guard case .none = state, !awaitsChunk, context.now >= retryMilliseconds, feed.isConsistent,
+            log.outline.byteCount >= (isLogNeeded ? 4 : 1) * threshold, feed.position.index > log.outline.snapshotIndex,
+            feed.isServing || feed.position.index + 1 >= log.outline.cacheStart
+        else { return }
+        state = .walking(Walk(logBytesBefore: log.outline.byteCount))
+        awaitsChunk = true
+        feed.order(.beginSnapshot)
+    }
+
+    func take(_ chunk: [UInt8], isLast: Bool) {
+        awaitsChunk = false
+        guard case .walking(var walk) = state else { return isLast ? () : feed.order(.cancelSnapshot) }
+        walk.first = walk.first ?? feed.position
+        if isLast { walk.last = feed.position }
+        walk.byteCount += chunk.count
+        state = .walking(walk)
+        write([chunk])
+    }
+
+    /// A walk may have seen changes that are never committed, so it counts only once its last entry is.
+    func advance() {
+        guard case .walking(let walk) = state else { return }
+        if feed.needsReload { return abandon() }
+        guard !isWriting, let first = walk.first, let last = walk.last else { return }
+        let isEarly = context.faults.contains(.adoptsUncommittedSnapshot)
+        let end = isEarly ? first : last
+        guard end.index <= log.commit, log.outline.contains(end) else { return }
+        let mark = SnapshotMark(
+            first: first, lastIndex: last.index, configuration: log.configuration(at: first.index),
+            byteCount: walk.byteCount)
+        log.adopt(mark, bytesBefore: walk.logBytesBefore)
+        finish()
+    }
+
+    // MARK: Another node's snapshot
+
+    /// Offers are repeated, which also recovers from a lost request or piece.
+    func takeOffer(_ mark: SnapshotMark, from node: UInt8) {
+        guard context.now >= retryMilliseconds else { return }
+        if case .receiving(var transfer) = state, transfer.node == node, transfer.mark == mark,
+            transfer.ballot == log.promised
+        {
+            guard !isWriting, context.now - transfer.progressMilliseconds > context.patienceMilliseconds(node) / 2
+            else {
+                return
+            }
+            transfer.progressMilliseconds = context.now
+            state = .receiving(transfer)
+            return request(transfer)
+        }
+        abandon()
+        let transfer = Transfer(node: node, ballot: log.promised, mark: mark, progressMilliseconds: context.now)
+        state = .receiving(transfer)
+        request(transfer)
+    }
+
+    /// Returns whether it was the awaited piece.
+    func take(_ piece: SnapshotPiece, from node: UInt8) -> Bool {
+        guard case .receiving(var transfer) = state, !isWriting, transfer.node == node, transfer.ballot == log.promised,
+            piece.snapshotIndex == transfer.mark.first.index, piece.offset == transfer.offset
+        else { return false }
+        (transfer.offset, transfer.progressMilliseconds) = (piece.nextOffset, context.now)
+        state = .receiving(transfer)
+        write(piece.chunks)
+        return true
+    }
+
+    func noteProgress(from node: UInt8) {
+        guard case .receiving(var transfer) = state, transfer.node == node else { return }
+        transfer.progressMilliseconds = context.now
+        state = .receiving(transfer)
+    }
+
+    private func request(_ transfer: Transfer) {
+        guard let offset = transfer.offset else { return }
+        log.send(
+            .snapshotRequest(transfer.ballot, snapshotIndex: transfer.mark.first.index, offset: offset),
+            to: transfer.node)
+    }
+
+    private func continueTransfer(_ transfer: Transfer) -> Bool {
+        // A log that agrees with the snapshot may have acknowledged entries after it.
+        guard transfer.ballot == log.promised, !log.agrees(through: transfer.mark.first) else {
+            abandon()
+            return false
+        }
+        guard transfer.offset == nil else {
+            request(transfer)
+            return false
+        }
+        log.install(transfer.mark)
+        feed.requireReload()
+        finish()
+        context.notice(
+            log.keyspace, "received a snapshot of \(transfer.mark.byteCount) bytes from node \(transfer.node)")
+        return true
+    }
+}

@@ -1,0 +1,107 @@
+/// Chooses the voters of a keyspace and arranges them in zones.
+
+/// A node's offer to vote, with the voter id of its folder.
+public struct Applicant: Equatable, Sendable {
+    public var voter: Voter
+    /// False for a node without a disk, which forgets its promises and may therefore only vote alone.
+    public var isDurable: Bool
+
+    public init(voter: Voter, isDurable: Bool) {
+        self.voter = voter
+        self.isDurable = isDurable
+    }
+}
+
+public struct VoterChoiceError: Error, Equatable, Sendable {
+    public let message: String
+}
+
+struct VoterChoice {
+    static let regionsMax = 7
+    static let votersMax = 21
+
+    let applicants: [Applicant]
+    let scope: CommitScope
+    /// The nodes to choose where there is a choice, the most wanted first.
+    let preferred: [UInt8]
+
+    func automatic() throws(VoterChoiceError) -> VoterSet {
+        let durable = ranked(applicants.filter(\.isDurable))
+        let voters = durable.isEmpty ? Array(ranked(applicants).prefix(1)) : durable
+        guard !voters.isEmpty else { throw VoterChoiceError(message: "no node can be a voter") }
+        let regions = Self.regions(of: voters)
+        let full = regions.filter { $0.count >= 3 }.prefix(Self.regionsMax).map { Array($0.prefix(3)) }
+        if scope == .local {
+            guard !full.isEmpty else { throw Self.noFullRegion }
+            return Self.layout(full, zoneFailures: 0)
+        }
+        if full.count >= 3 { return Self.layout(full, zoneFailures: 1) }
+        if regions.count >= 3 { return Self.layout(regions.prefix(3).map { [$0[0]] }, zoneFailures: 1) }
+        return Self.layout([Array(voters.prefix(3))], zoneFailures: 0)
+    }
+
+    func named(_ nodes: [UInt8]) throws(VoterChoiceError) -> VoterSet {
+        var voters: [Voter] = []
+        for node in Set(nodes).sorted() {
+            guard let applicant = applicants.first(where: { $0.voter.node == node }) else {
+                throw VoterChoiceError(message: "node \(node) is not a reachable member of the cluster")
+            }
+            guard applicant.isDurable || Set(nodes).count == 1 else {
+                throw VoterChoiceError(
+                    message: "node \(node) runs with --ephemeral, so it can only be the single voter")
+            }
+            voters.append(applicant.voter)
+        }
+        let regions = Self.regions(of: voters)
+        guard (1...Self.votersMax).contains(voters.count), regions.count <= Self.regionsMax else {
+            throw VoterChoiceError(
+                message: "a keyspace has 1 to \(Self.votersMax) voters, in at most \(Self.regionsMax) regions")
+        }
+        if scope == .local {
+            guard regions.contains(where: { $0.count >= 3 }) else { throw Self.noFullRegion }
+            return Self.layout(regions, zoneFailures: 0)
+        }
+        return regions.count >= 3 ? Self.layout(regions, zoneFailures: 1) : Self.layout([voters], zoneFailures: 0)
+    }
+
+    private static let noFullRegion = VoterChoiceError(
+        message: "COMMIT LOCAL needs a region with three voters: add nodes with the same --region, or use GLOBAL")
+
+    private func ranked(_ applicants: [Applicant]) -> [Voter] {
+        func rank(_ voter: Voter) -> (Int, UInt8) { (preferred.firstIndex(of: voter.node) ?? .max, voter.node) }
+        return applicants.map(\.voter).sorted { rank($0) < rank($1) }
+    }
+
+    /// Groups by region, and keeps the order of the voters within and between the groups.
+    private static func regions(of voters: [Voter]) -> [[Voter]] {
+        var regions: [[Voter]] = []
+        for voter in voters {
+            if let index = regions.firstIndex(where: { $0[0].region == voter.region }) {
+                regions[index].append(voter)
+            } else {
+                regions.append([voter])
+            }
+        }
+        return regions
+    }
+
+    /// Sorted, so that equal choices compare equal.
+    private static func layout(_ zones: [[Voter]], zoneFailures: Int) -> VoterSet {
+        let sorted = zones.map { $0.sorted { $0.node < $1.node } }.sorted { $0[0].node < $1[0].node }
+        return VoterSet(zones: sorted, zoneFailures: zoneFailures)
+    }
+}
+
+extension Configuration {
+    /// The configuration of a new keyspace. The founder becomes the first owner if it is a voter.
+    public static func first(
+        applicants: [Applicant], scope: CommitScope, namedNodes: [UInt8]?, founder: UInt8
+    ) throws(VoterChoiceError) -> Configuration {
+        let choice = VoterChoice(applicants: applicants, scope: scope, preferred: [founder])
+        let set = if let namedNodes { try choice.named(namedNodes) } else { try choice.automatic() }
+        let nodes = set.voters.map(\.node)
+        return Configuration(
+            set, scope: scope, namedNodes: namedNodes.map { Set($0).sorted() },
+            founder: nodes.contains(founder) ? founder : nodes[0])
+    }
+}
