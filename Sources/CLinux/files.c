@@ -6,6 +6,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
@@ -89,7 +90,7 @@ void *a2_file_map(int descriptor, size_t length, int *error) {
 
 int a2_make_directory(const char *path, unsigned mode) { return RETRY(mkdir(path, (mode_t)mode)); }
 
-int a2_remove_file(const char *path) { return RETRY(unlink(path)); }
+int a2_remove_file(const char *path) { return RETRY(remove(path)); }
 
 int a2_sync_directory(const char *path) {
     int descriptor = RETRY(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC));

@@ -142,6 +142,7 @@ public final class SimDisk: Disk {
 
     public func rename(_ old: String, to new: String) throws(StorageError) {
         try step(.rename, "rename", old)
+        if directories.contains(old) { return moveDirectory(old, to: new) }
         guard let node = names.removeValue(forKey: old) else {
             throw StorageError.system("rename", old, errno: StorageError.noEntry)
         }
@@ -151,10 +152,28 @@ public final class SimDisk: Disk {
 
     public func remove(_ path: String) throws(StorageError) {
         try step(.remove, "remove", path)
+        if directories.contains(path) { return moveDirectory(path, to: nil) }
         guard names.removeValue(forKey: path) != nil else {
             throw StorageError.system("remove", path, errno: StorageError.noEntry)
         }
         nameChanges.append(.unlink(path))
+    }
+
+    /// Takes effect on the platter at once, with all pending changes of names inside, as a file system may choose to.
+    private func moveDirectory(_ old: String, to new: String?) {
+        func isInside(_ path: String) -> Bool { path == old || path.hasPrefix(old + "/") }
+        func moved(_ path: String) -> String? { isInside(path) ? new.map { $0 + path.dropFirst(old.count) } : path }
+        nameChanges.removeAll { change in
+            if case .directory(let path) = change { isInside(path) } else { isInside(change.parent) }
+        }
+        durableNames = durableNames.filter { !isInside($0.key) }
+        durableDirectories = durableDirectories.filter { !isInside($0) }
+        for (path, node) in names where isInside(path) {
+            names[path] = nil
+            if let path = moved(path) { (names[path], durableNames[path]) = (node, node) }
+        }
+        durableDirectories.formUnion(directories.filter(isInside).compactMap(moved))
+        directories = Set(directories.compactMap(moved))
     }
 
     // MARK: Contents

@@ -5,6 +5,7 @@
 ///     MANIFEST        the list of valid snapshots
 ///     log/            00000001.a2l …, and `next`, preallocated
 ///     snapshot/       00000001.a2s …
+///     strong/         a folder for each strong keyspace, see `StrongFormat`
 ///
 /// The identity is created last and marks a new directory as complete. After an earlier crash, the next start finishes
 /// it.
@@ -58,6 +59,14 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         self.path = path
         self.isNew = isNew
         self.lock = lock
+    }
+
+    /// A folder within a data directory that has a log and snapshots of its own. It is neither checked nor locked.
+    init(folder path: String, on disk: D) {
+        self.disk = disk
+        self.path = path
+        isNew = false
+        lock = nil
     }
 
     deinit { if let lock { disk.close(lock) } }

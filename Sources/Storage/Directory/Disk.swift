@@ -37,6 +37,7 @@ public protocol Disk {
 
     func open(_ path: String, for opening: DiskOpening, permissions: UInt32) throws(StorageError) -> DiskFile
     func close(_ file: DiskFile)
+    /// Both also apply to directories. One that is removed must be empty.
     func rename(_ old: String, to new: String) throws(StorageError)
     func remove(_ path: String) throws(StorageError)
 

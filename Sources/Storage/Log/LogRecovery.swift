@@ -35,7 +35,10 @@ public struct LogFiles: Sendable {
     /// undid their removal. An unreadable one counts as starting at 0.
     let older: [OlderSegment]
 
-    public init<D: Disk>(_ directory: borrowing DataDirectory<D>, from position: UInt64) throws(StorageError) {
+    /// `mayChange`: a process may be writing the log.
+    public init<D: Disk>(
+        _ directory: borrowing DataDirectory<D>, from position: UInt64, mayChange: Bool = false
+    ) throws(StorageError) {
         from = position
         let numbers = try Self.numbers(in: directory)
         // From the newest down to the one that contains `position`; older ones are not examined.
@@ -45,7 +48,8 @@ public struct LogFiles: Sendable {
         while index > 0, !isReached {
             index -= 1
             do throws(StorageError) {
-                let segment = try LogSegment.open(numbers[index], in: directory.logPath, on: directory.disk)
+                let segment = try LogSegment.open(
+                    numbers[index], in: directory.logPath, on: directory.disk, mayChange: mayChange)
                 pieces.append(.segment(segment))
                 isReached = segment.header.position <= position
             } catch {

@@ -1,0 +1,145 @@
+/// Reads and verifies the folder of one strong keyspace without changing it, for a restart and for the offline tools.
+import Base
+import Consensus
+
+/// Where the record of an entry is.
+struct EntryPlace {
+    var segment: UInt64
+    var batch: Range<Int>
+    var position: UInt64
+}
+
+public struct StrongFolder<D: Disk> {
+    public private(set) var voter: VoterID
+    /// The folder is not the original, which may have voted since it was copied.
+    public let isCopy: Bool
+    public private(set) var promised: Ballot
+    public private(set) var commit: Int
+
+    let paths: StrongPaths
+    let checkpoint: StrongCheckpoint
+    let log: RecoveredLog
+    private let disk: D
+    private(set) var outline: LogOutline
+    /// Of the entries after the snapshot.
+    private(set) var places: [EntryPlace] = []
+
+    public var label: [UInt8] { checkpoint.label }
+    public var lastIndex: Int { outline.last.index }
+    public var snapshot: SnapshotMark? { outline.snapshot }
+    /// False while a snapshot from another node still lacks the entries that complete it.
+    public var isConsistent: Bool { commit >= snapshot?.lastIndex ?? 0 }
+
+    /// The keyspaces that have a folder in a data directory, ascending.
+    public static func list(in directory: String, on disk: D) throws(StorageError) -> [KeyspaceID] {
+        guard try disk.exists(StrongPaths.rootName, in: directory) else { return [] }
+        return try disk.list(FileNames.join(directory, StrongPaths.rootName))
+            .compactMap { $0.utf8.count == 16 ? UInt64($0, radix: 16) : nil }.sorted().map(KeyspaceID.init)
+    }
+
+    /// While a node serves from the directory, this or `replay` may fail because a file has just been replaced.
+    public init(_ keyspace: KeyspaceID, in directory: String, on disk: D) throws(StorageError) {
+        try self.init(StrongPaths(keyspace, in: directory), on: disk, mayChange: true, faults: [])
+    }
+
+    init(_ paths: StrongPaths, on disk: D, mayChange: Bool, faults: StorageFaults) throws(StorageError) {
+        self.paths = paths
+        self.disk = disk
+        (voter, isCopy) = try VoterFile.read(paths, on: disk)
+        checkpoint = try StrongCheckpoint(paths, on: disk)
+        (promised, commit) = (checkpoint.promised, checkpoint.commit)
+        outline = LogOutline(after: checkpoint.snapshot?.mark)
+        let directory = DataDirectory(folder: paths.folder, on: disk)
+        let files: LogFiles
+        do { files = try LogFiles(directory, from: checkpoint.logStart, mayChange: mayChange) } catch {
+            throw error.missingIfAbsent
+        }
+        let scans = files.segments.map { $0.scan(faults: faults) }
+        log = try files.assemble(scans, in: directory, durable: checkpoint.durable, owner: nil, faults)
+        guard log.segments.last?.segment.number ?? 0 >= checkpoint.lastSegment else {
+            throw StorageError(.missing, paths.segment(checkpoint.lastSegment), "missing")
+        }
+        try log.forEachBatch { (batch) throws(StorageError) in try take(batch) }
+        guard commit <= lastIndex || faults.contains(.durableIgnored) else {
+            throw StorageError(.damaged, paths.log, "the log ends at entry \(lastIndex), but \(commit) was committed")
+        }
+        commit = min(commit, lastIndex)
+    }
+
+    private mutating func take(_ batch: LogBatch) throws(StorageError) {
+        let range = batch.fileOffset..<batch.fileOffset + LogBatchHeader.byteCount + batch.header.length
+        var position = batch.position
+        for record in batch.entries {
+            defer { position += UInt64(LogEntry.headBytes(length: record.length) + record.length) }
+            guard position >= checkpoint.logStart else { continue }
+            var reader = ByteReader(record.content)
+            switch StrongRecordKind(rawValue: record.kind) {
+            case .promise: promised = max(promised, reader.ballot())
+            case .commit:
+                // Not the checkpoint's commit, which is later: entries below it may still be replaced during the replay.
+                let index = reader.boundedNumber()
+                commit = max(commit, index)
+                outline.evict(through: index, keepingBytes: 0)
+            case .entry:
+                let (index, item) = (reader.boundedNumber(), reader.logItem())
+                guard outline.admits(index) else { throw malformed(batch) }
+                outline.put(item, at: index)
+                places.removeLast(places.count - (index - outline.snapshotIndex - 1))
+                places.append(EntryPlace(segment: batch.segment, batch: range, position: position))
+            case nil: reader.fail()
+            }
+            guard reader.isValid, reader.isAtEnd else { throw malformed(batch) }
+        }
+    }
+
+    private func malformed(_ batch: LogBatch) -> StorageError {
+        StorageError(.damaged, paths.segment(batch.segment), at: batch.fileOffset, "a malformed or misplaced record")
+    }
+
+    /// Passes each chunk of the snapshot to `body`, after verifying it.
+    func forEachChunk(_ body: ([UInt8]) -> Void) throws(StorageError) {
+        guard let snapshot = checkpoint.snapshot else { return }
+        let path = paths.snapshot(snapshot.number)
+        let file: DiskFile
+        do { file = try disk.open(path, for: .reading, permissions: 0) } catch { throw error.missingIfAbsent }
+        defer { disk.close(file) }
+        var next: Int? = 0
+        while let offset = next {
+            let piece = try StrongSnapshotFile.read(
+                file, path: path, fileBytes: snapshot.fileBytes, offset: offset, bytesMax: 1 << 20, on: disk)
+            piece.chunks.forEach(body)
+            next = piece.nextOffset
+        }
+    }
+
+    /// The orders that build the committed state in a runner.
+    public func replay(_ body: (RunnerOrder) -> Void) throws(StorageError) {
+        body(.reset)
+        try forEachChunk { body(.load($0)) }
+        if snapshot != nil { body(.finishLoading) }
+        var index = outline.snapshotIndex
+        var rest = places.prefix(commit - index)
+        log.forEachBatch { batch in
+            let items = batch.items(at: &rest)
+            index += items.count
+            if !items.isEmpty { body(.apply(items.compactMap(\.payload), through: index)) }
+        }
+    }
+}
+
+extension LogBatch {
+    /// Removes the first places, as far as they are in this verified batch, and returns their entries.
+    func items(at places: inout ArraySlice<EntryPlace>) -> [LogItem] {
+        var items: [LogItem] = []
+        var position = position
+        for record in entries {
+            defer { position += UInt64(LogEntry.headBytes(length: record.length) + record.length) }
+            guard places.first?.position == position else { continue }
+            places.removeFirst()
+            var reader = ByteReader(record.content)
+            _ = reader.boundedNumber()
+            items.append(reader.logItem())
+        }
+        return items
+    }
+}

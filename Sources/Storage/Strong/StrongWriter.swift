@@ -1,0 +1,247 @@
+/// The open folder of one strong keyspace: appends to its log, reads it back, and replaces its snapshot.
+///
+/// An error that `isFull` leaves a state from which the same call can be repeated. Every other error is final.
+import Base
+import Consensus
+
+final class StrongWriter<D: Disk> {
+    private struct Draft {
+        let number: Int
+        let file: DiskFile
+        var byteCount = 0
+        var syncedBytes = 0
+    }
+
+    private let disk: D
+    private let paths: StrongPaths
+    private let segmentBytes: Int
+    private var checkpoint: StrongCheckpoint
+    /// Opened by the first write, because it allocates two segments, and most nodes never write.
+    private var writer: LogWriter<D>?
+    private var unopenedLog: RecoveredLog?
+    private var promised: Ballot
+    private var commit: Int
+    /// Of the entries after the snapshot. The last `unplacedCount` are still in `batch`, and hold their offset in it.
+    private var places: [EntryPlace]
+    private var unplacedCount = 0
+    private var batch = ByteBuffer()
+    private var batchRecordCount = 0
+    private var record = ByteBuffer()
+    private var draft: Draft?
+    var unixMilliseconds: Int64 = 0
+
+    private static var batchBytesMax: Int { 1 << 20 }
+    /// Syncing a draft in steps keeps its final sync from delaying the log.
+    private static var draftSyncBytes: Int { 4 << 20 }
+    private static var owner: LogOwner { LogOwner(node: 0, generation: 0, incarnation: 0) }
+
+    /// Afterwards everything that `folder` has read is durable.
+    init(_ folder: StrongFolder<D>, on disk: D, segmentBytes: Int) throws(StorageError) {
+        self.disk = disk
+        self.segmentBytes = segmentBytes
+        (paths, checkpoint, places) = (folder.paths, folder.checkpoint, folder.places)
+        (promised, commit) = (folder.promised, folder.commit)
+        unopenedLog = folder.log
+        // A killed process may have renamed the checkpoint without syncing the directory.
+        try disk.syncDirectory(paths.folder)
+        try removeOtherSnapshots()
+        if !folder.log.isEmpty { try openLog() }
+    }
+
+    deinit { if let draft { disk.close(draft.file) } }
+
+    private var snapshotIndex: Int { checkpoint.snapshot?.mark.first.index ?? 0 }
+    private var draftNumber: UInt64 { (checkpoint.snapshot?.number ?? 0) + 1 }
+
+    private func openLog() throws(StorageError) {
+        guard let log = unopenedLog else { return }
+        let directory = DataDirectory(folder: paths.folder, on: disk)
+        writer = try LogWriter.open(continuing: log, in: directory, owner: Self.owner, segmentBytes: segmentBytes)
+        writer?.writesAhead = true
+        unopenedLog = nil
+    }
+
+    /// A full disk is final once it has failed a write or a sync, rather than an allocation.
+    private func stopping(_ error: StorageError) -> StorageError {
+        error.isFull ? StorageError(.stopped, error.path, error.reason) : error
+    }
+
+    // MARK: The log
+
+    func add(_ change: LogChange) throws(StorageError) {
+        if batch.count >= min(Self.batchBytesMax, segmentBytes / 4) { try appendBatch() }
+        record.removeAll()
+        switch change {
+        case .promise(let ballot):
+            promised = ballot
+            record.append(ballot)
+            addRecord(.promise)
+        case .commit(let index):
+            commit = index
+            record.append(varint: index)
+            addRecord(.commit)
+        case .entry(let item, let index):
+            let replaced = places.count - (index - snapshotIndex - 1)
+            places.removeLast(replaced)
+            places.append(EntryPlace(segment: 0, batch: 0..<0, position: UInt64(batch.count)))
+            unplacedCount = max(unplacedCount - replaced, 0) + 1
+            record.append(varint: index)
+            record.append(item)
+            addRecord(.entry)
+        case .snapshot(let mark, let keepsLog): try adoptDraft(mark, keepsLog: keepsLog)
+        }
+    }
+
+    private func addRecord(_ kind: StrongRecordKind) {
+        LogEntry.appendHead(kind: kind.rawValue, length: record.count, into: &batch)
+        batch.append(record.view)
+        batchRecordCount += 1
+        record.removeAll()
+        record.shrink(to: 2 * Self.batchBytesMax)
+    }
+
+    private func appendBatch() throws(StorageError) {
+        guard !batch.isEmpty else { return }
+        try openLog()
+        let (view, position) = (batch.view, writer?.endPosition ?? 0)
+        do {
+            try writer?.append(view, entryCount: batchRecordCount, unixMilliseconds: unixMilliseconds)
+        } catch {
+            throw writer?.isStopped == true ? stopping(error) : error
+        }
+        let (segment, end) = (writer?.segmentNumber ?? 0, writer?.current?.offset ?? 0)
+        for index in places.indices.suffix(unplacedCount) {
+            places[index] = EntryPlace(
+                segment: segment, batch: end - view.count - LogBatchHeader.byteCount..<end,
+                position: position + places[index].position)
+        }
+        (unplacedCount, batchRecordCount) = (0, 0)
+        batch.removeAll()
+        batch.shrink(to: 4 * Self.batchBytesMax)
+    }
+
+    func sync() throws(StorageError) {
+        try appendBatch()
+        do { try writer?.sync() } catch { throw stopping(error) }
+        // Otherwise the loss of the newest segment could not be noticed.
+        if writer?.segmentNumber ?? 0 != checkpoint.lastSegment { try writeCheckpoint { _ in } }
+    }
+
+    /// Records the end of the log, so that damage to its last batch is not taken for a torn write.
+    func close() throws(StorageError) {
+        try sync()
+        if writer?.endPosition ?? 0 != checkpoint.durable { try writeCheckpoint { _ in } }
+    }
+
+    /// Call only when the log is synced.
+    private func writeCheckpoint(_ change: (inout StrongCheckpoint) -> Void) throws(StorageError) {
+        var next = checkpoint
+        (next.promised, next.commit) = (promised, commit)
+        (next.durable, next.lastSegment) = (writer?.endPosition ?? 0, writer?.segmentNumber ?? 0)
+        change(&next)
+        try next.write(paths, on: disk)
+        checkpoint = next
+    }
+
+    func setLabel(_ label: [UInt8]) throws(StorageError) {
+        if label != checkpoint.label { try writeCheckpoint { $0.label = label } }
+    }
+
+    /// At least the first of these entries, which are durable.
+    func read(_ indices: ClosedRange<Int>, bytesMax: Int) throws(StorageError) -> [LogItem] {
+        let wanted = places[indices.lowerBound - snapshotIndex - 1...indices.upperBound - snapshotIndex - 1]
+        let first = wanted[wanted.startIndex]
+        var rest = wanted.prefix {
+            $0.segment == first.segment && $0.batch.lowerBound - first.batch.lowerBound < bytesMax
+        }
+        let span = first.batch.lowerBound..<(rest.last ?? first).batch.upperBound
+        let path = paths.segment(first.segment)
+        let file = try disk.open(path, for: .reading, permissions: 0)
+        defer { disk.close(file) }
+        var bytes = ByteBuffer()
+        try disk.readAll(file, at: 0, count: LogSegmentHeader.byteCount, into: &bytes, path: path)
+        let crc = try LogSegmentHeader.decode(bytes.view, path: path).crc
+        bytes.removeAll()
+        try disk.readAll(file, at: span.lowerBound, count: span.count, into: &bytes, path: path)
+        var items: [LogItem] = []
+        while let place = rest.first {
+            let view = bytes.view.dropFirst(min(place.batch.lowerBound - span.lowerBound, bytes.count))
+            let failure = { StorageError(.damaged, path, at: place.batch.lowerBound, "batch checksum mismatch") }
+            guard let header = LogBatchHeader.decode(view, segmentCRC: crc), view.count >= place.batch.count,
+                case let content = view.slice(LogBatchHeader.byteCount, place.batch.count - LogBatchHeader.byteCount),
+                checksum(content) == header.contentCRC
+            else { throw failure() }
+            let found = LogBatch(header: header, segment: place.segment, fileOffset: 0, content: content).items(
+                at: &rest)
+            guard !found.isEmpty else { throw failure() }
+            items += found
+        }
+        return items
+    }
+
+    // MARK: Snapshots
+
+    func readSnapshot(offset: Int, bytesMax: Int) throws(StorageError) -> SnapshotPiece {
+        guard let snapshot = checkpoint.snapshot else { throw StorageError(.missing, paths.snapshots, "no snapshot") }
+        let path = paths.snapshot(snapshot.number)
+        let file = try disk.open(path, for: .reading, permissions: 0)
+        defer { disk.close(file) }
+        let (chunks, next) = try StrongSnapshotFile.read(
+            file, path: path, fileBytes: snapshot.fileBytes, offset: offset, bytesMax: bytesMax, on: disk)
+        return SnapshotPiece(snapshotIndex: snapshotIndex, offset: offset, chunks: chunks, nextOffset: next)
+    }
+
+    func writeDraft(number: Int, chunks: [[UInt8]]) throws(StorageError) {
+        let path = paths.snapshot(draftNumber)
+        var out = ByteBuffer(capacity: chunks.reduce(64) { $0 + $1.count + 16 })
+        if draft?.number != number {
+            removeDraft()
+            draft = Draft(
+                number: number, file: try disk.open(path, for: .replacing, permissions: FileNames.filePermissions))
+            StrongSnapshotFile.appendPreamble(to: &out)
+        }
+        guard var next = draft else { return }
+        for chunk in chunks { StrongSnapshotFile.append(chunk, to: &out) }
+        if !out.isEmpty { try disk.writeAll(out.view, to: next.file, at: next.byteCount, path: path) }
+        next.byteCount += out.count
+        if next.byteCount - next.syncedBytes >= Self.draftSyncBytes {
+            try disk.sync(next.file, path: path)
+            next.syncedBytes = next.byteCount
+        }
+        draft = next
+    }
+
+    func removeDraft() {
+        guard let old = draft.take() else { return }
+        disk.close(old.file)
+        // The next start removes it if this fails.
+        try? disk.remove(paths.snapshot(draftNumber))
+    }
+
+    private func adoptDraft(_ mark: SnapshotMark, keepsLog: Bool) throws(StorageError) {
+        guard let draft else { preconditionFailure("a snapshot without a draft") }
+        try sync()
+        let number = draftNumber
+        do { try disk.sync(draft.file, path: paths.snapshot(number)) } catch { throw stopping(error) }
+        try disk.syncDirectory(paths.snapshots)
+        let kept = keepsLog ? Array(places.dropFirst(mark.first.index - snapshotIndex)) : []
+        let start = kept.first?.position ?? writer?.endPosition ?? 0
+        let committed = max(commit, mark.first.index)
+        try writeCheckpoint {
+            ($0.snapshot, $0.logStart, $0.commit) = ((number, mark, draft.byteCount), start, committed)
+        }
+        (places, commit, self.draft) = (kept, committed, nil)
+        disk.close(draft.file)
+        do {
+            try removeOtherSnapshots()
+            _ = try writer?.removeSegments(endingBefore: start)
+        } catch { throw stopping(error) }
+    }
+
+    private func removeOtherSnapshots() throws(StorageError) {
+        let kept = checkpoint.snapshot.map { FileNames.snapshot($0.number) }
+        for name in try disk.list(paths.snapshots).sorted() where name != kept {
+            try disk.remove(FileNames.join(paths.snapshots, name))
+        }
+    }
+}
