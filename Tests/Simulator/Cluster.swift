@@ -370,6 +370,7 @@ public final class Cluster {
                     slots[index].disk?.isUnsure = isUnsure
                     (node.isUnsure, slots[index].number) = (isUnsure, replica.node)
                 case .syncLog: queue.insert(.syncOnce(node: index, life: node.life), at: now + Int64(random.below(6)))
+                case .direct: break
                 case .noteMetersBooked: slots[index].disk?.hasBookedMeters = true
                 case .keepHome: slots[index].disk?.isCopy = false
                 case .log(let severity, let text):

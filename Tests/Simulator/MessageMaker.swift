@@ -159,6 +159,8 @@ public struct MessageMaker {
                 case .entrance: .entrance(Entrance(host: "h", port: UInt16(random.below(9)), tlsPort: 1))
                 case .quotas: .quotas(list { $0.quotaMessage() })
                 case .consent: .consent
+                case .direct:
+                    .direct(DirectGreeting(clusterID: ClusterID(&random), sender: 1, incarnation: wide(), receiver: 2))
                 case .introduction: .introduction(try introduction())
                 case .greeting: .greeting(version: UInt8(random.below(4)), nonce: wide())
                 case .proof: .proof(proof)

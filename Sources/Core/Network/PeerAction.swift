@@ -27,6 +27,8 @@ public enum PeerAction: Sendable {
     case syncLog
     /// The log will have all quota meters if it is closed cleanly.
     case noteMetersBooked
+    /// For the thread that uses the direct links.
+    case direct(DirectLinkAction)
     /// Write one line to the server log.
     case log(LogSeverity, String)
 }

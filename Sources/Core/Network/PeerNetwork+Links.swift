@@ -69,6 +69,7 @@ extension PeerNetwork {
 
     public func dialFailed(target index: Int, reason: String, _ now: Moment) {
         setClock(now)
+        if let node = DirectLinks.node(ofTarget: index) { return directLinks.retry(node, &random, now) }
         let delay = targets[index].backoff.failed(&random)
         targets[index].state = .waiting
         targets[index].finding = .unreachable
@@ -89,6 +90,9 @@ extension PeerNetwork {
     /// `socket` is the other end of the connection, "ip:port".
     public func dialled(target: Int, link number: Int, socket: String = "", _ now: Moment) {
         setClock(now)
+        if let node = DirectLinks.node(ofTarget: target) {
+            return dialledDirect(node, link: number, socket: socket, now)
+        }
         targets[target].state = .connected
         if targets[target].isUnreachable { targets[target].finding = .nothingWrong }
         let address = targets[target].address.description
@@ -113,6 +117,7 @@ extension PeerNetwork {
 
     public func closed(link number: Int, reason: String, _ now: Moment) {
         setClock(now)
+        take(.closed(link: number), now)
         guard let index = links.firstIndex(where: { $0.number == number }) else { return }
         let link = links.remove(at: index)
         forget(link)
@@ -292,6 +297,7 @@ extension PeerNetwork {
 
     func setPolicy(_ number: UInt8, _ policy: LinkPolicy, _ now: Moment) {
         policies.set(policy, for: number)
+        directLinks.notePolicyChange()
         switch policy {
         case .up:
             log(.notice, "A2.LINK enabled the links with node \(number)")

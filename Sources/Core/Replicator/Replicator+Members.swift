@@ -88,7 +88,7 @@ extension Replicator {
         }
         // A node that has met none of its peers has handed over nothing.
         let isLast = network.members.present.count < 2 && (!network.peers.isEmpty || settings.seeds.isEmpty)
-        guard isTold, !others.isEmpty || isLast else { return }
+        guard isTold, isLast || !others.isEmpty && !network.directLinks.holdsVotes else { return }
         network.membership.goOut()
         guard network.members.leave(replica) else { return }
         network.noteOff(replica.node)

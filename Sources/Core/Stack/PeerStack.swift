@@ -66,7 +66,8 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.keepMembers()
         network.keepResumePoints(now)
         reporter.publishIfDue(now)
-        return hasMore ? now.monotonicMilliseconds : max(network.nextTickMilliseconds(now), now.monotonicMilliseconds)
+        let next = min(network.tendDirectLinks(now), network.nextTickMilliseconds(now))
+        return hasMore ? now.monotonicMilliseconds : max(next, now.monotonicMilliseconds)
     }
 
     public func logRead(link number: Int, _ outcome: LogReadOutcome, _ now: Moment) {

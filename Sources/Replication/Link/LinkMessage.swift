@@ -20,6 +20,8 @@ public enum LinkMessage: Equatable {
     case refuse(Refusal)
     /// In place of the handshake, between nodes that do not share a cluster.
     case introduction(Introduction)
+    /// In place of the handshake, between members that open a direct link.
+    case direct(DirectGreeting)
 
     // From the upstream.
     /// Consecutive frames from the backlog, and the backlog position after the last complete one. The last frame may be
@@ -58,7 +60,7 @@ public enum LinkMessage: Equatable {
 
 public enum MessageKind: UInt8, Sendable, CaseIterable {
     case hello = 1
-    case challenge, consent, welcome, refuse, greeting, proof, introduction
+    case challenge, consent, welcome, refuse, greeting, proof, introduction, direct
     case frames = 16
     case jumped, heartbeat, acknowledgement, piece, interest, publish, entrance, quotas
     case members = 32

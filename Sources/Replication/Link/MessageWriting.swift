@@ -99,6 +99,7 @@ extension ByteBuffer {
         switch message {
         case .greeting, .proof, .hello, .challenge, .consent, .welcome, .refuse: appendHandshake(message)
         case .introduction(let introduction): append(introduction)
+        case .direct(let greeting): greeting.encode(to: &self)
         case .frames(let position, let frames):
             append(littleEndian: position)
             append(frames)
@@ -328,6 +329,7 @@ extension LinkMessage {
         case .welcome: .welcome
         case .refuse: .refuse
         case .introduction: .introduction
+        case .direct: .direct
         case .frames: .frames
         case .jumped: .jumped
         case .piece: .piece

@@ -36,6 +36,8 @@ final class Store: Sendable {
     private var isAsLeft: Bool { identity.ending == .clean && !keeper.isCopy }
     private let logger: Logger
 
+    var path: String { directory.value.path }
+
     /// A backlog never grows by more than four megabytes a millisecond.
     private static let backlogBytesPerMillisecondBits: UInt64 = 22
 

@@ -12,6 +12,7 @@ enum PeerThreadMessage: Sendable {
     case resolved(link: Int, [SocketAddress], failure: String?)
     /// The result of a log read.
     case logRead(link: Int, LogReadOutcome)
+    case direct(DirectLinkNotice)
     /// Shut down: send the pending output, close the links, and exit.
     case end
 }

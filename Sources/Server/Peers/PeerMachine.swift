@@ -40,6 +40,8 @@ protocol PeerMachine: ~Copyable {
     var hasAllOwnWrites: Bool { get }
     /// After the request `handOver`: whether the request `goodbye` may follow.
     func hasHandedOver(_ now: Moment) -> Bool
+    /// News from the thread that uses the direct links.
+    func take(_ notice: DirectLinkNotice, _ now: Moment)
     /// The artificial receive delay of a link, set by A2.LINK DELAY.
     func deliveryDelayMilliseconds(link: Int) -> Int
 }
@@ -51,6 +53,7 @@ extension PeerMachine where Self: ~Copyable {
     var hasAllOwnWrites: Bool { true }
     func hasHandedOver(_ now: Moment) -> Bool { true }
     func encrypted(link: Int, binding: [UInt8]) {}
+    func take(_ notice: DirectLinkNotice, _ now: Moment) {}
     var logEntriesWritten: UInt64 { 0 }
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment) {}
 }

@@ -25,6 +25,7 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
     func waitingByteCount(link: Int) -> Int { network.waitingByteCount(link: link) }
     func isProved(link: Int) -> Bool { network.isProved(link: link) }
     func deliveryDelayMilliseconds(link: Int) -> Int { network.deliveryDelayMilliseconds(link: link) }
+    func take(_ notice: DirectLinkNotice, _ now: Moment) { network.take(notice, now) }
     func takeActions() -> [PeerAction] { network.takeActions() }
 }
 

@@ -5,6 +5,7 @@
 /// a deadline wakes it. Nothing here may block; names are resolved on another thread.
 import Base
 import Commands
+import Consensus
 import Core
 import Engine
 import NodeState
@@ -175,6 +176,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             case .request(let request): machine.request(request, now)
             case .resolved(let link, let addresses, let failure): resolved(link, addresses, failure)
             case .logRead(let link, let outcome): machine.logRead(link: link, outcome, now)
+            case .direct(let notice): machine.take(notice, now)
             case .end:
                 machine.request(.handOver, now)
                 phase = .handingOver
@@ -206,10 +208,23 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .keepHome: shared.log?.keepHome()
                 case .syncLog: shared.log?.mailbox.post(.sync)
                 case .noteMetersBooked: shared.log?.keeper.noteMetersBooked()
+                case .direct(.peers(let peers)): shared.voting.mailbox.post(.peers(peers))
+                case .direct(.handOver(let link)): handOver(link)
                 case .log(let severity, let text): log(severity, text)
                 }
             }
         }
+    }
+
+    private func handOver(_ link: OpenedDirectLink) {
+        guard let socket = sockets[link.end.link], socket.isOpen else {
+            return machine.take(.closed(link: link.end.link), now)
+        }
+        let descriptor = exchange(&socket.descriptor, with: -1)
+        poller.remove(descriptor)
+        control.linkCount.subtract(1, ordering: .relaxed)
+        forget(socket)
+        shared.voting.adopt(DirectSocket(link, descriptor: descriptor, tls: socket.tls.take()))
     }
 
     private func readLog(_ link: Int, _ read: LogRead) {

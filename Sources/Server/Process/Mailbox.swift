@@ -13,6 +13,12 @@ final class Mailbox<Message: Sendable>: Sendable {
         wakeUp.signal()
     }
 
+    func post(contentsOf more: some Sequence<Message>) {
+        let more = Array(more)
+        messages.withLock { $0 += more }
+        wakeUp.signal()
+    }
+
     /// All messages so far, in order. The wake-up is cleared first, so that none is missed.
     func takeAll() -> [Message] {
         wakeUp.clear()

@@ -42,6 +42,7 @@ final class ProcessState: Sendable {
     let isDraining = Atomic<Bool>(false)
     let loopsRunning: Atomic<Int>
     let peers: PeerControl
+    let voting: VotingControl
     let scripts: ScriptQueue
     let joins: PartitionReserver
     let certificates: CertificateWatch
@@ -55,10 +56,14 @@ final class ProcessState: Sendable {
 
     init(
         node: Node, locks: PartitionLocks, mailboxes: [Mailbox<LoopMessage>], peers: PeerControl,
-        log: LogControl? = nil,
+        log: LogControl? = nil, directory: String? = nil,
         stop: Stop,
         logger: Logger
     ) throws(SystemError) {
+        voting = try VotingControl(
+            VotingControl.Host(
+                identity: { (node.replica.node, node.settings.text(.region)) }, directory: directory, peers: peers,
+                logger: logger))
         scripts = try ScriptQueue()
         joins = try PartitionReserver(.peerThread)
         certificates = CertificateWatch(logger)

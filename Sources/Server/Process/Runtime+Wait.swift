@@ -56,7 +56,10 @@ extension Runtime {
                 drain.handOverMilliseconds != nil
                 && (!shared.peers.isRunning.load(ordering: .acquiring) || now >= drain.untilMilliseconds)
             if second != nil || request.kind == .immediate || isOver {
-                if second == nil { endLog() }
+                if second == nil {
+                    shared.voting.end { pause(milliseconds: 5) }
+                    endLog()
+                }
                 operations.announceEnd(second?.reason ?? drain.reason, sinceMilliseconds: drain.sinceMilliseconds)
                 return second?.status ?? 0
             }
@@ -72,9 +75,13 @@ extension Runtime {
         while log.isRunning.load(ordering: .acquiring) || log.snapshots.isRunning.load(ordering: .acquiring),
             SystemClock.monotonicMilliseconds < end
         {
-            _ = poller.wait(timeoutMilliseconds: 20)
-            stop.wakeUp.clear()
+            pause(milliseconds: 20)
         }
+    }
+
+    private func pause(milliseconds: Int) {
+        _ = poller.wait(timeoutMilliseconds: milliseconds)
+        stop.wakeUp.clear()
     }
 
     private func wait(until milliseconds: Int64?) {
@@ -102,6 +109,7 @@ extension Runtime {
     }
 
     private func beginDrain() {
+        shared.voting.retire()
         shared.isDraining.store(true, ordering: .releasing)
         for mailbox in shared.mailboxes { mailbox.post(.drain) }
     }

@@ -149,7 +149,8 @@ final class Runtime {
         var mailboxes: [Mailbox<LoopMessage>] = []
         for _ in 0..<settings.threads { mailboxes.append(Mailbox(try WakeUp())) }
         let shared = try ProcessState(
-            node: node, locks: locks, mailboxes: mailboxes, peers: try PeerControl(), log: log, stop: stop,
+            node: node, locks: locks, mailboxes: mailboxes, peers: try PeerControl(), log: log,
+            directory: settings.store?.path, stop: stop,
             logger: logger)
         box.fill(shared)
         return shared

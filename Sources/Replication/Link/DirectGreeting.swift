@@ -1,0 +1,37 @@
+/// The message that two members exchange instead of a handshake to open a direct link, which another thread then uses.
+///
+/// The dialler sends it, and the acceptor answers with its own. The acceptor then stays silent until the dialler has
+/// sent more, so that no later byte arrives while the connection changes hands.
+///
+///     protocol(1) cluster(16) sender(1) incarnation(16) receiver(1)
+import Base
+
+public struct DirectGreeting: Equatable, Sendable {
+    public var protocolVersion = Handshake.highestProtocol
+    public var clusterID: ClusterID
+    public var sender: UInt8
+    public var incarnation: UInt128
+    public var receiver: UInt8
+
+    public init(clusterID: ClusterID, sender: UInt8, incarnation: UInt128, receiver: UInt8) {
+        self.clusterID = clusterID
+        self.sender = sender
+        self.incarnation = incarnation
+        self.receiver = receiver
+    }
+
+    init?(_ reader: inout ByteReader) {
+        protocolVersion = reader.byte()
+        guard let clusterID = ClusterID(rawValue: reader.littleEndian(UInt128.self)) else { return nil }
+        self.clusterID = clusterID
+        (sender, incarnation, receiver) = (reader.byte(), reader.littleEndian(UInt128.self), reader.byte())
+    }
+
+    func encode(to out: inout ByteBuffer) {
+        out.append(protocolVersion)
+        out.append(littleEndian: clusterID.rawValue)
+        out.append(sender)
+        out.append(littleEndian: incarnation)
+        out.append(receiver)
+    }
+}

@@ -1,0 +1,146 @@
+/// The interface of the voting thread and its disk thread to all other threads. Both start with the first keyspace.
+import Base
+import Consensus
+import Core
+import OS
+import Storage
+import Synchronization
+
+enum VotingThreadMessage: Sendable {
+    case input(ConsensusInput)
+    case disk([DiskReply])
+    case link(DirectSocket)
+    case peers(DirectPeers)
+}
+
+enum StrongDiskMessage: Sendable {
+    case requests([DiskRequest])
+    case end
+}
+
+final class VotingControl: Sendable {
+    typealias Listener = @Sendable ([ConsensusEvent]) -> Void
+
+    /// The parts of the process that the threads need.
+    struct Host: Sendable {
+        /// This node's id and region. They are read when the threads start, after the node has joined its cluster.
+        let identity: @Sendable () -> (node: UInt8, region: String)
+        /// Nil on a node without a disk.
+        let directory: String?
+        let peers: PeerControl
+        let logger: Logger
+    }
+
+    let mailbox: Mailbox<VotingThreadMessage>
+    let diskMailbox: Mailbox<StrongDiskMessage>
+    let hasRetired = Atomic<Bool>(false)
+    let isDiskRunning = Atomic<Bool>(false)
+    let host: Host
+    private let isStarted = Atomic<Bool>(false)
+    private let isRetiring = Atomic<Bool>(false)
+    private let listenerBox = Guarded<Listener>({ _ in })
+    private let statusBox = Guarded<[KeyspaceStatus]>([])
+
+    /// How long an orderly stop waits for the hand-overs, and then for the disk.
+    private static let retireMillisecondsMax: Int64 = 2500
+    private static let closeMillisecondsMax: Int64 = 10_000
+
+    init(_ host: Host) throws(SystemError) {
+        self.host = host
+        mailbox = Mailbox(try WakeUp())
+        diskMailbox = Mailbox(try WakeUp())
+    }
+
+    /// At most a tenth of a second old.
+    var statuses: [KeyspaceStatus] {
+        get { statusBox.withLock { $0 } }
+        set { statusBox.withLock { $0 = newValue } }
+    }
+
+    var listener: Listener { listenerBox.withLock { $0 } }
+
+    /// Call before the first `post`. The listener runs on the voting thread, and must only pass the events on.
+    func setListener(_ listener: @escaping Listener) { listenerBox.withLock { $0 = listener } }
+
+    func post(_ input: ConsensusInput) {
+        mailbox.post(.input(input))
+        startOnce()
+    }
+
+    func post(_ inputs: [ConsensusInput]) {
+        guard !inputs.isEmpty else { return }
+        mailbox.post(contentsOf: inputs.lazy.map { .input($0) })
+        startOnce()
+    }
+
+    func adopt(_ socket: DirectSocket) {
+        mailbox.post(.link(socket))
+        startOnce()
+    }
+
+    private func startOnce() {
+        guard !isStarted.load(ordering: .relaxed), !isStarted.exchange(true, ordering: .acquiringAndReleasing) else {
+            return
+        }
+        isDiskRunning.store(true, ordering: .releasing)
+        do {
+            _ = try Thread.start(name: "a2-strong-disk") { [self] in runDisk() }
+            _ = try Thread.start(name: "a2-voting") { [self] in
+                do throws(SystemError) { try VotingThread(self).run() } catch { giveUp(error) }
+            }
+        } catch { giveUp(error) }
+    }
+
+    private func giveUp(_ error: SystemError) -> Never {
+        preconditionFailure("the threads of the strong keyspaces could not start: \(error)")
+    }
+
+    // MARK: The disk thread
+
+    private func runDisk() {
+        do throws(StorageError) {
+            if let directory = host.directory {
+                try serve(StrongStore(in: directory, on: SystemDisk()))
+            } else {
+                try serve(StrongStore(in: "/", on: MemoryDisk(), segmentBytes: 1 << 20))
+            }
+        } catch { LogControl.die(error, host.logger) }
+        isDiskRunning.store(false, ordering: .releasing)
+    }
+
+    /// The requests that arrive during one sync share the next.
+    private func serve<D: Disk>(_ store: StrongStore<D>) throws(StorageError) {
+        while true {
+            diskMailbox.wakeUp.wait(timeoutMilliseconds: store.isWaiting ? 250 : -1)
+            var requests: [DiskRequest] = []
+            var isEnding = false
+            for message in diskMailbox.takeAll() {
+                if case .requests(let more) = message { requests += more } else { isEnding = true }
+            }
+            let replies = try store.perform(requests, unixMilliseconds: SystemClock.wallMilliseconds)
+            if !replies.isEmpty { mailbox.post(.disk(replies)) }
+            if isEnding { return try store.close() }
+        }
+    }
+
+    // MARK: An orderly stop
+
+    /// Begins to hand the keyspaces of this node over to other voters.
+    func retire() {
+        if !isRetiring.exchange(true, ordering: .relaxed) { mailbox.post(.input(.retire)) }
+    }
+
+    /// Waits for the hand-overs if `retire` was called, and closes the logs. `pause` sleeps for a few milliseconds.
+    func end(pause: () -> Void) {
+        guard isStarted.load(ordering: .acquiring) else { return }
+        func wait(_ milliseconds: Int64, until isDone: () -> Bool) {
+            let end = SystemClock.monotonicMilliseconds + milliseconds
+            while !isDone(), SystemClock.monotonicMilliseconds < end { pause() }
+        }
+        wait(isRetiring.load(ordering: .relaxed) ? Self.retireMillisecondsMax : 0) {
+            hasRetired.load(ordering: .acquiring)
+        }
+        diskMailbox.post(.end)
+        wait(Self.closeMillisecondsMax) { !isDiskRunning.load(ordering: .acquiring) }
+    }
+}
