@@ -96,6 +96,16 @@ public enum RawFile {
 }
 
 extension Files {
+    public static func directory(of path: String) -> String {
+        path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
+    }
+
+    /// For a file that holds a password.
+    public static func firstLine(of path: String) throws(SystemError) -> String {
+        let line = try read(path).prefix { $0 != 0x0A }
+        return String(decoding: line.last == 0x0D ? line.dropLast() : line, as: UTF8.self)
+    }
+
     /// Creates a file, which must not exist, and its parent directories.
     public static func create(_ path: String, _ contents: [UInt8], permissions: UInt32) throws(SystemError) {
         for slash in path.indices where path[slash] == "/" {

@@ -16,6 +16,7 @@
 #include <sys/uio.h>
 #include <time.h>
 
+#include "children.h"
 #include "files.h"
 #include "secret.h"
 

@@ -1,0 +1,100 @@
+/// Another program that this process has started. It has its own session, so Ctrl-C on the terminal does not reach it.
+import CLinux
+import Glibc
+
+public final class Subprocess {
+    public enum Lifetime {
+        /// It is killed when the thread that started it ends, also by SIGKILL. Start it from the main thread.
+        case endsWithParent
+        case independent
+    }
+
+    public let id: Int32
+    private var status: Int32?
+
+    /// A name without a slash is looked up in PATH. `input` and `output` default to /dev/null; standard error goes to
+    /// `output` too. `keeping` is one more descriptor that the child inherits.
+    public init(
+        _ program: String, _ arguments: [String], environment: [String: String] = Environment.all,
+        input: Int32? = nil, output: Int32? = nil, keeping kept: Int32? = nil, lifetime: Lifetime = .endsWithParent
+    ) throws(SystemError) {
+        let words = ([program] + arguments).map { strdup($0) } + [nil]
+        let variables = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
+        defer { for text in words + variables { free(text) } }
+        var setup = a2_child_setup(
+            input: input ?? -1, output: output ?? -1, kept: kept ?? -1,
+            ends_with_parent: lifetime == .endsWithParent ? 1 : 0)
+        id = try check(a2_start_child(program, words, variables, &setup), "run \(program)")
+    }
+
+    /// Nil while it runs or is stopped. 128 plus the signal's number if a signal ended it.
+    public var exitStatus: Int32? { reap(waits: false) }
+
+    @discardableResult
+    public func wait() -> Int32 { reap(waits: true) ?? -1 }
+
+    /// Does nothing once the exit has been seen, because the id may belong to another process by then.
+    public func signal(_ number: Int32) { if status == nil { _ = Glibc.kill(id, number) } }
+
+    /// Sends SIGKILL and waits for the end.
+    public func kill() {
+        signal(SIGKILL)
+        wait()
+    }
+
+    private func reap(waits: Bool) -> Int32? {
+        if status == nil, case let result = a2_reap_child(id, waits ? 1 : 0), result != -EAGAIN { status = result }
+        return status
+    }
+}
+
+/// A private temporary directory that is removed even if this process gets SIGKILL.
+///
+/// A shell waits for the end of a pipe and then removes the directory. Children that write into the directory keep the
+/// pipe open with `lease`, so the removal starts only after the last of them has ended.
+public final class ScratchDirectory {
+    public let path: String
+    /// For `keeping` of a `Subprocess`.
+    public let lease: Int32
+    private var remover: Subprocess?
+
+    public init(prefix: String) throws(SystemError) {
+        let parent = Environment.all["TMPDIR"].flatMap { $0.hasPrefix("/") ? $0 : nil } ?? "/tmp"
+        path = "\(parent)/\(prefix)-\(String(Entropy.seed, radix: 36))"
+        var (readEnd, writeEnd): (Int32, Int32) = (-1, -1)
+        try check(a2_pipe(&readEnd, &writeEnd), "create a pipe")
+        defer { _ = a2_close(readEnd) }
+        lease = writeEnd
+        // A service manager or a closing terminal may send a signal to every process at once.
+        let script = "trap '' HUP INT TERM; read -r line; exec rm -rf -- \"$0\""
+        remover = try Subprocess(
+            "/bin/sh", ["-c", script, path], environment: ["PATH": "/usr/bin:/bin"], input: readEnd,
+            lifetime: .independent)
+        try check(RawFile.makeDirectory(path, permissions: 0o700), "create \(path)")
+    }
+
+    /// Waits for the removal. Every child that has the lease must have ended.
+    public func remove() {
+        guard let remover else { return }
+        self.remover = nil
+        _ = a2_close(lease)
+        remover.wait()
+    }
+}
+
+extension Socket {
+    /// Loopback ports that are free now. They lie below the range that the system gives to outgoing connections, so a
+    /// server that restarts finds its port still free.
+    public static func freePorts(_ count: Int) throws(SystemError) -> [UInt16] {
+        var ports: Set<UInt16> = []
+        for _ in 0..<1000 + count where ports.count < count {
+            let port = UInt16(20_000 + Entropy.seed % 12_000)
+            do {
+                _ = try listen(address: "127.0.0.1", port: port)
+                ports.insert(port)
+            } catch { if error.errno != EADDRINUSE { throw error } }
+        }
+        guard ports.count == count else { throw SystemError(operation: "find a free port", errno: EADDRINUSE) }
+        return ports.sorted()
+    }
+}
