@@ -136,7 +136,7 @@ struct PeerCommandsTests {
         arguments: [
             ("A2.SYNC 9", "-ERR no such peer"), ("A2.SYNC 4", "-ERR no such peer"),
             ("A2.SYNC 0", "-ERR no such peer"), ("A2.SYNC 258", "-ERR no such peer"),
-            ("A2.SYNC x", "-ERR value is not an integer or out of range"), ("A2.SYNC 2 3", "-ERR syntax error"),
+            ("A2.SYNC x", "-ERR no such peer"), ("A2.SYNC 2 3", "-ERR syntax error"),
             ("A2.EXPEL 9", "-ERR no such peer"), ("A2.EXPEL 4", "-ERR no such peer"),
             ("A2.EXPEL 1", "-ERR a node cannot expel itself: A2.LEAVE ends its own membership"),
             ("A2.EXPEL 2 now", "-ERR syntax error"), ("A2.EXPEL 2 FORCE 3", "-ERR syntax error"),

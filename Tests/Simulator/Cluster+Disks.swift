@@ -327,7 +327,8 @@ extension Cluster {
     /// A line that tells the operator what only a node that starts empty can mend.
     func obeyOperator(_ index: Int, _ node: ClusterNode, _ text: String) {
         guard plan.durablePercent > 0, !node.isOutside else { return }
-        let isOut = slots[index].disk != nil && text.contains("rejects writes: restart it with an empty")
+        let isOut =
+            slots[index].disk != nil && text.contains("rejects writes: ") && text.contains("restart it with an empty")
         let isRefused =
             text.hasPrefix("a peer refused the link") && text.contains("restart it with an empty data directory")
         guard isOut || isRefused else { return }

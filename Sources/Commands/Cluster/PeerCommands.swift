@@ -70,9 +70,19 @@ extension CommandError {
 }
 
 extension Invocation {
-    /// Parses a node id argument, which must name a current peer.
+    /// An argument that is a node's id or name.
+    fileprivate func nodeNumber(_ index: Int) throws(CommandError) -> Int64 {
+        if let number = try? arguments.integer(index) { return number }
+        let name = arguments[index].string
+        if name == node.name { return Int64(node.replica.node) }
+        let named = node.cluster.withLock { $0.peers.filter { $0.name == name } }
+        guard let peer = named.first(where: \.isPresent) ?? named.first else { throw .noSuchPeer }
+        return Int64(peer.replica.node)
+    }
+
+    /// The argument must name a current peer.
     fileprivate func peer(_ index: Int) throws(CommandError) -> UInt8 {
-        let number = try arguments.integer(index)
+        let number = try nodeNumber(index)
         guard let node = UInt8(exactly: number), hasPeer({ $0.replica.node == node }) else { throw .noSuchPeer }
         return node
     }
@@ -159,11 +169,11 @@ private func expel(_ call: inout Invocation) throws(CommandError) {
         options.contains { arguments.isWord($0, "force") }, options.contains { arguments.isWord($0, "dead") }
     )
     guard options.count == (isForced ? 1 : 0) + (isDead ? 1 : 0) else { throw .syntax }
-    if try call.arguments.integer(1) == Int64(call.node.replica.node) {
+    let number = try call.nodeNumber(1)
+    if number == Int64(call.node.replica.node) {
         throw .fixed("ERR a node cannot expel itself: A2.LEAVE ends its own membership")
     }
     // An expelled node keeps its quota shares until it is retired, so DEAD may be given later.
-    let number = try arguments.integer(1)
     let holder =
         isDead ? call.node.quotas.roster.members.first { $0.owner.node == number && $0.retirement == nil } : nil
     if holder?.isReachable == true { throw .fixed("ERR this node has links with that one: it is not dead") }
@@ -204,7 +214,10 @@ private func link(_ call: inout Invocation) throws(CommandError) {
     } else {
         throw .syntax
     }
-    call.ask(.link(node: try call.peer(1), policy))
+    // A link that was taken down stays down after an expulsion, and would keep the node from joining again.
+    let number = try call.nodeNumber(1)
+    let isKnown = call.node.cluster.withLock { $0.peers.contains { $0.replica.node == number } }
+    call.ask(.link(node: policy == .up && isKnown ? UInt8(number) : try call.peer(1), policy))
 }
 
 // MARK: A2.DEBUG

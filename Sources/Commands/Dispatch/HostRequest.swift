@@ -21,6 +21,8 @@ public enum HostRequest {
     case waitForPeers(PeerWaitRequest)
     /// A request for the peer thread. The reply is OK.
     case peers(PeerRequest)
+    indirect case invite(Invitation)
+    case redeem(secretDigest: [UInt8])
     /// SAVE and BGSAVE. The reply is already written, unless the client waits for completion.
     case save(SaveRequest)
     case shutdown(ShutdownMode)
@@ -36,6 +38,15 @@ public struct PeerWaitRequest: Sendable {
     public let timeoutMilliseconds: Int
     /// Also wait until the writes are durable on this node.
     public let waitsForDisk: Bool
+}
+
+/// A payload that a node hands out once, to the client that knows the secret.
+public struct Invitation: Sendable {
+    public let name: String
+    /// SHA-256, in hexadecimal digits.
+    public let secretDigest: [UInt8]
+    public let lifetimeMilliseconds: Int64
+    public let payload: [UInt8]
 }
 
 public enum SaveRequest: Sendable {

@@ -17,6 +17,9 @@ public enum PeerRequest: Sendable, Equatable {
     case handOver
     /// The process is exiting: inform the peers that the shutdown is deliberate.
     case goodbye
+
+    /// The client's next command must see the effect: a write after A2.LEAVE is rejected.
+    public var repliesWhenDone: Bool { self == .leave }
 }
 
 public enum LinkPolicy: Sendable, Equatable {

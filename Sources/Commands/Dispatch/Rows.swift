@@ -40,7 +40,7 @@ public struct Command: Sendable {
         spendingCommands,
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, memoryCommands, configurationCommands, infoCommands, debugCommands, accessCommands,
-        a2Commands, historyCommands, digestCommands, peerCommands, clusterCommands, metricsCommands,
+        a2Commands, historyCommands, digestCommands, peerCommands, invitationCommands, clusterCommands, metricsCommands,
     ]
 
     /// Every row, each followed by its subcommands: the order of `CommandSpec.index`. Never freed.

@@ -28,9 +28,11 @@ extension PeerNetwork {
 
     private func noteCondition(_ peer: Replica, _ former: PeerCondition, _ condition: PeerCondition, _ now: Moment) {
         let name = members.current(peer)?.label ?? "node \(peer)"
-        var text = "\(name) is \(condition.name) (was \(former.name))"
+        // Silence does not prove that a node has stopped, and an operator who reads "dead" expels it.
+        func phrase(_ state: PeerCondition) -> String { state == .dead ? "unreachable" : state.name }
+        var text = "\(name) is \(phrase(condition)) (was \(phrase(former)))"
         if condition != .alive { text += ": check that node and the network" }
-        if condition == .dead { text += "; if it will not return, expel it (A2.EXPEL)" }
+        if condition == .dead { text += ". It may still serve clients; if it will not return, see a2 help replace" }
         log(condition == .alive ? .notice : .warning, text)
         health.note(condition, of: peer, now)
         if condition == .dead { notify(.peerDied) }

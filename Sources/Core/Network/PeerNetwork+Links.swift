@@ -287,7 +287,7 @@ extension PeerNetwork {
         case .refuse(let refusal):
             if let peer = link.peer { noteShutOut(by: refusal, from: peer.replica, now) }
             noteFork(refusal)
-            let advice = refusal.code == .expelled ? ". To rejoin, restart this node with an empty data directory" : ""
+            let advice = refusal.code == .expelled ? ". For this node: \(Refusal.rejoinAdvice)" : ""
             if let peer = link.peer { log(.warning, "\(peer.logName) closed the link: \(refusal.text)\(advice)") }
             close(link)
         case .entrance(let entrance) where !link.isUpstream: link.entrance = entrance

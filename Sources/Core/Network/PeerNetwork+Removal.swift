@@ -78,8 +78,7 @@ extension PeerNetwork {
         let author = members.current(notice.author)?.label ?? "node \(notice.author)"
         let text =
             "\(author) reports that this node \(notice.entry.status.phrase), and no other member is reachable. "
-            + "Writes are rejected. If the report is correct, restart this node with an empty data directory to "
-            + "rejoin"
+            + "Writes are rejected. If the report is correct, \(Refusal.rejoinAdvice)"
         node[gate: .membershipInDoubt] = WriteGate("READONLY \(text)")
         log(.warning, text)
     }
@@ -91,9 +90,9 @@ extension PeerNetwork {
             !membership.isOut
         else { return }
         membership.goOut()
-        let reason = "this node \(entry.status.phrase)"
-        barWrites("\(reason) and rejects writes: restart it with an empty data directory to rejoin")
-        log(.error, "\(reason) and rejects writes: restart it with an empty data directory to rejoin")
+        let text = "this node \(entry.status.phrase) and rejects writes: \(Refusal.rejoinAdvice)"
+        barWrites(text)
+        log(.error, text)
     }
 
     /// A peer permanently refuses this node's writes because they conflict with its history, so clients must be told.

@@ -62,6 +62,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         var status = ClusterReport.Peer(replica: entry.replica)
         status.name = Self.shown(name: entry.name, of: entry.replica, at: entry.address)
         status.region = entry.region
+        status.backlogStart = node.backlog.start
         status.address = "\(entry.address)"
         status.clientAddress = entry.clientAddress.map { "\($0)" } ?? ""
         status.membership = entry.status.name
@@ -78,7 +79,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         if let link = peer.upstream.flatMap({ network.link($0) }), link.isEstablished {
             status.outgoing = "up"
             status.reason = nil
-            status.pendingBytes = node.backlog.end - link.sending.acknowledged
+            status.pendingBytes = status.bytes(after: link.sending.acknowledged, backlogEnd: node.backlog.end)
             status.pendingFrames = link.sending.framesSent &- link.sending.framesAcknowledged
             status.framesSent &+= link.sending.framesSent
             status.bytesSent &+= link.bytesSent

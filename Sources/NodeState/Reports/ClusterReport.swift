@@ -30,6 +30,8 @@ public struct ClusterReport: Sendable {
         /// The part of our backlog that it has not acknowledged.
         public var pendingBytes: UInt64 = 0
         public var pendingFrames: UInt64 = 0
+        /// The backlog position at which this run began. Positions do not start at 0.
+        public var backlogStart: UInt64 = 0
         public var framesSent: UInt64 = 0
         public var framesReceived: UInt64 = 0
         public var bytesSent: UInt64 = 0
@@ -42,6 +44,11 @@ public struct ClusterReport: Sendable {
 
         /// Neither departed nor superseded: a replica that may still write.
         public var isPresent: Bool { membership == "member" || membership == "joining" }
+
+        /// The bytes after an acknowledged position. Without one, all of this run's.
+        public func bytes(after acknowledged: UInt64, backlogEnd end: UInt64) -> UInt64 {
+            end - min(acknowledged == 0 ? backlogStart : acknowledged, end)
+        }
 
         /// Both links are up.
         public var isLinked: Bool { outgoing == "up" && incoming == "up" }

@@ -12,7 +12,7 @@ public struct ClusterStatus: ~Copyable, Sendable {
     /// The part of the backlog that a peer has not acknowledged, also while there is no link to it.
     public func pendingBytes(of peer: ClusterReport.Peer, backlogEnd end: UInt64) -> UInt64 {
         if peer.outgoing == "up" || !peer.isPresent { return peer.pendingBytes }
-        return end - min(acknowledgements.position(.applied, node: peer.replica.node) ?? 0, end)
+        return peer.bytes(after: acknowledgements.position(.applied, node: peer.replica.node) ?? 0, backlogEnd: end)
     }
 
     /// False once every replica of the node has left or was expelled. An unknown node may be newer than the report.

@@ -84,7 +84,7 @@ extension CommandSpec {
     /// Whether an argument may be a password, which logs and monitors must not show.
     public func hides(_ index: Int, of arguments: Arguments) -> Bool {
         switch name.description {
-        case "AUTH": return index > 0
+        case "AUTH", "A2.INVITE", "A2.REDEEM": return index > 0
         case "HELLO":
             return (1...2).contains { index > $0 && arguments.isWord(index - $0, "auth") }
         case "SET" where parent?.description == "CONFIG":

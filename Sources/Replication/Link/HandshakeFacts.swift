@@ -112,7 +112,7 @@ public struct HandshakeFacts: Sendable {
         guard let entry = expelled ?? table.entry(of: theirs.replica, incarnation: theirs.incarnation),
             entry.status.isGone
         else { return }
-        let remedy = "restart it with an empty data directory to rejoin"
+        let remedy = Refusal.rejoinAdvice
         switch entry.status {
         case .expelled: throw Refusal(.expelled, "\(theirs.label) was expelled from the cluster: \(remedy)")
         case .left: throw Refusal(.expelled, "\(theirs.label) has left the cluster: \(remedy)")
@@ -154,4 +154,10 @@ public struct HandshakeFacts: Sendable {
             "\(theirs.label) has the node id of \(other.label), which is connected: give one of them another --node-id or "
                 + "--name, or stop the old one first")
     }
+}
+
+extension Refusal {
+    /// A removed node may have the only copy of its last writes.
+    public static let rejoinAdvice =
+        "save its data with 'a2 snapshot save', then restart it with an empty data directory to rejoin"
 }

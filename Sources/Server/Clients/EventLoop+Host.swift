@@ -36,9 +36,14 @@ extension EventLoop {
             let until = steadyMilliseconds + Int64(milliseconds)
             hold(slot, connection, .timer(untilMilliseconds: until))
         case .waitForPeers(let request): wait(request, slot, connection)
+        case .peers(let request) where request.repliesWhenDone:
+            shared.peers.mailbox.post(.request(request, reply: reserveReply(slot, connection)))
         case .peers(let request):
             shared.peers.mailbox.post(.request(request))
             reply.pointee.ok()
+        case .invite(let invitation): shared.invite(invitation, from: connection, nowMilliseconds: steadyMilliseconds)
+        case .redeem(let digest):
+            shared.redeem(secretDigest: digest, from: connection, nowMilliseconds: steadyMilliseconds)
         case .save(.background): shared.log?.snapshots.ask()
         case .save(.andWait):
             let pending = reserveReply(slot, connection)

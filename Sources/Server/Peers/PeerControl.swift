@@ -7,7 +7,7 @@ import Replication
 import Synchronization
 
 enum PeerThreadMessage: Sendable {
-    case request(PeerRequest)
+    case request(PeerRequest, reply: PendingReply? = nil)
     /// The resolved addresses for a link that is being dialled.
     case resolved(link: Int, [SocketAddress], failure: String?)
     /// The result of a log read.

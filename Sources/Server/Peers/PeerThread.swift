@@ -173,7 +173,9 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     private func readMailbox() {
         for message in control.mailbox.takeAll() {
             switch message {
-            case .request(let request): machine.request(request, now)
+            case .request(let request, let reply):
+                machine.request(request, now)
+                reply?.complete(failure: nil)
             case .resolved(let link, let addresses, let failure): resolved(link, addresses, failure)
             case .logRead(let link, let outcome): machine.logRead(link: link, outcome, now)
             case .direct(let notice): machine.take(notice, now)

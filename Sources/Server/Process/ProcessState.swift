@@ -46,6 +46,7 @@ final class ProcessState: Sendable {
     let scripts: ScriptQueue
     let joins: PartitionReserver
     let certificates: CertificateWatch
+    let invitations = Guarded(Invitations())
     /// Nil where nothing is kept on disk.
     let log: LogControl?
     private let limitsBox: Guarded<ConnectionLimits>

@@ -112,9 +112,8 @@ extension Settings {
     /// Nil if `http` is empty or not an address.
     var httpAddress: (host: String, port: UInt16)? {
         let address = text(.http)
-        guard let colon = address.lastIndex(of: ":"), colon > address.startIndex,
-            let port = UInt16(address[colon...].dropFirst()), port > 0
+        guard let colon = address.lastIndex(of: ":"), let port = UInt16(address[colon...].dropFirst()), port > 0
         else { return nil }
-        return (address[..<colon].filter { !"[]".contains($0) }, port)
+        return (colon == address.startIndex ? "127.0.0.1" : address[..<colon].filter { !"[]".contains($0) }, port)
     }
 }

@@ -12,6 +12,11 @@ extension Launch {
                 throw SettingsError(place: Option.tlsPort.name, message: error.description)
             }
         }
+        if settings.integer(.tlsPort) != 0, settings.integer(.tlsPort) == settings.integer(.port) {
+            throw SettingsError(
+                place: Option.tlsPort.name,
+                message: "is also the plaintext port: add --port 0 to serve TLS only, or choose another port")
+        }
         let others = [settings.integer(.port), settings.integer(.tlsPort)]
         if !settings.text(.http).isEmpty, settings.httpAddress.map({ others.contains(Int($0.port)) }) ?? true {
             throw SettingsError(

@@ -1,0 +1,43 @@
+/// The commands with which `a2 cluster add` hands a cluster's secrets to one new machine. The server keeps the
+/// invitations.
+import Base
+import NodeState
+import RESP
+
+let invitationCommands: [Command] = [
+    Command(
+        name: "A2.INVITE", arity: 5, flags: [.admin, .noScript, .noMulti, .stateful],
+        arguments: "name secret-sha256 seconds payload",
+        summary:
+            "Keeps a payload in this node's memory until A2.REDEEM fetches it or it expires. Replaces an earlier invitation of the same name. Used by a2 cluster add.",
+        since: "0.1.0", group: "a2", conflict: "affects only this node", handler: invite),
+    Command(
+        name: "A2.REDEEM", arity: 2, flags: [.noAuth, .noScript, .noMulti, .stateful], arguments: "secret",
+        summary:
+            "Returns the payload of the invitation with this secret, and deletes the invitation. Needs TLS and no password. Used by a2 cluster join.",
+        since: "0.1.0", group: "a2", conflict: "works only on the node that has the invitation", handler: redeem),
+]
+
+@Sendable
+private func invite(_ call: inout Invocation) throws(CommandError) {
+    let arguments = call.arguments
+    guard arguments[1].count <= 255, arguments[4].count <= 64 << 10 else {
+        throw .fixed("ERR the name or the payload is too long")
+    }
+    let digest = arguments[2].array
+    guard digest.count == 64, digest.allSatisfy("0123456789abcdef".utf8.contains) else {
+        throw .fixed("ERR the digest must be 64 lower-case hexadecimal digits")
+    }
+    let seconds = try arguments.integer(3)
+    guard 1...86_400 ~= seconds else { throw .fixed("ERR an invitation lasts between 1 and 86400 seconds") }
+    let invitation = Invitation(
+        name: arguments[1].string, secretDigest: digest, lifetimeMilliseconds: seconds * 1000,
+        payload: arguments[4].array)
+    call.effect = .host(.invite(invitation))
+}
+
+@Sendable
+private func redeem(_ call: inout Invocation) throws(CommandError) {
+    guard call.session.isEncrypted else { throw .fixed("ERR an invitation can be redeemed only over TLS") }
+    call.effect = .host(.redeem(secretDigest: Array(SHA256.digest(call.arguments[1]).hexadecimal.utf8)))
+}

@@ -1,0 +1,49 @@
+/// The open invitations of `a2 cluster add`.
+///
+/// They exist only in the memory of one node, so each is redeemed at most once, also during a network partition, and
+/// none reaches a log, a snapshot or a peer. The node knows only the digest of each secret.
+import Base
+import Commands
+import RESP
+
+struct Invitations: Sendable {
+    static let countMax = 255
+
+    private var open: [(invitation: Invitation, endMilliseconds: Int64)] = []
+
+    /// False if too many are open.
+    mutating func add(_ invitation: Invitation, nowMilliseconds: Int64) -> Bool {
+        open.removeAll { $0.endMilliseconds <= nowMilliseconds || $0.invitation.name == invitation.name }
+        guard open.count < Self.countMax else { return false }
+        open.append((invitation, nowMilliseconds + invitation.lifetimeMilliseconds))
+        return true
+    }
+
+    mutating func redeem(secretDigest: [UInt8], nowMilliseconds: Int64) -> Invitation? {
+        open.removeAll { $0.endMilliseconds <= nowMilliseconds }
+        let place = open.firstIndex { HMAC.areEqual($0.invitation.secretDigest, secretDigest) }
+        return place.map { open.remove(at: $0).invitation }
+    }
+}
+
+extension ProcessState {
+    func invite(_ invitation: Invitation, from connection: UnsafeMutablePointer<Connection>, nowMilliseconds: Int64) {
+        guard invitations.withLock({ $0.add(invitation, nowMilliseconds: nowMilliseconds) }) else {
+            return connection.reply.pointee.error("ERR too many open invitations")
+        }
+        logger.notice(
+            "a new node was invited", ["name": .text(invitation.name), "by": .text(connection.pointee.address)])
+        connection.reply.pointee.ok()
+    }
+
+    func redeem(secretDigest: [UInt8], from connection: UnsafeMutablePointer<Connection>, nowMilliseconds: Int64) {
+        let found = invitations.withLock { $0.redeem(secretDigest: secretDigest, nowMilliseconds: nowMilliseconds) }
+        guard let found else {
+            return connection.reply.pointee.error("ERR no such invitation: it was used or replaced, or has expired")
+        }
+        logger.notice(
+            "an invitation was redeemed: this address now has the cluster's secrets",
+            ["name": .text(found.name), "address": .text(connection.pointee.address)])
+        found.payload.withView { connection.reply.pointee.bulk($0) }
+    }
+}
