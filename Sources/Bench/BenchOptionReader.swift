@@ -7,8 +7,11 @@ import Options
 struct BenchOptionReader {
     init(environment: [String: String]) {
         if let given = environment["REDISCLI_AUTH"], !given.isEmpty { password = given }
+        self.environment = environment
     }
 
+    private let environment: [String: String]
+    private var namesServer = false
     private var host = "127.0.0.1"
     private var port: UInt16 = 6379
     private var unixPath: String?
@@ -32,6 +35,7 @@ struct BenchOptionReader {
     }
 
     private mutating func readConnection(_ name: String, _ value: String) throws(BenchFailure) -> Bool {
+        if ["host", "port", "socket"].contains(name) { namesServer = true }
         switch name {
         case "host": host = value
         case "port": port = UInt16(try integer(name, value, 1...65535))
@@ -227,7 +231,8 @@ extension BenchOptionReader {
     func targets() throws(BenchFailure) -> [LoadTarget] {
         var targets: [LoadTarget] = []
         if list.isEmpty {
-            targets = [uri == nil ? own : try target(uri ?? "")]
+            let hasDefault = !namesServer && (try? NamedNodes.load(environment))?.find(NamedNodes.defaultName) != nil
+            targets = [uri == nil && !hasDefault ? own : try target(uri ?? NamedNodes.defaultName)]
         } else {
             if uri != nil || unixPath != nil { throw BenchOptions.usage("--targets and -u or -s cannot be combined") }
             for entry in list { targets.append(try target(entry)) }
@@ -245,7 +250,7 @@ extension BenchOptionReader {
     /// "host:port" or a URI; user, password and database from their own flags where it has none.
     func target(_ text: String) throws(BenchFailure) -> LoadTarget {
         do {
-            var endpoint = try Endpoint(uri: text)
+            var endpoint = try Endpoint(node: text)
             if endpoint.password == nil {
                 endpoint.password = password
                 endpoint.user = user

@@ -6,6 +6,30 @@ import Options
 import TLS
 
 public enum ClientSecurity {
+    public struct Settings: Sendable, Equatable {
+        var profile = TLSProfile()
+        var serverName: String?
+        /// The SHA-256 of the only certificate that the server may present. It replaces the verification by a CA.
+        var pinnedFingerprint: String?
+
+        /// `path` returns the file for the name of a flag.
+        init(isInsecure: Bool, serverName: String?, path: (String) -> String?) {
+            profile.verification = isInsecure ? .none : .always
+            profile.authorityFile = path("cacert") ?? ""
+            profile.authorityDirectory = path("cacertdir") ?? ""
+            profile.certificateFile = path("cert") ?? ""
+            profile.keyFile = path("cert-key") ?? ""
+            self.serverName = serverName
+        }
+
+        public init(authorityFile: String) {
+            self.init(isInsecure: false, serverName: nil) { $0 == "cacert" ? authorityFile : nil }
+        }
+
+        /// Only for a `Connection`, which checks the fingerprint before it sends anything.
+        public init(pinnedFingerprint: String) { self.pinnedFingerprint = pinnedFingerprint }
+    }
+
     private struct State {
         var encryptsAll = false
         var allowsPlainScheme = false
@@ -24,16 +48,12 @@ public enum ClientSecurity {
         if let empty = ["sni", "cacert", "cacertdir", "cert", "cert-key"].first(where: { arguments.value($0) == "" }) {
             throw UsageError("--\(empty) is empty: give it a value, or leave it out")
         }
-        var profile = TLSProfile()
-        profile.verification = arguments.has("insecure") ? .none : .always
-        profile.authorityFile = arguments.value("cacert") ?? ""
-        profile.authorityDirectory = arguments.value("cacertdir") ?? ""
-        profile.certificateFile = arguments.value("cert") ?? ""
-        profile.keyFile = arguments.value("cert-key") ?? ""
+        let given = Settings(
+            isInsecure: arguments.has("insecure"), serverName: arguments.value("sni"), path: arguments.value)
         do {
             let adopted = State(
                 encryptsAll: true, allowsPlainScheme: !arguments.has("tls") && namesEncryptedNode(arguments),
-                serverName: arguments.value("sni"), context: try TLSContext(profile))
+                serverName: given.serverName, context: try TLSContext(given.profile))
             state.withLock { $0 = adopted }
         } catch { throw UsageError(error.description) }
     }
@@ -52,6 +72,9 @@ public enum ClientSecurity {
         guard endpoint.socketPath == nil, known.encryptsAll || endpoint.scheme == .encrypted else { return nil }
         if endpoint.scheme == .plain, known.allowsPlainScheme { return nil }
         do {
+            if let own = endpoint.security {
+                return try TLSStream(socket, TLSContext(own.profile), .dialler(name: own.serverName ?? endpoint.host))
+            }
             var profile = TLSProfile()
             profile.verification = .always
             let context = if let made = known.context { made } else { try TLSContext(profile) }

@@ -53,6 +53,9 @@ public final class Connection {
                 until: deadline,
                 timeout: "\(endpoint) did not answer the TLS handshake in time: is that a port without TLS?")
         }
+        if let pinned = endpoint.security?.pinnedFingerprint, transport.tls?.presentedFingerprint != pinned {
+            throw .authentication("\(endpoint) presented another certificate than the expected one")
+        }
         let handshake = Handshake(
             wanted: protocolVersion, clientName: clientName, mayBeUnauthenticated: mayBeUnauthenticated,
             deadline: deadline)

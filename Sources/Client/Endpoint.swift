@@ -20,6 +20,8 @@ public struct Endpoint: Sendable, Equatable {
     public var password: String?
     public var database: Int
     public var scheme = Scheme.unstated
+    /// The TLS settings of a named connection, which replace those of the command line.
+    public var security: ClientSecurity.Settings?
     /// The address family to try first.
     public var family = Family.any
     /// The operator's name for this node, if any.

@@ -4,34 +4,31 @@ import Client
 import OS
 import Options
 import RESP
-import Storage
 
 enum NodeAccess {
-    /// Parses an endpoint. A missing password comes from flags, variables or a file.
+    /// Resolves a node. A missing password comes from flags, variables or a file.
     static func endpoint(_ text: String, _ arguments: Arguments) throws -> Endpoint {
-        var endpoint = try Endpoint(uri: text)
+        var endpoint = try Endpoint(node: text)
         if let user = arguments.value("user"), endpoint.user == nil { endpoint.user = user }
+        // Only --user replaces the login of a named connection: a lone password may be meant for a second server.
+        if endpoint.name != nil, let user = arguments.value("user"), let password = try password(arguments) {
+            (endpoint.user, endpoint.password) = (user, password)
+        }
         if endpoint.password == nil { endpoint.password = try password(arguments) }
         return endpoint
     }
 
-    /// Whether an operand names a node rather than a file: redis://…, or HOST:PORT unless such a file exists.
+    /// Whether an operand names a node rather than a file: redis://…, or else HOST:PORT or a name unless such
+    /// a file exists.
     static func isNode(_ text: String) -> Bool {
         if text.contains("://") { return true }
-        guard let colon = text.lastIndex(of: ":"), UInt16(text[text.index(after: colon)...]) != nil else {
-            return false
-        }
-        var error: Int32 = 0
-        return !text.contains("/") && RawFile.list(text, error: &error) == nil && error == -StorageError.noEntry
+        guard text != "-", !text.contains("/"), Files.permissions(text) == nil else { return false }
+        return Endpoint.isAddress(text) || (try? Endpoint(node: text))?.name != nil
     }
 
     private static func password(_ arguments: Arguments) throws -> String? {
         if let password = arguments.value("password") { return password }
-        if let path = arguments.value("password-file") {
-            let lines = String(decoding: try Files.read(path), as: UTF8.self).split(
-                separator: "\n", maxSplits: 1, omittingEmptySubsequences: false)
-            return lines.first.map { $0.hasSuffix("\r") ? String($0.dropLast()) : String($0) }
-        }
+        if let path = arguments.value("password-file") { return try Files.firstLine(of: path) }
         if arguments.has("askpass") { return try PasswordPrompt.ask() }
         return Environment.all["REDISCLI_AUTH"]
     }
@@ -47,10 +44,19 @@ enum NodeAccess {
         try Connection(endpoint, protocolVersion: .preferThree, clientName: "a2-\(tool)", replyBytesMax: replyBytesMax)
     }
 
-    /// The nodes named by --node, or the one on this machine.
+    static func namesNode(_ arguments: Arguments) -> Bool { ["node", "host", "port"].contains(where: arguments.has) }
+
+    /// The nodes named by --node or by -h and -p, or else the default connection, or else the node on this machine.
     static func nodes(_ arguments: Arguments) throws -> [String] {
         let given = arguments.list("node")
-        return given.isEmpty ? ["127.0.0.1:6379"] : given
+        if arguments.has("host") || arguments.has("port") {
+            guard given.isEmpty else { throw arguments.usage("give a node with --node or with -h and -p, not both") }
+            let port = try arguments.integer("port", in: 1...65535).map { UInt16($0) } ?? Endpoint.portDefault
+            return [Endpoint(host: arguments.value("host") ?? "127.0.0.1", port: port).description]
+        }
+        if !given.isEmpty { return given }
+        let hasDefault = try NamedNodes.load().find(NamedNodes.defaultName) != nil
+        return [hasDefault ? NamedNodes.defaultName : Endpoint().description]
     }
 }
 

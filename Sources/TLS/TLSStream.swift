@@ -116,6 +116,11 @@ public final class TLSStream {
         return SSL_get0_peer_certificate(session).map(Certificate.init(sharing:))
     }
 
+    /// Of the peer's certificate, whoever signed it. The handshake has proved that the peer has its key.
+    public var presentedFingerprint: String? {
+        SSL_get0_peer_certificate(session).map { Certificate(sharing: $0).fingerprint }
+    }
+
     /// The channel binding of RFC 9266: equal at both ends and unique to the session. Nil during the handshake.
     public var binding: [UInt8]? {
         let label = "EXPORTER-Channel-Binding"

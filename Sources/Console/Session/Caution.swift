@@ -76,6 +76,7 @@ enum Caution {
             }
         // A line that was meant for the shell.
         case "REDIS-CLI", "VALKEY-CLI", "A2": return true
+        case "A2.INVITE", "A2.REDEEM": return true
         case "HELLO": return rest.contains("AUTH")
         case "ACL": return rest.first == "SETUSER" || rest.first == "GETUSER"
         case "CONFIG":

@@ -46,17 +46,16 @@ struct ConsolePlan {
     private mutating func readEndpoint(
         _ arguments: Arguments, _ environment: [String: String], _ operands: inout [String]
     ) throws {
-        givenNodes = try arguments.values("node").map { try named($0) }
+        givenNodes = try arguments.values("node").map { try nodes.resolve($0) }
         if let uri = arguments.value("uri") {
-            endpoint = try named(uri)
-        } else if let first = operands.first, let known = nodes.find(first) {
-            endpoint = known
-            operands.removeFirst()
-        } else if let first = operands.first, first.contains("://") {
-            endpoint = try Endpoint(uri: first)
+            endpoint = try nodes.resolve(uri)
+        } else if let first = operands.first, namesNode(first, arguments) {
+            endpoint = try nodes.resolve(first)
             operands.removeFirst()
         } else if let first = givenNodes.first {
             endpoint = first
+        } else if !["host", "port", "socket"].contains(where: arguments.has) {
+            endpoint = try nodes.defaultEndpoint()
         }
         if let host = arguments.value("host") { endpoint.host = host }
         if let port = try arguments.integer("port", in: 1...65535) { endpoint.port = UInt16(port) }
@@ -68,7 +67,8 @@ struct ConsolePlan {
         if let user = arguments.value("user") { endpoint.user = user }
         if let database = try arguments.integer("database", in: 0...Int(Int32.max)) { endpoint.database = database }
         if let password = try password(arguments, environment) {
-            endpoint.password = password
+            let isFromFlag = ["password", "password-file", "askpass"].contains(where: arguments.has)
+            if isFromFlag || endpoint.password == nil { endpoint.password = password }
             for index in givenNodes.indices where givenNodes[index].password == nil {
                 givenNodes[index].password = password
                 givenNodes[index].user = endpoint.user
@@ -78,19 +78,15 @@ struct ConsolePlan {
         version = arguments.has("resp2") ? .two : arguments.has("resp3") ? .three : .preferThree
     }
 
-    /// A name of [console.nodes], or an address.
-    private func named(_ text: String) throws(ClientError) -> Endpoint {
-        if let known = nodes.find(text) { return known }
-        return try Endpoint(uri: text)
+    /// Whether the first operand is a node. With --eval it is a key, which may look like HOST:PORT.
+    private func namesNode(_ operand: String, _ arguments: Arguments) -> Bool {
+        nodes.find(operand) != nil || operand.contains("://") || Endpoint.isAddress(operand) && !arguments.has("eval")
     }
 
     private func password(_ arguments: Arguments, _ environment: [String: String]) throws -> String? {
         if let given = arguments.value("password") { return given }
         if let path = arguments.value("password-file") {
-            do {
-                let line = try Files.read(path).prefix { $0 != 0x0A && $0 != 0x0D }
-                return String(decoding: line, as: UTF8.self)
-            } catch { throw arguments.usage("--password-file: \(error)") }
+            do { return try Files.firstLine(of: path) } catch { throw arguments.usage("--password-file: \(error)") }
         }
         if arguments.has("askpass") {
             guard let answer = Terminal.askSecret("Password: ") else {

@@ -218,7 +218,8 @@ extension Session {
             let size = try ask([Array("DBSIZE".utf8)], on: connection).integer ?? 0
             if size > Caution.manyKeys { danger = "looks at all \(size) keys while others wait" }
         }
-        guard let danger else { return nil }
+        guard var danger else { return nil }
+        danger += lossOfExpulsion(words) ?? ""
         let name = words.prefix(2).map { Quoting.word($0) }.joined(separator: " ")
         let answer = askLine("\(name) \(danger). Do it? (yes/no) ")
         return ["y", "yes"].contains(answer?.lowercased() ?? "") ? nil : "Not done."

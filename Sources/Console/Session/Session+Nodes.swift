@@ -36,7 +36,8 @@ extension Session {
 
     /// Named as by the user, or else as in the views, with the prompt's database.
     private func endpoint(of node: ClusterNode) -> Endpoint {
-        if let own = ownNodes.first(where: { $0.description == node.endpoint.description }) { return own }
+        let named = ownNodes.filter { $0.name != NamedNodes.defaultName }
+        if let own = named.first(where: { $0.description == node.endpoint.description }) { return own }
         var endpoint = node.endpoint
         endpoint.name = node.reading.label
         endpoint.database = prompt.database
@@ -72,6 +73,20 @@ extension Session {
         }
         if let target = endpoint(named: name) { return run(words, on: [target], unaddressed: []) }
         return fail(unknownNode: name)
+    }
+
+    /// For the question before A2.EXPEL: peers cannot tell a stopped node from one behind a network partition.
+    func lossOfExpulsion(_ words: [[UInt8]]) -> String? {
+        let texts = words.prefix(2).map { String(decoding: $0, as: UTF8.self) }
+        guard texts.count == 2, texts[0].uppercased() == "A2.EXPEL", let target = endpoint(named: texts[1]),
+            let other = try? connection(to: target, limitMilliseconds: 2000),
+            let text = (try? other.call("INFO", "clients", "a2"))?.text
+        else { return nil }
+        let info = InfoText(text)
+        let unsent = String(humanBytes: Int(info.integer("a2_silent_pending_bytes") ?? 0))
+        return
+            ". \(target.label) STILL ANSWERS, and has \(info["connected_clients"] ?? "?") connections and \(unsent) of "
+            + "unreplicated writes. These and its later writes would be lost; 'a2 cluster remove' is safe"
     }
 
     func fail(unknownNode name: String) -> Int32 {

@@ -10,7 +10,8 @@ enum DoctorVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         var findings = Findings()
         let nodes =
-            tool.value("node") == nil && tool.value("data-dir") != nil ? [] : try NodeAccess.nodes(tool.arguments)
+            !NodeAccess.namesNode(tool.arguments) && tool.value("data-dir") != nil
+            ? [] : try NodeAccess.nodes(tool.arguments)
         if let path = tool.value("data-dir") { DiskCheck.run(path, &findings) }
         MachineCheck.run(&findings)
         if !nodes.isEmpty { ClusterCheck.run(nodes, tool, &findings) }

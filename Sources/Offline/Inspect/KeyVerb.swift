@@ -11,10 +11,10 @@ enum KeyVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let name = Array(try tool.operand(0, "KEY").utf8)
         let database = try tool.arguments.integer("db", in: 0...Limits.storedDatabases - 1) ?? 0
-        if tool.value("data-dir") != nil, tool.value("node") != nil {
+        if tool.value("data-dir") != nil, NodeAccess.namesNode(tool.arguments) {
             throw UsageError("--node and --data-dir cannot be combined")
         }
-        if tool.value("node") != nil { return try onNodes(name, database, tool) }
+        if NodeAccess.namesNode(tool.arguments) { return try onNodes(name, database, tool) }
         let snapshot = try DirectorySnapshot(tool.dataDirectory, tool)
         guard let state = snapshot.keyState(database: database, key: name) else { return absent(name, tool) }
         if tool.isJSON {

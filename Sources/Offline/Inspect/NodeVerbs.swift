@@ -120,7 +120,7 @@ extension JSONWriter {
 /// A one-page health summary.
 enum NodeVerb {
     static func run(_ tool: Tool) throws -> Int32 {
-        if !tool.arguments.operands.isEmpty, tool.value("node") != nil {
+        if !tool.arguments.operands.isEmpty, NodeAccess.namesNode(tool.arguments) {
             throw UsageError("give the node either as a URI or with --node, not both")
         }
         let names = tool.arguments.operands.isEmpty ? try NodeAccess.nodes(tool.arguments) : tool.arguments.operands
@@ -239,7 +239,9 @@ struct NodePage {
         }
         for peer in presentPeers {
             let name = "peer \(peer["id"].map { ReplyText.short($0) } ?? "?") at \(peer["address"]?.text ?? "?")"
-            if let health = peer["health"]?.text, health != "alive" { alarms.append("\(name) is \(health)") }
+            if let health = peer["health"]?.text, health != "alive" {
+                alarms.append("\(name) is \(health == "dead" ? "unreachable, but may still serve clients" : health)")
+            }
             for link in ["outgoing", "incoming"] {
                 guard let state = peer[link]?.text, state != "up" else { continue }
                 let reason = link == "outgoing" ? peer["reason"]?.text : nil

@@ -51,7 +51,7 @@ enum RestoreVerb {
             removeUnfinished(path)
             throw error
         }
-        plan.report(path, tool)
+        if tool.isJSON || tool.has("dry-run") || !tool.isQuiet { plan.report(path, tool) }
         return ExitStatus.success
     }
 

@@ -53,7 +53,9 @@ enum SaveVerb {
         let path = try tool.output(isText: format != .binary)
         let source: any SnapshotSource
         if let directory = tool.value("data-dir") {
-            guard tool.value("node") == nil else { throw UsageError("--node and --data-dir cannot be combined") }
+            guard !NodeAccess.namesNode(tool.arguments) else {
+                throw UsageError("--node and --data-dir cannot be combined")
+            }
             let taken = try DirectorySnapshot(directory, tool)
             if taken.tornBytes > 0 {
                 tool.note("\(directory): the last \(taken.tornBytes) bytes of the log are incomplete and were left out")

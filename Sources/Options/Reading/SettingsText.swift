@@ -90,7 +90,7 @@ extension ConfigurationFile {
         }
         var edits: [(bytes: Range<Int>, text: String)] = []
         var present = Set<String>()
-        for member in document.members {
+        for member in document.members where !member.path.starts(with: ["console", "nodes"]) {
             let row = try Settings.row(of: member, place: "\(path):\(member.line):\(member.column)")
             present.insert(row.name)
             if (try? row.value(of: member.value)) != settings[row.option] {

@@ -8,7 +8,7 @@ extension Subcommand {
         stopsAtOperand: true,
         description: "Without a command, reads lines from standard input; on a terminal it offers completion, hints "
             + "and history. With a command, runs it and exits. Flags must come before the command. NODE is a "
-            + "URI, or a name from [console.nodes] in the configuration file. A line is a server command or a "
+            + "URI, HOST:PORT, :PORT or a named connection. A line is a server command or a "
             + "console command (:help lists them), optionally after @NODE or @all. The console also works with "
             + "Redis, Valkey and their clusters, and follows MOVED and ASK to the nodes that CLUSTER NODES "
             + "lists.",

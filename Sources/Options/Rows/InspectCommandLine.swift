@@ -24,7 +24,7 @@ extension Subcommand {
 
     private static let directory = CommandFlag("data-dir", value: "DIR", "Data directory. Default: ./a2-data.")
 
-    private static let online = SharedFlags.nodes + SharedFlags.credentials
+    private static let online = SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials
 
     private static let inspectLog = Subcommand(
         "log", "Print the entries of the write-ahead log.", operands: "[SEGMENT...]", operandsMax: .max,

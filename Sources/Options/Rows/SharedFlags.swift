@@ -3,12 +3,7 @@
 public enum SharedFlags {
     /// Server address and credentials, named as in Redis' tools.
     public static let connection: [CommandFlag] =
-        [
-            CommandFlag(
-                "host", letter: "h", value: "HOST", section: "Connection",
-                "Host name or address of the server. Default: 127.0.0.1."),
-            CommandFlag(
-                "port", letter: "p", value: "PORT", section: "Connection", "TCP port of the server. Default: 6379."),
+        address + [
             CommandFlag(
                 "socket", letter: "s", value: "FILE", section: "Connection",
                 "Unix socket of the server, instead of host and port."),
@@ -16,6 +11,14 @@ public enum SharedFlags {
                 "uri", letter: "u", value: "URI", section: "Connection",
                 "Server and credentials as redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]."),
         ] + login + encryption(keyAliases: ["key"])
+
+    public static let address = [
+        CommandFlag(
+            "host", letter: "h", value: "HOST", section: "Connection",
+            "Host name or address of the server. Default: 127.0.0.1."),
+        CommandFlag(
+            "port", letter: "p", value: "PORT", section: "Connection", "TCP port of the server. Default: 6379."),
+    ]
 
     /// Credentials, for tools whose --key is a database key.
     public static let credentials = login + encryption()
@@ -58,8 +61,8 @@ public enum SharedFlags {
     /// For commands that address several nodes.
     public static let nodes: [CommandFlag] = [
         CommandFlag(
-            "node", value: "URI", isRepeatable: true, section: "Connection",
-            "Node to connect to, as host:port or a redis:// URI. May be repeated.")
+            "node", value: "NODE", isRepeatable: true, section: "Connection",
+            "Node to connect to: a name, HOST:PORT, :PORT or a URI; see a2 help connections. May be repeated.")
     ]
 
     public static let json = CommandFlag("json", section: "Output", "Print JSON.")

@@ -34,7 +34,7 @@ extension Subcommand {
                 "format", words: ["bin", "json", "ndjson", "resp"], "Output format. Default: chosen by the file name."),
             CommandFlag(
                 "data-dir", value: "DIR", "Read the snapshot and log in this data directory instead of a running node."),
-        ] + SharedFlags.nodes + SharedFlags.credentials,
+        ] + SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials,
         description:
             "A running node sends one partition at a time and keeps serving clients. A data directory is read "
             + "as it would be at startup, and is not modified.",
