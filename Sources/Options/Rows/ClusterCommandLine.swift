@@ -2,15 +2,124 @@
 
 extension Subcommand {
     public static let cluster = Subcommand(
-        "cluster", "Initialize a cluster.", flags: SharedFlags.nodes + SharedFlags.credentials + [SharedFlags.json],
-        verbs: [
-            Subcommand(
-                "init", "Create a new, empty cluster on a node that is waiting for its peers.",
-                examples: [("a2 cluster init --node eu:6379", "start without the peers that are still missing")])
-        ],
+        "cluster", "Set up a cluster, check it, and add, replace or remove nodes.",
+        verbs: [clusterInit, clusterStatus, clusterAdd, clusterJoin, clusterReplace, clusterRemove],
         description:
-            "Nodes form a cluster automatically once all of them are running. Use init only to start without "
-            + "a missing node. It fails if a peer is already a member of a cluster. If the missing node has "
-            + "data, that data stays in the old cluster and never merges with the new one.",
-        manual: ManualNotes(environment: [SharedFlags.passwordVariable]))
+            "init sets up and starts the first node, with TLS, a password and a secret for its peers. add and "
+            + "replace print the one command that does the same on another machine. See a2 help first-cluster.",
+        manual: ManualNotes(
+            exitStatuses: [
+                (ExitStatus.negative, "status found a problem, or a change of membership was refused."),
+                (ExitStatus.network, "The node that was asked does not answer."),
+            ],
+            environment: [
+                SharedFlags.passwordVariable,
+                ("A2_CONFIG", "The configuration file. init and join write the other files into its directory."),
+            ],
+            files: [
+                (
+                    "/etc/a2",
+                    "For root: a2.toml, password, peer-secret, ca.crt, ca.key, node.crt and node.key. Other users "
+                        + "have them in $XDG_CONFIG_HOME/a2, by default ~/.config/a2."
+                ),
+                (
+                    "/var/lib/a2",
+                    "For root: the data directory a2-data, and a2.log. Other users have them in $XDG_DATA_HOME/a2, "
+                        + "by default ~/.local/share/a2."
+                ),
+            ],
+            seeAlso: ["a2-guide-first-cluster(7)", "a2-guide-replace(7)", "a2-replication(7)"],
+            sections: [("Security of the join command", joinSecurity)]))
+
+    private static let joinSecurity = [
+        "The token consists of a random 128-bit secret and the SHA-256 fingerprint of the inviting node's "
+            + "certificate. join connects to that node's client port with TLS, and sends the secret only if the "
+            + "node presents exactly this certificate. The reply contains the cluster's password, its peer secret, "
+            + "its CA with the key, and its settings. The new node's own key never leaves its machine.",
+        "The inviting node keeps the invitation in memory only, and knows only a hash of the secret. It answers "
+            + "once, and logs the address that asked. An invitation also ends when it expires, when the node "
+            + "restarts, and when add or replace is run again there for the same name.",
+        "Until it is used, a token gives full access to the cluster: pass it on as you would a password. If join "
+            + "reports an unexpired token as used, read the inviting node's log, and replace the secrets if the "
+            + "address is not yours. Every member holds all secrets, so that any of them can add nodes. remove "
+            + "does not change the secrets; a2-replication(7) describes how to rotate them.",
+    ]
+
+    private static let online = SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials
+
+    private static let setup = [
+        CommandFlag(
+            "address", value: "HOST", isRepeatable: true,
+            "Name or IP address at which peers and clients reach this machine. Further ones are only added to the "
+                + "certificate. Default: an address of this machine."),
+        CommandFlag("no-start", "Only write the files, for a service manager to start the node."),
+        CommandFlag("force", "Replace the configuration, secrets and certificates of an earlier node on this machine."),
+        SharedFlags.json,
+    ]
+
+    private static let expires = CommandFlag("expires", value: "TIME", "Lifetime of the token. Default: 15m.")
+
+    private static let clusterInit = Subcommand(
+        "init", "Set up and start the first node of a new cluster.",
+        flags: setup + [CommandFlag("from", value: "FILE", "Start with the data of this snapshot.")] + online,
+        takesOptions: true,
+        description:
+            "With --region, it creates the secrets, a CA, a certificate and a2.toml, and starts the node in the "
+            + "background. --port is the TLS port for clients, and --password-file sets the password. Without "
+            + "--region, it makes a running node that waits for its peers found a new, empty cluster. That fails "
+            + "if a peer is already a member; the data of a missing node never merges with the new cluster.",
+        examples: [
+            ("a2 cluster init --region eu", "set up and start the first node"),
+            ("a2 cluster init --region eu --from today.a2s", "restore a backup as a new cluster"),
+            ("a2 cluster init --node eu:6379", "let a waiting node start without its missing peers"),
+        ])
+
+    private static let clusterStatus = Subcommand(
+        "status", "Show the members, their links, and any problem with its next step.",
+        flags: [CommandFlag("wait", value: "TIME", "Wait up to this long for the cluster to become healthy.")]
+            + online + [SharedFlags.json],
+        description:
+            "The exit status is 0 if the cluster is healthy, 1 if it has a problem, and 3 if the node that was "
+            + "asked does not answer. A member that only its peers can reach counts as healthy.",
+        examples: [("a2 cluster status --wait 1m --json", "wait for a healthy cluster in a script")])
+
+    private static let clusterAdd = Subcommand(
+        "add", "Print the command that sets up a new node.", operands: "NAME", operandsMin: 1, operandsMax: 1,
+        flags: [
+            CommandFlag("region", value: "REGION", "Region of the new node. Default: its name."), expires,
+            SharedFlags.json, SharedFlags.quiet,
+        ],
+        description: "Run it on the machine of any member. All members have to be reachable.",
+        examples: [("a2 cluster add us", "invite a node named us, in the region us")])
+
+    private static let clusterJoin = Subcommand(
+        "join", "Set up and start a node, with the command that add or replace has printed.",
+        operands: "HOST:PORT TOKEN", operandsMin: 2, operandsMax: 2,
+        flags: setup + [CommandFlag("port", letter: "p", value: "PORT", "TLS port for clients. Default: 6379.")],
+        takesOptions: true,
+        description:
+            "It fetches the cluster's secrets and settings, creates a certificate and a2.toml, starts the node in "
+            + "the background, and waits until it has copied the data. With - as TOKEN, the token is read from "
+            + "standard input, where other local users cannot see it.",
+        examples: [("a2 cluster join 10.0.1.5:6379 TOKEN --data-dir /data/a2", "join with another data directory")])
+
+    private static let clusterReplace = Subcommand(
+        "replace", "Print the command that sets up the successor of a lost node.", operands: "NAME", operandsMin: 1,
+        operandsMax: 1, flags: [expires, SharedFlags.json, SharedFlags.quiet],
+        description:
+            "Run it on the machine of another member. The new node gets the name, id and region of the old one, "
+            + "and may have another address. It refuses while the old node answers clients or peers.",
+        examples: [("a2 cluster replace ap", "invite a new machine to take the place of ap")])
+
+    private static let clusterRemove = Subcommand(
+        "remove", "Remove a node from the cluster.", operands: "NAME", operandsMin: 1, operandsMax: 1,
+        flags: [
+            CommandFlag("force", "Expel the node although another member is unreachable too."),
+            CommandFlag("stopped", "The unreachable node is known to be stopped: release its quota shares at once."),
+        ] + SharedFlags.asking + online + [SharedFlags.json],
+        description:
+            "A running node rejects further writes, hands its own over to the other members, leaves and is shut "
+            + "down. A node that answers neither clients nor peers is expelled. A node that answers clients but "
+            + "has no link to a peer is never expelled, because its writes would be lost.",
+        examples: [("a2 cluster remove ap", "drain ap, or expel it if it is gone")])
 }

@@ -1,0 +1,66 @@
+/// `a2 cluster`: commands for a cluster as a whole.
+import Base
+import Client
+import OS
+import Options
+
+public enum ClusterMain {
+    /// The node first dials each of its peers once more.
+    private static let waitMillisecondsMax: Int64 = 30_000
+
+    public static func run(_ arguments: Arguments) -> Int32 {
+        Tool.run(arguments) { tool in
+            switch tool.verb {
+            case "init" where arguments.options.contains { $0.option == .region }: try SetupVerbs.initialize(tool)
+            case "init": try foundOnWaitingNode(tool)
+            case "status": try ClusterStatusVerb.run(tool)
+            case "add": try InvitationVerbs.add(tool)
+            case "replace": try InvitationVerbs.replace(tool)
+            case "join": try SetupVerbs.join(tool)
+            case "remove": try RemoveVerb.run(tool)
+            default: throw arguments.usage("cluster needs a verb")
+            }
+        }
+    }
+
+    private static func foundOnWaitingNode(_ tool: Tool) throws -> Int32 {
+        let arguments = tool.arguments
+        let advice = "to set up the first node of a new cluster, name its region: a2 cluster init --region eu"
+        guard arguments.options.isEmpty, !["address", "from", "force", "no-start"].contains(where: tool.has) else {
+            throw UsageError(advice)
+        }
+        let connection: Connection
+        do {
+            connection = try NodeAccess.connect(NodeAccess.onlyNode(arguments), arguments)
+        } catch ClientError
+            .connect(let reason) where !NodeAccess.namesNode(arguments)
+        {
+            throw ToolFailure.unreachable("\(reason); \(advice)")
+        }
+        _ = try connection.ask("A2.INIT")
+        let deadline = SystemClock.monotonicMilliseconds + waitMillisecondsMax
+        var info = try connection.info("a2")
+        while !(info["a2_waiting_for"] ?? "").isEmpty {
+            guard SystemClock.monotonicMilliseconds < deadline else {
+                throw ToolFailure.refused("\(connection.endpoint) still waits: \(info["a2_waiting_for"] ?? "")")
+            }
+            MachineFacts.pause(milliseconds: 50)
+            info = try connection.info("a2")
+        }
+        let id = info["a2_cluster_id"] ?? ""
+        if tool.isJSON {
+            tool.printJSON { $0.field("cluster-id", id) }
+        } else {
+            tool.print("\(connection.endpoint) is a member of cluster \(id)")
+        }
+        return ExitStatus.success
+    }
+}
+
+extension NodeAccess {
+    static func onlyNode(_ arguments: Arguments) throws -> String {
+        let given = try nodes(arguments)
+        guard given.count == 1 else { throw arguments.usage("\(arguments.invoked.path) takes one --node") }
+        return given[0]
+    }
+}

@@ -1,0 +1,130 @@
+/// `a2 cluster add` and `replace`: leave the cluster's secrets with this machine's node, for one joiner to fetch.
+import Base
+import Client
+import OS
+import Options
+import TLS
+
+enum InvitationVerbs {
+    static func add(_ tool: Tool) throws -> Int32 {
+        let name = tool.arguments.operands[0]
+        try NodeSetup.check(name: name)
+        let host = try InvitingNode()
+        let survey = try MemberSurvey(host.endpoint)
+        if survey.members.contains(where: { $0.name == name }) {
+            throw ToolFailure.refused("\(name) is a member already. If it is lost: a2 cluster replace \(name)")
+        }
+        if let missing = survey.unreachable.first {
+            throw ToolFailure.refused(
+                "every member has to agree on the new node's id, and \(missing.name) is unreachable: start, replace or "
+                    + "remove it first")
+        }
+        return try invite(name, ["region": tool.value("region") ?? name], host, survey, tool)
+    }
+
+    static func replace(_ tool: Tool) throws -> Int32 {
+        let host = try InvitingNode()
+        let survey = try MemberSurvey(host.endpoint)
+        let old = try survey.member(tool.arguments.operands[0])
+        if let sign = survey.signOfLife(of: old) { throw ToolFailure.refused(sign + ". Nothing was changed") }
+        tool.note(
+            "\(old.name) has answered neither peers nor clients\(survey.silence(of: old)). Writes that it has sent to no "
+                + "other member are lost once its successor joins. Do not start the old node again.")
+        if let other = survey.unreachable.first(where: { $0.id != old.id }) {
+            tool.warn("\(other.name) is unreachable too. If it will return, wait for it: it may reject the successor.")
+        }
+        return try invite(old.name, ["region": old.region, "node-id": "\(old.id)"], host, survey, tool)
+    }
+
+    private static func invite(
+        _ name: String, _ identity: [String: String], _ host: InvitingNode, _ survey: MemberSurvey, _ tool: Tool
+    ) throws -> Int32 {
+        let lifetime = try tool.arguments.duration("expires", in: .seconds(1) ... .seconds(86_400)) ?? .seconds(900)
+        let others = survey.members.filter { $0.name != name && $0.id != survey.first.id }.map(\.peerAddress)
+        let peers = [host.settings.text(.advertise)] + others
+        var bundle = JoinBundle(secrets: try host.secrets(), settings: identity)
+        (bundle.settings["name"], bundle.settings["peer"]) = (name, peers.joined(separator: " "))
+        for row in OptionTable.rows where row.isClusterWide && host.settings.source(of: row.option) != .standard {
+            bundle.settings[row.name] = host.settings[row.option].text
+        }
+        let token = JoinToken(fingerprint: try host.fingerprint())
+        // The pinned connection proves that the token will work, and that the secrets go to this machine's node.
+        var pinned = host.endpoint
+        pinned.security = ClientSecurity.Settings(pinnedFingerprint: token.fingerprint)
+        _ = try NodeAccess.connect(pinned, tool: "cluster")
+            .ask("A2.INVITE", name, token.secretDigest, "\(lifetime.milliseconds / 1000)", bundle.text)
+        do { try host.list(peers: peers) } catch { tool.warn("the list of peers was not updated: \(error)") }
+        let command = "a2 cluster join \(try host.clientAddress()) \(token)"
+        if tool.isJSON {
+            tool.printJSON { json in
+                json.field("name", name)
+                json.field("command", command)
+                json.field("expires-ms", SystemClock.wallMilliseconds + Int64(lifetime.milliseconds))
+            }
+        } else if tool.isQuiet {
+            tool.print(command)
+        } else {
+            tool.print("Run this on the new machine for \(name). It works once, within \(durationText(lifetime)):")
+            tool.print("\n  \(command)\n")
+            tool.print("Until then, anyone who has this command can join the cluster.")
+        }
+        return ExitStatus.success
+    }
+}
+
+/// The node on this machine, as its configuration file describes it.
+private struct InvitingNode {
+    let file: ConfigurationFile
+    let settings: Settings
+    let endpoint: Endpoint
+
+    init() throws {
+        let paths = ConfigurationFile.candidates(flag: nil, environment: Environment.all).paths
+        guard let path = paths.first(where: { Files.permissions($0) != nil }) else { throw Self.notSetUp("no a2.toml") }
+        file = ConfigurationFile(path: path, text: String(decoding: try Files.read(path), as: UTF8.self))
+        do { settings = try Settings.load(flags: [], environment: [:], file: file).settings } catch {
+            throw ToolFailure(ExitStatus.configuration, error.description)
+        }
+        for option in [Option.advertise, .peerSecretFile, .passwordFile, .tlsCertFile]
+        where settings.text(option).isEmpty {
+            throw Self.notSetUp("no \(option.name) in \(path)")
+        }
+        guard settings.integer(.tlsPort) != 0 else { throw Self.notSetUp("no tls-port in \(path)") }
+        var local = Endpoint(port: UInt16(settings.integer(.tlsPort)))
+        (local.scheme, local.password) = (.encrypted, try Files.firstLine(of: settings.text(.passwordFile)))
+        local.security = ClientSecurity.Settings(
+            authorityFile: Files.directory(of: settings.text(.tlsCertFile)) + "/ca.crt")
+        endpoint = local
+    }
+
+    private static func notSetUp(_ lack: String) -> ToolFailure {
+        .refused(
+            "this machine has \(lack). Run this on a member that 'a2 cluster init' or 'join' has set up; for other "
+                + "clusters see a2-replication(7)")
+    }
+
+    func secrets() throws -> ClusterSecrets {
+        func text(_ path: String) throws -> String { String(decoding: try Files.read(path), as: UTF8.self) }
+        let directory = Files.directory(of: settings.text(.tlsCertFile))
+        return ClusterSecrets(
+            password: endpoint.password ?? "", peerSecret: try text(settings.text(.peerSecretFile)),
+            authorityCertificate: try text(directory + "/ca.crt"), authorityKey: try text(directory + "/ca.key"))
+    }
+
+    func fingerprint() throws -> String {
+        do { return try Certificate(file: settings.text(.tlsCertFile)).fingerprint } catch {
+            throw ToolFailure.refused(error.description)
+        }
+    }
+
+    func clientAddress() throws -> Endpoint {
+        Endpoint(host: try Endpoint(uri: settings.text(.advertise)).host, port: endpoint.port)
+    }
+
+    /// The first node starts without peers, and would found a second cluster after the loss of its data directory.
+    func list(peers: [String]) throws {
+        var changed = settings
+        changed.set(.peer, .list(peers), from: .configSet)
+        try Files.replace(file.path, with: Array(file.rewritten(with: changed).utf8))
+    }
+}

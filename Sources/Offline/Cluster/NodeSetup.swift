@@ -1,0 +1,217 @@
+/// The files of a new node: its configuration, the cluster's secrets and its own certificate.
+import Base
+import Client
+import Glibc
+import OS
+import Options
+import TLS
+
+struct NodeSetup {
+    let configurationPath: String
+    let logPath: String
+    private(set) var settings: Settings
+    private let directory: String
+    private let stateDirectory: String
+
+    private static let fileNames = ["password", "peer-secret", "ca.crt", "ca.key", "node.crt", "node.key"]
+    private static let ownedOptions: [Option] = [
+        .requirepass, .passwordFile, .peerSecretFile, .tlsCertFile, .tlsKeyFile,
+    ]
+    /// The CA's key is on the same machine, so a shorter life would add outages but no security.
+    private static let certificateDays = 3650
+    private static let source = OptionSource.flag("a2 cluster")
+
+    /// Checks everything that can be checked without the cluster, so that a mistake does not use up a token.
+    init(_ tool: Tool, mayHaveData: Bool) throws {
+        let environment = Environment.all
+        (configurationPath, stateDirectory) = try Self.places(tool.arguments, environment)
+        directory = Files.directory(of: configurationPath)
+        logPath = stateDirectory + "/a2.log"
+        if let flag = tool.arguments.options.first(where: { Self.ownedOptions.contains($0.option) }) {
+            throw tool.arguments.usage("\(flag.spelling): this command creates the secrets and certificates itself")
+        }
+        do {
+            settings = try Settings.load(flags: tool.arguments.options, environment: environment, file: nil).settings
+        } catch { throw UsageError(error.description) }
+        if let port = try tool.arguments.integer("port", in: 1...65535) { set(.tlsPort, .integer(port)) }
+        if settings.integer(.tlsPort) == 0 { set(.tlsPort, .integer(Int(Endpoint.portDefault))) }
+        set(.port, .integer(0))
+        fill(.bind, .list(["*", "-::*"]))
+        fill(.dataDir, .text(stateDirectory + "/a2-data"))
+        for row in OptionTable.rows where row.kind == .path && !settings.text(row.option).isEmpty {
+            set(row.option, .text(Self.absolute(settings.text(row.option))))
+        }
+        let isAddress = { (text: String) in
+            text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || ".-:".contains($0)) }
+        }
+        if let bad = tool.arguments.list("address").first(where: {
+            !isAddress($0) || $0.count(where: ":".contains) == 1
+        }) {
+            throw tool.arguments.usage("--address takes a host name or an IP address without a port, not '\(bad)'")
+        }
+        if !tool.has("force") { try refuseEarlierNode() }
+        if !mayHaveData { try refuseData() }
+        try checkPorts()
+        try checkDirectories()
+    }
+
+    static func check(name: String) throws(UsageError) {
+        let isPlain = name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) }
+        guard isPlain, name.first?.isLetter == true, name.count <= 63,
+            !["all", "localhost", NamedNodes.defaultName].contains(name)
+        else { throw UsageError("'\(name)' cannot name a node: use a letter, then letters, digits, '-', '_' or '.'") }
+    }
+
+    // MARK: Places
+
+    /// The configuration goes where `a2 serve` looks for it.
+    private static func places(_ arguments: Arguments, _ environment: [String: String]) throws -> (String, String) {
+        let (paths, isNamed) = ConfigurationFile.candidates(flag: arguments.configurationPath, environment: environment)
+        if isNamed { return (absolute(paths[0]), Files.directory(of: absolute(paths[0]))) }
+        let hasOwn = !(environment["XDG_CONFIG_HOME"] ?? "").isEmpty || Files.permissions(paths[0]) != nil
+        if paths.count == 1 || geteuid() == 0 && !hasOwn { return (paths[paths.count - 1], "/var/lib/a2") }
+        let data = environment["XDG_DATA_HOME"].flatMap { $0.isEmpty ? nil : $0 }
+        return (absolute(paths[0]), absolute(data ?? (environment["HOME"] ?? ".") + "/.local/share") + "/a2")
+    }
+
+    private static func absolute(_ path: String) -> String {
+        guard !path.hasPrefix("/"), let current = getcwd(nil, 0) else { return path }
+        defer { free(current) }
+        return String(cString: current) + "/" + path
+    }
+
+    func path(_ name: String) -> String { directory + "/" + name }
+
+    // MARK: Checks
+
+    private func refuseEarlierNode() throws {
+        var taken = Self.fileNames.map(path).filter { Files.permissions($0) != nil }
+        // A package installs a file that has only comments.
+        if let contents = try? Files.read(configurationPath),
+            (try? TOMLDocument.read(String(decoding: contents, as: UTF8.self)))?.members.isEmpty != true
+        {
+            taken.insert(configurationPath, at: 0)
+        }
+        guard let first = taken.first else { return }
+        throw ToolFailure.refused(
+            "\(first) exists already. 'a2 serve' starts the node that it describes; --force replaces it, and "
+                + "--config DIR/a2.toml sets up a second node")
+    }
+
+    private func refuseData() throws {
+        var error: Int32 = 0
+        let names = RawFile.list(settings.text(.dataDir), error: &error) ?? []
+        guard names.contains(where: { $0 != "lost+found" }) else { return }
+        throw ToolFailure.refused("\(settings.text(.dataDir)) is not empty: move it away, or choose another --data-dir")
+    }
+
+    private func checkPorts() throws {
+        guard settings.integer(.peerPort) != 0, settings.integer(.peerPort) != settings.integer(.tlsPort) else {
+            throw UsageError("--peer-port must be a fixed port other than that of the clients")
+        }
+        for (option, flag) in [(Option.tlsPort, "--port"), (.peerPort, "--peer-port")] {
+            for address in settings.list(.bind) {
+                do throws(SystemError) {
+                    try Socket.listen(binding: address, port: UInt16(settings.integer(option)), backlog: 1).map(
+                        Socket.close)
+                } catch { throw ToolFailure.unreachable("\(error); choose another port with \(flag)") }
+            }
+        }
+    }
+
+    private func checkDirectories() throws(SystemError) {
+        let probe = "/.a2-setup-\(ProcessFacts.id)"
+        let data = settings.text(.dataDir)
+        for place in [directory, stateDirectory, Files.permissions(data) == nil ? Files.directory(of: data) : data] {
+            try Files.create(place + probe, [], permissions: 0o600)
+            _ = RawFile.remove(place + probe)
+        }
+    }
+
+    // MARK: Settings
+
+    mutating func set(_ option: Option, _ value: OptionValue) { settings.set(option, value, from: Self.source) }
+
+    /// Sets an option unless the operator has.
+    mutating func fill(_ option: Option, _ value: OptionValue) {
+        if settings.source(of: option) == .standard { set(option, value) }
+    }
+
+    /// The default connection of the written file.
+    func localEndpoint() throws -> Endpoint {
+        try NamedNodes.load(["A2_CONFIG": configurationPath]).defaultEndpoint()
+    }
+
+    // MARK: Writing
+
+    /// `addresses` are the names of this machine; peers use the first.
+    mutating func write(_ secrets: ClusterSecrets, addresses: [String]) throws {
+        fill(.advertise, .text(Endpoint(host: addresses[0], port: UInt16(settings.integer(.peerPort))).description))
+        fill(.peer, .list([settings.text(.advertise)]))
+        let files: [(Option, String)] = [
+            (.passwordFile, "password"), (.peerSecretFile, "peer-secret"), (.tlsCertFile, "node.crt"),
+            (.tlsKeyFile, "node.key"),
+        ]
+        for (option, name) in files { set(option, .text(path(name))) }
+        try create(path("password"), secrets.password + "\n", isSecret: true)
+        try create(path("peer-secret"), secrets.peerSecret, isSecret: true)
+        try create(path("ca.crt"), secrets.authorityCertificate, isSecret: false)
+        try create(path("ca.key"), secrets.authorityKey, isSecret: true)
+        let advertised = try Endpoint(uri: settings.text(.advertise)).host
+        var names: [String] = []
+        for name in addresses + [advertised, "localhost", "127.0.0.1", "::1"] where !names.contains(name) {
+            names.append(name)
+        }
+        do {
+            let issuer = try (Certificate(file: path("ca.crt")), PrivateKey(file: path("ca.key")))
+            let key = try PrivateKey()
+            let certificate = try Certificate(
+                .server(names: names), for: key, days: Self.certificateDays, signedBy: issuer)
+            try create(path("node.key"), String(decoding: key.pem, as: UTF8.self), isSecret: true)
+            try create(path("node.crt"), String(decoding: certificate.pem, as: UTF8.self), isSecret: false)
+        } catch let failure as TLSFailure { throw ToolFailure.refused(failure.description) }
+        try create(
+            configurationPath, configuration(localHost: servesLoopback ? "127.0.0.1" : advertised), isSecret: false)
+        _ = RawFile.syncDirectory(directory)
+    }
+
+    private var servesLoopback: Bool { settings.list(.bind).contains { ["*", "0.0.0.0", "127.0.0.1"].contains($0) } }
+
+    private func create(_ path: String, _ text: String, isSecret: Bool) throws(SystemError) {
+        // An earlier file would keep its permissions.
+        for stale in [path, path + ".new"] { _ = RawFile.remove(stale) }
+        try Files.replace(path, with: Array(text.utf8), permissions: isSecret ? 0o600 : 0o644)
+    }
+
+    private func configuration(localHost: String) -> String {
+        var text = "# Written by a2 cluster. See a2.toml(5) for all options.\n"
+        for section in OptionTable.sections {
+            let rows = OptionTable.rows.filter {
+                $0.section == section && !$0.isCommandLineOnly && !$0.isSecret && settings[$0.option] != $0.defaultValue
+            }
+            if rows.isEmpty { continue }
+            text += "\n[\(section)]\n" + rows.map { "\($0.name) = \($0.literal(settings[$0.option]))\n" }.joined()
+        }
+        let local = Endpoint(host: localHost, port: UInt16(settings.integer(.tlsPort)))
+        return text + """
+
+            # The tools on this machine use this connection unless they are given another. See: a2 help connections
+            [console.nodes.\(NamedNodes.defaultName)]
+            uri = "rediss://\(local)"
+            cacert = "ca.crt"
+            password-file = "password"
+
+            """
+    }
+
+    static func newSecrets(password: String?) throws(ToolFailure) -> ClusterSecrets {
+        do throws(TLSFailure) {
+            let key = try PrivateKey()
+            let authority = try Certificate(.authority, for: key, days: certificateDays, signedBy: nil)
+            return ClusterSecrets(
+                password: password ?? Entropy.bytes(24).hexadecimal, peerSecret: Entropy.bytes(32).hexadecimal + "\n",
+                authorityCertificate: String(decoding: authority.pem, as: UTF8.self),
+                authorityKey: String(decoding: key.pem, as: UTF8.self))
+        } catch { throw .refused(error.description) }
+    }
+}

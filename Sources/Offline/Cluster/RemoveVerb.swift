@@ -1,0 +1,118 @@
+/// `a2 cluster remove`: drains a running member, or expels one that nothing can reach.
+import Base
+import Client
+import OS
+import Options
+import RESP
+
+enum RemoveVerb {
+    private static let drainMillisecondsMax: Int64 = 300_000
+    /// Longer than the failure detector needs to give up on a node.
+    private static let detectionMillisecondsMax: Int64 = 20_000
+
+    static func run(_ tool: Tool) throws -> Int32 {
+        let survey = try MemberSurvey(tool)
+        let member = try survey.member(tool.arguments.operands[0])
+        guard survey.members.count > 1 else { throw refusal("\(member.name) is the only member: stop it instead") }
+        let drains = member.info != nil && survey.hasLink(member)
+        if drains { try drain(member, survey, tool) } else { try expel(member, survey, tool) }
+        if tool.isJSON {
+            tool.printJSON { json in
+                json.field("name", member.name)
+                json.field("membership", drains ? "left" : "expelled")
+            }
+        } else if drains {
+            tool.print("\(member.name) has handed over its writes, left the cluster and shut down.")
+            tool.print("Delete its configuration: if it is started again, it joins as a new node.")
+        } else {
+            tool.print("\(member.name) was expelled.")
+        }
+        return ExitStatus.success
+    }
+
+    private static func refusal(_ reason: String) -> ToolFailure { .refused(reason + ". Nothing was changed") }
+
+    private static func connect(_ member: ClusterMember) throws -> Connection {
+        guard let endpoint = member.endpoint else { preconditionFailure("a member that answers has an address") }
+        return try NodeAccess.connect(endpoint, tool: "cluster")
+    }
+
+    private static func drain(_ member: ClusterMember, _ survey: MemberSurvey, _ tool: Tool) throws {
+        if tool.has("stopped") { throw refusal("\(member.name) is not stopped") }
+        let witness = survey.members.first { $0.id != member.id && $0.peers.contains { $0.id == member.id && $0.isUp } }
+        guard let witness else {
+            throw refusal(
+                "no member that is linked with \(member.name) answers here, so none could confirm the removal")
+        }
+        try confirm(
+            "\(member.name) is running and has \(member.clientCount ?? 0) clients. It will reject their writes, hand its "
+                + "own over, leave the cluster and shut down. No write is lost.", tool)
+        let leaving = try connect(member)
+        _ = try leaving.ask("A2.LEAVE")
+        try waitUntilGone(member, at: witness)
+        // The reply to SHUTDOWN is the end of the connection.
+        if let error = (try? leaving.call("SHUTDOWN"))?.errorText {
+            throw ToolFailure.refused("\(member.name) has left the cluster, but did not shut down: \(error). Stop it")
+        }
+    }
+
+    private static func expel(_ member: ClusterMember, _ first: MemberSurvey, _ tool: Tool) throws {
+        let survey = try surveyOnceGivenUp(member, first, tool)
+        try confirm(
+            "\(member.name) has answered neither peers nor clients\(survey.silence(of: member)). Writes that it has sent "
+                + "to no other member will be lost, and so will all later ones if it still runs behind a network "
+                + "partition. If only its disk is intact, start it instead.", tool)
+        // The question may have been open for a long time.
+        let witness = try surveyOnceGivenUp(member, MemberSurvey(survey.first.endpoint ?? Endpoint()), tool).first
+        let options = (tool.has("force") ? ["FORCE"] : []) + (tool.has("stopped") ? ["DEAD"] : [])
+        _ = try connect(witness).ask((["A2.EXPEL", "\(member.id)"] + options).map { Array($0.utf8) })
+        try waitUntilGone(member, at: witness)
+    }
+
+    /// A node that is only restarting must not be expelled, so this waits for the failure detector.
+    private static func surveyOnceGivenUp(_ member: ClusterMember, _ first: MemberSurvey, _ tool: Tool) throws
+        -> MemberSurvey
+    {
+        let deadline = SystemClock.monotonicMilliseconds + detectionMillisecondsMax
+        var survey = first
+        while true {
+            if let sign = survey.signOfLife(of: try survey.member("\(member.id)")) { throw refusal(sign) }
+            if let other = survey.unreachable.first(where: { $0.id != member.id }), !tool.has("force") {
+                throw refusal(
+                    "\(other.name) is unreachable too, so this side may be the one that has lost its network. "
+                        + "\(other.name) may also have writes of \(member.name) that no other member has. Bring it back "
+                        + "first, or add --force if both are lost")
+            }
+            if survey.reports(on: member).allSatisfy(\.isGivenUp) { return survey }
+            guard SystemClock.monotonicMilliseconds < deadline, let endpoint = survey.first.endpoint else {
+                throw refusal("some member still hears from \(member.name)")
+            }
+            MachineFacts.pause(milliseconds: 500)
+            survey = try MemberSurvey(endpoint)
+        }
+    }
+
+    private static func waitUntilGone(_ member: ClusterMember, at witness: ClusterMember) throws {
+        let connection = try connect(witness)
+        let deadline = SystemClock.monotonicMilliseconds + drainMillisecondsMax
+        while (try connection.ask("A2.PEERS").elements ?? []).map(PeerLine.init).contains(where: {
+            $0.id == member.id && $0.isPresent
+        }) {
+            guard SystemClock.monotonicMilliseconds < deadline else {
+                throw ToolFailure.unreachable(
+                    "\(witness.name) still lists \(member.name) as a member. Check 'a2 cluster status', then run this again"
+                )
+            }
+            MachineFacts.pause(milliseconds: 100)
+        }
+    }
+
+    private static func confirm(_ consequence: String, _ tool: Tool) throws {
+        if tool.has("yes") { return }
+        guard Terminal.isTerminal(0), !tool.has("no-input") else {
+            throw ToolFailure.refused("\(consequence) Add --yes to confirm")
+        }
+        Terminal.printError("\(consequence)\nRemove it? (yes/no) ")
+        guard ["y", "yes"].contains(readLine()?.lowercased() ?? "") else { throw refusal("not confirmed") }
+    }
+}
