@@ -8,6 +8,9 @@ extension Subcommand {
             CommandFlag(
                 "out", value: "DIR", "Write into this directory instead of standard output. Never overwrites a file."),
             CommandFlag("man-dir", value: "DIR", "For debian: the man directory of a2's source. Default: ./man."),
+            CommandFlag("region", value: "REGION", "For kubernetes: the region of this file. Default: the first."),
+            CommandFlag("regions", value: "LIST", "For kubernetes: all regions, in the same order for each file."),
+            CommandFlag("domain", value: "DOMAIN", "For kubernetes in several regions: nodes are a2-ID.DOMAIN."),
         ],
         description:
             "KIND is unit (systemd), dockerfile, compose (three regions), kubernetes, dashboard (Grafana), "
@@ -15,6 +18,10 @@ extension Subcommand {
             + "top of the file explains its use.",
         examples: [
             ("a2 generate compose > compose.yaml", "describe a cluster of three regions with TLS"),
+            (
+                "a2 generate kubernetes --region us --regions eu,us,ap --domain a2.example.com",
+                "describe one region of three"
+            ),
             (
                 "a2 generate debian --out tree && dpkg-deb --root-owner-group -b tree .",
                 "build a package from a binary linked with --static-swift-stdlib"

@@ -158,11 +158,13 @@ def cluster_client():
 def package():
     os.symlink(PAGES, "man")
     assert a2("generate debian --out tree").returncode == 0 and a2("generate debian --out tree").returncode == 1
-    assert {page.name for page in pathlib.Path("tree/usr/share/man").glob("*/*")} == set(os.listdir(PAGES))
+    assert {page.name.removesuffix(".gz") for page in pathlib.Path("tree/usr/share/man").glob("*/*")} == set(os.listdir(PAGES))
     assert "missing/a2-undo.7" in a2("generate debian --out other --man-dir missing").stderr
     for line in "dpkg-deb --root-owner-group -Znone -b tree a2.deb", "dpkg-deb -x a2.deb root", "root/usr/bin/a2 serve --check-config --config root/etc/a2/a2.toml":
         subprocess.run(line.split(), check=True, stdout=subprocess.DEVNULL)
     known = a2("help serve").stdout
+    spanning = a2("generate kubernetes --region us --regions eu,us --domain a2.test").stdout
+    assert "start: 11}" in spanning and spanning.count("type: LoadBalancer") == 3 and "a2-3.a2.test:16379 a2-11" in spanning
     for kind in "dockerfile", "compose", "kubernetes":
         for name in re.findall(r"\bA2_(\w+)", a2("generate " + kind).stdout):
             assert "--" + name.lower().replace("_", "-") in known, name
