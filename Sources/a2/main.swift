@@ -35,6 +35,7 @@ private func run(_ words: [String]) -> Int32 {
         try ClientSecurity.adopt(arguments)
         switch arguments.subcommand.name {
         case "serve": return try serve(arguments)
+        case "demo": return DemoMain.run(arguments)
         case "bench": return BenchMain.run(arguments)
         case "inspect": return InspectMain.run(arguments)
         case "snapshot": return SnapshotMain.run(arguments)

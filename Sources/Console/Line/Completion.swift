@@ -139,7 +139,7 @@ struct Completion: Equatable {
     }
 
     private static func arguments(ofColonCommand name: String) -> String {
-        (ConsoleCommand.own + ConsoleCommand.views).first { ":" + $0.name == name }?.arguments ?? ""
+        (ConsoleCommand.own + ConsoleCommand.views + Demo.commands).first { ":" + $0.name == name }?.arguments ?? ""
     }
 
     /// The parts of a syntax on its top level: "key", "[NX | XX]", "<a | b>".

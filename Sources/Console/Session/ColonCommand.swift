@@ -66,14 +66,15 @@ struct ColonCommand: Sendable {
             }),
     ]
 
-    /// From both tables.
-    static var names: [String] { (all.map(\.name) + ColonViews.names).sorted() }
+    /// From all tables.
+    static var names: [String] { (all.map(\.name) + ColonViews.names + Demo.commands.map(\.name)).sorted() }
 
     static func run(_ words: [[UInt8]], _ session: Session) -> Int32 {
         let name = String(decoding: (words.first ?? []).dropFirst(), as: UTF8.self).lowercased()
         let rest = Array(words.dropFirst())
         if let own = all.first(where: { $0.name == name }) { return own.run(session, rest) }
         if let status = ColonViews.run(name, rest, session) { return status }
+        if let status = session.demo?.run(name, rest, session) { return status }
         let near = nearestWord(to: name, among: names).map { "did you mean ':\($0)'?" } ?? ":help lists them"
         return session.fail("':\(name)' is no command of the console; \(near)", ExitStatus.usage)
     }

@@ -24,7 +24,7 @@ public enum ConsoleMain {
         } catch { preconditionFailure("\(error)") }
     }
 
-    private static func run(_ plan: ConsolePlan) throws(ClientError) -> Int32 {
+    static func run(_ plan: ConsolePlan, demo: Demo? = nil) throws(ClientError) -> Int32 {
         var plan = plan
         plan.settings.isUnicode = a2_editor_locale() != 0
         let signals = a2_console_signals_open()
@@ -33,6 +33,7 @@ public enum ConsoleMain {
             plan.endpoint, settings: plan.settings, nodes: plan.nodes, givenNodes: plan.givenNodes,
             version: plan.version, timeoutMilliseconds: plan.timeoutMilliseconds,
             isInteractive: plan.way == .lines && plan.isOnTerminal, signals: signals)
+        session.demo = demo
         if plan.isOnTerminal { a2_terminal_guard() }
         let status = try run(plan, session)
         // A reader that closes the pipe early, as `head` does, is no failure.

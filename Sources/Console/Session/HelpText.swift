@@ -4,7 +4,10 @@ import Options
 
 enum HelpText {
     static func text(_ topic: [String], _ catalog: Catalog, _ style: ReplyStyle) -> String {
-        guard var first = topic.first else { return HelpOverview.lines(style.view).written(style.view) }
+        guard var first = topic.first else {
+            let demo = Demo.commands.isEmpty ? "" : "Demo: " + Demo.commands.map(\.usage).joined(separator: "  ") + "\n"
+            return HelpOverview.lines(style.view).written(style.view) + demo
+        }
         if first.lowercased() == "lines" { return lines(catalog, width: max(style.width, 40)) }
         var also = ""
         if topic.count == 1, ColonCommand.names.contains(first) {
@@ -52,7 +55,7 @@ enum HelpText {
 
     private static var colonRows: [(usage: String, summary: String)] {
         ColonCommand.all.map { ($0.row.usage, $0.row.summary) }
-            + ColonViews.help
+            + ColonViews.help + Demo.commands.map { ($0.usage, $0.summary) }
     }
 
     private static func lines(_ catalog: Catalog, width: Int) -> String {

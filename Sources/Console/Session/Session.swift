@@ -44,6 +44,8 @@ final class Session {
     /// The permitted targets of MOVED and ASK, from the last CLUSTER NODES.
     var shardNodes: [ShardNode] = []
     var isQuitting = false
+    /// Set in `a2 demo`.
+    var demo: Demo?
     /// Output goes to a shell command, not to the terminal.
     var isPiping = false
     /// The server's INFO at connect time.

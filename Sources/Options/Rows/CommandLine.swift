@@ -138,7 +138,7 @@ public struct Subcommand: Sendable {
     }
 
     public static let all: [Subcommand] = [
-        serve, console, bench, snapshot, inspect, cluster, certificates, generate,
+        demo, serve, cluster, console, bench, snapshot, inspect, certificates, generate,
         Subcommand(
             "completions", "Print completions for a shell.", operands: "bash|zsh|fish", operandsMin: 1, operandsMax: 1,
             operandWords: ["bash", "zsh", "fish"],
@@ -146,8 +146,8 @@ public struct Subcommand: Sendable {
             examples: [("a2 completions bash > /usr/share/bash-completion/completions/a2", "install for bash")]),
         Subcommand("version", "Print the version.", examples: [("a2 version", "print the version")]),
         Subcommand(
-            "help", "Show help for a subcommand.", operands: "[SUBCOMMAND [VERB]]", operandsMax: 2,
-            examples: [("a2 help serve", "list all options of serve")]),
+            "help", "Show help for a subcommand, or a guide.", operands: "[SUBCOMMAND [VERB] | GUIDE]", operandsMax: 2,
+            examples: [("a2 help serve", "list all options of serve"), ("a2 help guides", "list the guides")]),
         Subcommand(
             "man", "Print a generated manual page.", operands: "PAGE", operandsMin: 1, operandsMax: 1, isHidden: true),
     ]

@@ -9,7 +9,7 @@ public struct ConsoleCommand: Sendable {
 
     public var usage: String { ":" + name + (arguments.isEmpty ? "" : " " + arguments) }
 
-    private init(_ name: String, _ arguments: String, _ summary: String) {
+    init(_ name: String, _ arguments: String, _ summary: String) {
         self.name = name
         self.arguments = arguments
         self.summary = summary

@@ -1,0 +1,178 @@
+/// The three nodes of `a2 demo`: child processes on loopback, with delays and failures on their links.
+import Base
+import Client
+import OS
+import Options
+import RESP
+
+final class DemoCluster {
+    static let regions = ["eu", "us", "ap"]
+    /// One way, by the indices of two regions: Frankfurt, Virginia and Singapore.
+    static let delayMilliseconds = [[0, 45, 80], [45, 0, 110], [80, 110, 0]]
+
+    let scratch: ScratchDirectory
+    private var ports: [UInt16] = []
+    private var processes: [Subprocess?] = regions.map { _ in nil }
+    /// Each is the set of its two ends.
+    private var downLinks: Set<Set<Int>> = []
+
+    private static let patienceMilliseconds: Int64 = 60_000
+
+    init() throws(SystemError) { scratch = try ScratchDirectory(prefix: "a2-demo") }
+
+    var nodes: Range<Int> { Self.regions.indices }
+
+    func endpoint(_ node: Int) -> Endpoint { Endpoint(port: ports[node], name: Self.regions[node]) }
+
+    func isRunning(_ node: Int) -> Bool { processes[node].map { $0.exitStatus == nil } ?? false }
+
+    /// Founds the cluster.
+    func launch() throws {
+        for attempt in 1... {
+            ports = try Socket.freePorts(2 * nodes.count)
+            do {
+                for node in nodes { try spawn(node, directory: "\(scratch.path)/\(attempt)") }
+                for node in nodes { try waitUntilReady(node) }
+                try waitForLinks()
+                return
+            } catch ClientError.closed where attempt < 3 {
+                // Another program may have taken a port in the meantime.
+                for node in nodes { kill(node) }
+            }
+        }
+    }
+
+    func end() {
+        for node in nodes { kill(node) }
+        scratch.remove()
+    }
+
+    // MARK: Processes
+
+    private var directory = ""
+
+    private func spawn(_ node: Int, directory: String) throws(SystemError) {
+        self.directory = directory
+        _ = RawFile.makeDirectory(directory, permissions: 0o700)
+        let (region, peerPorts) = (Self.regions[node], ports[nodes.count...])
+        let options: KeyValuePairs = [
+            "config": "/dev/null", "cluster": "demo", "node-id": "\(node + 1)", "name": region, "region": region,
+            "data-dir": "\(directory)/\(region)", "bind": "127.0.0.1", "port": "\(ports[node])",
+            "peer-port": "\(ports[nodes.count + node])",
+            "peer": peerPorts.map { "127.0.0.1:\($0)" }.joined(separator: ","),
+            "threads": "1", "maxclients": "256", "maxmemory": "256mb", "window-bytes": "4mb",
+            "log-segment-bytes": "1mb",
+            "enable-debug-command": "local",
+        ]
+        let log = try Files.open(logPath(node), for: .append)
+        processes[node] = try Subprocess(
+            ProcessFacts.executablePath, ["serve"] + options.map { "--\($0)=\($1)" }, environment: Self.environment,
+            output: log.number, keeping: scratch.lease)
+    }
+
+    /// The user's own settings are meant for other nodes.
+    static var environment: [String: String] {
+        Environment.all.filter { !$0.key.hasPrefix("A2") && $0.key != "REDISCLI_AUTH" }
+    }
+
+    private func logPath(_ node: Int) -> String { "\(directory)/\(Self.regions[node]).log" }
+
+    func kill(_ node: Int) {
+        processes[node]?.kill()
+        processes[node] = nil
+    }
+
+    /// Restarts nodes, and restores the state of their links, which a node does not persist.
+    func restart(_ stopped: [Int]) throws {
+        for node in stopped { try spawn(node, directory: directory) }
+        for node in stopped { try wait(for: node, "to start") { _ in try !peers(of: node).isEmpty } }
+        for node in stopped { try configureLinks(of: node, to: Array(nodes)) }
+        for node in stopped { try waitUntilReady(node) }
+        try waitForLinks()
+    }
+
+    // MARK: Links
+
+    func cut(_ node: Int, from others: [Int]) throws {
+        for other in others where other != node { downLinks.insert([node, other]) }
+        try configureLinks(of: node, to: others)
+        for other in others { try configureLinks(of: other, to: [node]) }
+        // A2.LINK replies before the link is closed, and the next write must not slip through.
+        for (end, far) in others.flatMap({ [(node, $0), ($0, node)] }) where end != far && isRunning(end) {
+            try wait(for: end, "to close its links") { _ in
+                try !isLinked(end, far, in: ["outgoing", "incoming"], all: false)
+            }
+        }
+    }
+
+    func heal() throws {
+        let healed = downLinks
+        downLinks = []
+        for node in nodes { try configureLinks(of: node, to: nodes.filter { healed.contains([node, $0]) }) }
+        try waitForLinks()
+    }
+
+    func addDelays() throws { for node in nodes { try configureLinks(of: node, to: Array(nodes)) } }
+
+    private func configureLinks(of node: Int, to others: [Int]) throws {
+        guard isRunning(node) else { return }
+        let commands = others.filter { $0 != node }.flatMap { other in
+            let link = "A2.LINK \(other + 1) "
+            return downLinks.contains([node, other])
+                ? [link + "DOWN"] : [link + "UP", link + "DELAY \(Self.delayMilliseconds[node][other])"]
+        }
+        try run(commands.map { request($0) }, on: node)
+    }
+
+    private func peers(of node: Int) throws -> [ReplyValue] {
+        try run([request("A2.PEERS")], on: node)[0].elements ?? []
+    }
+
+    private func isLinked(_ node: Int, _ other: Int, in directions: [String], all: Bool) throws -> Bool {
+        try peers(of: node).contains { peer in
+            let up = directions.count { peer[$0]?.text == "up" }
+            return peer["id"]?.integer == Int64(other + 1) && up >= (all ? directions.count : 1)
+        }
+    }
+
+    private func waitForLinks() throws {
+        for node in nodes where isRunning(node) {
+            for other in nodes where other != node && isRunning(other) && !downLinks.contains([node, other]) {
+                try wait(for: node, "to link with \(Self.regions[other])") { _ in
+                    try isLinked(node, other, in: ["outgoing", "incoming"], all: true)
+                }
+            }
+        }
+    }
+
+    // MARK: Asking
+
+    /// Throws on an error reply.
+    @discardableResult
+    func run(_ commands: [[[UInt8]]], on node: Int) throws(ClientError) -> [ReplyValue] {
+        let connection = try Connection(endpoint(node), clientName: "a2-demo", isGivenUp: Session.isSignalled)
+        let replies = try connection.pipeline(commands, timeoutMilliseconds: Int(Self.patienceMilliseconds))
+        if let error = replies.lazy.compactMap(\.errorText).first { throw .refused("\(Self.regions[node]): \(error)") }
+        return replies
+    }
+
+    private func waitUntilReady(_ node: Int) throws {
+        try wait(for: node, "to become ready") { node in try !run([request("A2.READY")], on: node).isEmpty }
+    }
+
+    private func wait(for node: Int, _ goal: String, until isMet: (Int) throws -> Bool) throws {
+        let deadline = SystemClock.monotonicMilliseconds + Self.patienceMilliseconds
+        while (try? isMet(node)) != true {
+            if Session.isSignalled() { throw ClientError.interrupted }
+            if let ended = nodes.first(where: { processes[$0]?.exitStatus != nil }) {
+                processes[ended] = nil
+                let line = (try? Files.read(logPath(ended)))?.split(separator: 0x0A).last ?? []
+                throw ClientError.closed("\(Self.regions[ended]) has stopped: \(String(decoding: line, as: UTF8.self))")
+            }
+            guard SystemClock.monotonicMilliseconds < deadline else {
+                throw ClientError.timeout("\(Self.regions[node]) has failed \(goal) in time")
+            }
+            MachineFacts.pause(milliseconds: 20)
+        }
+    }
+}

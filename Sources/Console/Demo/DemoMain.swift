@@ -1,0 +1,120 @@
+/// `a2 demo`: starts the nodes, and runs the console with the commands that play failures.
+import Base
+import Client
+import Glibc
+import OS
+import Options
+import Synchronization
+
+public enum DemoMain {
+    public static func run(_ arguments: Arguments) -> Int32 {
+        do {
+            var words = arguments.values("command").map { "--command=" + $0 }
+            words += ["json", "quiet"].filter(arguments.has).map { "--" + $0 }
+            words += try arguments.choice("color").map { ["--color", $0] } ?? []
+            // Without HOME, no named connection of the user can be mistaken for a node of the demo.
+            let environment = DemoCluster.environment.filter { !["HOME", "XDG_CONFIG_HOME"].contains($0.key) }
+            var plan = try ConsolePlan(
+                Arguments(.console, ["--port", "1"] + words),
+                environment: environment.merging(["A2_CONFIG": "/dev/null"]) { $1 })
+            let cluster = try DemoCluster()
+            defer { cluster.end() }
+            let demo = try Demo(cluster, hasLoad: !arguments.has("no-load"))
+            setenv("A2_CONSOLE_HISTORY", cluster.scratch.path + "/history", 1)
+            setenv("A2_CONSOLE_RC", "", 1)
+            plan.givenNodes = cluster.nodes.map(cluster.endpoint)
+            plan.endpoint = plan.givenNodes[0]
+            if plan.way == .lines, plan.isOnTerminal, !plan.settings.isQuiet { Terminal.print(demo.welcome) }
+            return try ConsoleMain.run(plan, demo: demo)
+        } catch {
+            Terminal.printError("a2: \(error)\n")
+            return error is UsageError ? ExitStatus.usage : (error as? ClientError)?.exitStatus ?? ExitStatus.negative
+        }
+    }
+}
+
+struct Demo {
+    let cluster: DemoCluster
+    let shop = DemoShop()
+
+    private static let isRunning = Atomic(false)
+
+    /// For help and completion. Empty in any other console.
+    static var commands: [ConsoleCommand] { isRunning.load(ordering: .relaxed) ? ConsoleCommand.demo : [] }
+
+    init(_ cluster: DemoCluster, hasLoad: Bool) throws {
+        self.cluster = cluster
+        try cluster.launch()
+        try cluster.run(DemoShop.sampleData + [request("WAIT 2 30000")], on: 0)
+        try cluster.addDelays()
+        if hasLoad { try shop.open(at: cluster.nodes.map(cluster.endpoint)) }
+        Self.isRunning.store(true, ordering: .relaxed)
+    }
+
+    var welcome: String {
+        let nodes = cluster.nodes.map { "  \(DemoCluster.regions[$0])  redis-cli -p \(cluster.endpoint($0).port)\n" }
+        return "Three regions are running, 45 to 110 ms apart, with the data of a small shop.\n" + nodes.joined() + """
+
+              :tour     a conflict, lag, digests and an undo, in two minutes
+              :top      watch the cluster        @ap GET visits   ask another region
+              :cut ap   disconnect a region      :heal            reconnect it
+              :kill us  crash a node             :start us        restart it
+              :help     all commands             :quit            remove everything
+
+
+            """
+    }
+
+    /// Nil if the demo has no such command.
+    func run(_ name: String, _ words: [[UInt8]], _ session: Session) -> Int32? {
+        guard let row = ConsoleCommand.demo.first(where: { $0.name == name }) else { return nil }
+        let texts = words.map { String(decoding: $0, as: UTF8.self) }
+        if let unknown = texts.first(where: { !DemoCluster.regions.contains($0) }), !row.arguments.isEmpty {
+            return session.fail("there is no node '\(unknown)'; the demo has eu, us and ap", ExitStatus.usage)
+        }
+        let nodes = texts.compactMap { DemoCluster.regions.firstIndex(of: $0) }
+        do {
+            let outcome: String
+            switch (name, texts.count) {
+            case ("tour", 0): return try DemoTour(demo: self, session: session).run()
+            case ("cut", 1),
+                ("cut", 2) where Set(nodes).count == nodes.count:
+                try cluster.cut(nodes[0], from: nodes.count == 2 ? [nodes[1]] : Array(cluster.nodes))
+                let others = texts.count == 2 ? texts[1] : "its peers"
+                outcome = "\(texts[0]) cannot reach \(others). Both sides still accept writes; :heal reconnects them."
+            case ("heal", 0):
+                try cluster.heal()
+                outcome = "All running nodes are connected, and merge what they have missed."
+            case ("kill", 1): outcome = try kill(nodes[0], session)
+            case ("start", 0), ("start", 1): outcome = try start(nodes.isEmpty ? Array(cluster.nodes) : nodes)
+            default: return session.fail("Usage: " + row.usage, ExitStatus.usage)
+            }
+            session.output.append(outcome + "\n")
+            session.finishOutput()
+            return ExitStatus.success
+        } catch ClientError.interrupted {
+            return session.failed(.client(.interrupted))
+        } catch { return session.fail("\(error)", ExitStatus.negative) }
+    }
+
+    private func kill(_ node: Int, _ session: Session) throws(ClientError) -> String {
+        let name = DemoCluster.regions[node]
+        guard cluster.isRunning(node) else { throw .refused("\(name) is not running; :start \(name) starts it") }
+        cluster.kill(node)
+        var outcome = "\(name) was killed; :start \(name) restarts it."
+        if session.endpoint.port == cluster.endpoint(node).port,
+            let other = cluster.nodes.first(where: cluster.isRunning)
+        {
+            try session.connect(to: cluster.endpoint(other))
+            outcome += " The console is now on \(DemoCluster.regions[other])."
+        }
+        return outcome
+    }
+
+    private func start(_ nodes: [Int]) throws -> String {
+        let stopped = nodes.filter { !cluster.isRunning($0) }
+        guard !stopped.isEmpty else { throw ClientError.refused("nothing to start; :kill NODE stops a node") }
+        try cluster.restart(stopped)
+        return stopped.map { DemoCluster.regions[$0] }.joined(separator: ", ") + ": recovered from the log, and ready."
+    }
+}

@@ -1,0 +1,116 @@
+/// `:tour` of `a2 demo`: explains a step, then runs its commands as if they were typed.
+import Base
+import Client
+import OS
+import Options
+
+struct DemoTour {
+    let demo: Demo
+    let session: Session
+
+    private enum Action {
+        case line(String)
+        /// Waits, without output, until all regions have each other's writes.
+        case replication
+        case undo
+    }
+
+    private static let steps: [(title: String, text: String, actions: [Action])] = [
+        (
+            "Every region accepts writes",
+            "A node replies at once and replicates afterwards. WAIT returns when that many peers have the write. "
+                + "The lag between two regions is their network delay.",
+            [.line("@eu SET tickets 100"), .line("@eu WAIT 2 5000"), .line("@ap GET tickets"), .line(":lag")]
+        ),
+        (
+            "A network partition",
+            "ap loses its links. Both sides keep selling tickets, and disagree.",
+            [
+                .line(":cut ap"), .line("@eu DECRBY tickets 3"), .line("@ap DECRBY tickets 5"),
+                .line("@eu SADD buyers ada"), .line("@ap SADD buyers bao"), .line("@all GET tickets"),
+            ]
+        ),
+        (
+            "Digests find the difference", "Nodes compare checksums, so this is fast on any amount of data.",
+            [.line(":digest")]
+        ),
+        (
+            "The conflict merges",
+            "After the partition both sales count, and the set has both buyers. Each data type is a CRDT with such a "
+                + "rule; 'help COMMAND' shows it.",
+            [.line(":heal"), .replication, .line("@all GET tickets"), .line("@us SMEMBERS buyers"), .line(":digest")]
+        ),
+        (
+            "A mistake replicates too",
+            "FLUSHALL in one region empties all of them.",
+            [.line("@us FLUSHALL"), .replication, .line("@all DBSIZE")]
+        ),
+        (
+            "Undo it",
+            "The write-ahead log still has the keys. This shell command writes them back into the running cluster.",
+            [.undo, .replication, .line("@all DBSIZE"), .line("@ap GET tickets")]
+        ),
+    ]
+
+    func run() throws -> Int32 {
+        try demo.cluster.heal()
+        try demo.cluster.restart(demo.cluster.nodes.filter { !demo.cluster.isRunning($0) })
+        let wasSure = session.settings.isSure
+        session.settings.isSure = true
+        defer { session.settings.isSure = wasSure }
+        return try demo.shop.paused {
+            try demo.cluster.run([request("DEL tickets buyers")], on: 0)
+            try waitForReplication()
+            for (number, step) in Self.steps.enumerated() {
+                if number > 0, !goesOn() { return ExitStatus.success }
+                say([
+                    ViewLine(""), ViewLine("\(number + 1)/\(Self.steps.count)  \(step.title)", .strong),
+                    ViewLine(step.text),
+                ])
+                for action in step.actions {
+                    let status = try perform(action)
+                    if status != ExitStatus.success { return status }
+                }
+            }
+            say([
+                ViewLine(""),
+                ViewLine("That is the tour. Try :top, :kill us and :start. For real machines: a2 help first-cluster"),
+            ])
+            return ExitStatus.success
+        }
+    }
+
+    private func goesOn() -> Bool {
+        guard let ask = session.askLine else { return true }
+        return ask("\nPress Return to continue, or type q to stop: ")?.isEmpty == true
+    }
+
+    private func say(_ lines: [ViewLine]) {
+        session.output.append(painted: lines.wrapped(session.viewStyle).written(session.viewStyle))
+        session.finishOutput()
+    }
+
+    private func perform(_ action: Action) throws -> Int32 {
+        switch action {
+        case .line(let line):
+            say([ViewLine("> " + line, .name)])
+            let status = session.run(line: line)
+            // A view that finds the difference has done what the tour wants to show.
+            return status == ExitStatus.negative && line.hasPrefix(":") ? ExitStatus.success : status
+        case .replication: try waitForReplication()
+        case .undo:
+            let words = [
+                "snapshot", "restore", "--until", "flush", "--into", ":\(demo.cluster.endpoint(1).port)", "--limit",
+                "2",
+            ]
+            say([ViewLine("$ a2 " + words.joined(separator: " "), .name)])
+            return try Subprocess(ProcessFacts.executablePath, words, environment: DemoCluster.environment, output: 1)
+                .wait()
+        }
+        return ExitStatus.success
+    }
+
+    private func waitForReplication() throws {
+        for node in demo.cluster.nodes { try demo.cluster.run([request("WAIT 2 30000")], on: node) }
+    }
+}
