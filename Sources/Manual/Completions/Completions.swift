@@ -96,7 +96,8 @@ struct CompletedCommand {
             command.allFlags.map { CompletedFlag($0) }
             + (command.takesOptions ? OptionTable.rows.map(CompletedFlag.init) : [])
         // The subcommand table cannot refer to itself.
-        let words = command.name == "help" ? Subcommand.visible.map(\.name) : command.operandWords
+        let words =
+            command.name == "help" ? Subcommand.visible.map(\.name) + Guide.all.map(\.name) : command.operandWords
         operand = command.operandsMax == 0 ? nil : CompletedValue(command.operands, words: words)
         stopsAtOperand = command.stopsAtOperand
         verbs = command.visibleVerbs.map(CompletedCommand.init)

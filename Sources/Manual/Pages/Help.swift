@@ -12,8 +12,12 @@ public enum Help {
 
             \(columns(commands.map { ($0.name, $0.summary) }))
 
+            Guides, shown by a2 help NAME:
+            \(guides)
+
             Examples:
             \(columns([
+                ("a2 demo", "try three regions on this machine"),
                 ("a2 serve --ephemeral", "serve 127.0.0.1:6379, data in memory only"),
                 Subcommand.console.isHidden
                     ? ("redis-cli SET greeting hello", "connect with any Redis client")
@@ -26,6 +30,8 @@ public enum Help {
 
             """
     }
+
+    private static var guides: String { columns(Guide.all.map { ($0.name, $0.summary) }) }
 
     public static func text(for subcommand: Subcommand) -> String {
         var text = "\(subcommand.summary)\n\nUsage: \(usage(subcommand))\n"
@@ -40,7 +46,9 @@ public enum Help {
         for (heading, flags) in CommandFlag.sections(subcommand.allFlags) {
             text += "\n\(heading):\n" + columns(flags.map { ($0.spelling, $0.summary) }) + "\n"
         }
-        if subcommand.takesOptions {
+        if subcommand.takesOptions, subcommand.parentName != nil {
+            text += "\nThe options of a2 serve are accepted too, and are saved in the new node's a2.toml.\n"
+        } else if subcommand.takesOptions {
             for section in OptionTable.sections {
                 let rows = OptionTable.rows.filter { $0.section == section }
                 text += "\n\(section.capitalizedWord):\n"
@@ -55,7 +63,12 @@ public enum Help {
     public static func text(forWords words: [String]) throws(UsageError) -> String {
         guard let name = words.first else { return overview }
         guard let subcommand = Subcommand.named(name) else {
-            let hint = Arguments.didYouMean(name, Subcommand.visible.map(\.name))
+            if name == "guides" { return guides + "\n" }
+            if let guide = Guide.named(name) { return guide.help }
+            if (ManualPages.handwritten + ManualPages.generated).contains("a2-\(name).7") {
+                return "This topic is a manual page: man a2-\(name)\n"
+            }
+            let hint = Arguments.didYouMean(name, Subcommand.visible.map(\.name) + Guide.all.map(\.name))
             throw UsageError("unknown subcommand '\(name)'" + hint + "\nTry 'a2 help'.")
         }
         guard words.count > 1 else { return text(for: subcommand) }

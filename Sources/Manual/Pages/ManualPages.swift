@@ -7,9 +7,11 @@ public enum ManualPages {
 
     public static let generated =
         ["a2.1"] + tools.filter { !$0.isHidden }.map { "a2-\($0.name).1" }
-        + ["a2-serve.8", "a2.toml.5", "a2-commands.7"]
+        + ["a2-serve.8", "a2.toml.5", "a2-commands.7"] + Guide.all.map(\.pageName)
 
-    private static let tools = [Subcommand.console, .bench, .snapshot, .inspect, .cluster, .certificates, .generate]
+    private static let tools = [
+        Subcommand.demo, .console, .bench, .snapshot, .inspect, .cluster, .certificates, .generate,
+    ]
 
     /// A generated page by its file name, with or without the section.
     public static func page(_ name: String) -> String? {
@@ -19,7 +21,9 @@ public enum ManualPages {
         case "a2.1": overview
         case "a2-serve.8": serve
         case "a2.toml.5": configuration
-        default: tools.first { name == "a2-\($0.name).1" }.map(ToolPages.page)
+        default:
+            tools.first { name == "a2-\($0.name).1" }.map(ToolPages.page)
+                ?? Guide.all.first { $0.pageName == name }?.page
         }
     }
 
@@ -116,10 +120,11 @@ public enum ManualPages {
         }
         text += ".Ss [console.nodes]\n"
         text += Mdoc.text(
-            "Named nodes for a2 console; the server ignores this table. Each key is a name, and its value is "
-                + "a redis:// URI or host:port. a2 console NAME connects to that node, @NAME COMMAND sends it a "
-                + "command, and @all COMMAND sends one to all nodes. Any user who can read the file can read "
-                + "passwords in these URIs.")
+            "Named connections, which every subcommand accepts as a node; the server ignores this table. Each key is "
+                + "a name. Its value is a URI or host:port, or a table with uri and any of user, password-file, cacert, "
+                + "cacertdir, cert, cert-key, sni, insecure and color. The connection named default is used when a "
+                + "command names no node. Any user who can read the file can read passwords in these URIs, so prefer "
+                + "password-file. See a2-guide-connections(7).")
         text += "\n"
         text += ".Sh EXAMPLES\n.Bd -literal -offset indent\n"
         text += "[network]\nbind = [\"10.0.0.5\", \"127.0.0.1\"]\n\n[memory]\nmaxmemory = \"4gb\"\n"

@@ -1,0 +1,105 @@
+"""The steps of GuideTests for `a2 cluster`, named connections and `a2 demo`: toolkit.py BINARY NAME."""
+import hashlib, json, pathlib, stat
+from machines import *
+
+
+def tokens():
+    (eu,), us, thief = cluster("eu"), machine("us"), machine("thief")
+    eu("a2 console CONFIG SET slowlog-log-slower-than 0")
+    stale, command = eu("a2 cluster add us -q"), eu("a2 cluster add us -q")
+    secret, fingerprint = command.split()[-1].split(".")
+    assert "no such invitation" in thief(stale, 4)
+    assert "no such invitation" in thief(command.replace(secret, secret[::-1]), 4)
+    assert "incomplete" in thief(command[:-1], 2)
+    # Another server gets no byte of the secret, and neither that nor a local mistake uses the token up.
+    impostor = Node()
+    assert "another certificate" in thief(command.replace(str(eu.port), str(impostor.tls_port)), 4)
+    assert b"redeem" not in impostor.call("INFO commandstats")
+    assert "another port" in us(f"{command} --port {eu.port}", 3)
+    assert not os.path.exists(thief.files + "/password")
+    us(f"echo {secret}.{fingerprint} | {command.rpartition(' ')[0]} -")
+    assert "no such invitation" in thief(command, 4)
+    assert "exists already" in us(command, 1) and "member already" in us("a2 cluster add eu", 1)
+    for name in "password", "peer-secret", "ca.key", "node.key":
+        assert stat.S_IMODE(os.stat(f"{us.files}/{name}").st_mode) == 0o600, name
+    kept = eu("a2 console SLOWLOG GET 128").encode() + b"".join(path.read_bytes() for path in pathlib.Path(eu.state).rglob("*") if path.is_file())
+    assert b"A2.REDEEM" in kept and b"was redeemed" in kept
+    for text in secret, open(eu.files + "/peer-secret").read().strip(), "PRIVATE KEY":
+        assert text.encode() not in kept, text
+    assert "NOAUTH" in eu(f"a2 console -p {eu.port} --insecure A2.INVITE n {fingerprint} 9 x", 4)
+    assert impostor.call(f"A2.INVITE n {hashlib.sha256(b's').hexdigest()} 1 payload") == b"OK"
+    assert "only over TLS" in impostor.call("A2.REDEEM s")
+    # The passing of time is what is tested, and more of it changes nothing.
+    time.sleep(1.01)
+    assert "no such invitation" in Client(impostor.tls_port, tls=True)("A2.REDEEM s")
+    assert "between 1 and" in impostor.call(f"A2.INVITE n {fingerprint} {2**63 - 1} x")
+
+
+def expulsion():
+    eu, us, ap = cluster("eu", "us", "ap")
+    status = lambda: json.loads(eu.run("a2 cluster status --json")[1])
+    eu("a2 console A2.LINK us DOWN")
+    until(lambda: [each["text"].split(" is down")[0] for each in status()["problems"]] == ["The link between eu and us"])
+    eu("a2 console A2.LINK us UP")
+    assert "is running" in eu("a2 cluster replace ap", 1) and "--yes" in eu("a2 cluster remove ap", 1)
+    set_links("ap", "DOWN"), eu("a2 console A2.LINK ap DOWN")
+    until(lambda: [node["state"] for node in status()["nodes"]] == ["up", "up", "isolated"])
+    for verb in "remove ap --yes --force", "replace ap":
+        assert "still answers clients" in eu("a2 cluster " + verb, 1)
+    os.kill(ap.processes()[0], signal.SIGSTOP)
+    assert "may be running" in eu("a2 cluster remove ap --yes", 1)
+    ap.kill()
+    assert "unreachable" in eu("a2 cluster add sa", 1)
+    assert "expelled" in eu("a2 cluster remove ap --yes")
+    eu("a2 cluster status --wait 60s"), eu("a2 console A2.LINK ap UP")
+    assert [node["name"] for node in status()["nodes"]] == ["eu", "us"]
+    eu.kill(), eu("a2 cluster status", 3)
+
+
+def named_connections():
+    node, plain, laptop = Node("--requirepass sesame"), Node(number=2), machine("laptop")
+    os.makedirs(laptop.files), write(laptop.files + "/password", "sesame\r\n")
+    secure = f'uri = ":{node.tls_port}", cacert = "{os.path.abspath("certificates/ca.crt")}"'
+    write(laptop.files + "/a2.toml", f"""[console.nodes]
+        default = {{ {secure}, password-file = "password" }}
+        locked = {{ {secure}, password-file = "missing" }}
+        misnamed = {{ {secure}, sni = "other" }}
+        plain = ":{plain.port}"
+        """)
+    assert laptop("REDISCLI_AUTH=wrong a2 console SET k v") == "OK"
+    assert "missing" in laptop("a2 console locked PING", 2) and "mismatch" in laptop("a2 inspect peers --node misnamed", 3)
+    laptop("a2 snapshot save -o all.a2s && a2 snapshot restore all.a2s --into plain --as-new-writes && a2 snapshot diff default plain")
+    for form in "plain", f":{plain.port}", f"-p {plain.port}", f"--node localhost:{plain.port}":
+        assert laptop(f"a2 console {form} GET k") == "v" and "'node-2'" in laptop(f"a2 inspect node {form}"), form
+    laptop("a2 bench run -t ping -n 10 -c 1")
+
+
+def leaving():
+    first = Node()
+    second = Node(f"--peer 127.0.0.1:{first.peer_port}", 2)
+    until(lambda: second.call("A2.READY") == b"OK")
+    second.call.wire.send_packed_command([b"A2.LEAVE\r\nSET k v\r\n"])
+    assert second.call.read() == b"OK" and "rejects writes" in second.call.read()
+
+
+def demo():
+    host = machine("laptop")
+    lines = [":kill eu", "@us INCR while-down", ":start", ":cut us ap", ":tour", "@eu GET while-down"]
+    output = host("TMPDIR=$PWD a2 demo " + " ".join(f"-c '{line}'" for line in lines))
+    for text in "now on us", "eu:\n97\nus:\n97\nap:\n95\n", "eu:\n92\nus:\n92\nap:\n92\n", "eu:\n0\nus:\n0\nap:\n0\n", "GET tickets\n92\n":
+        assert text in output, f"{text}\n{output}"
+    assert output.endswith("\n1") and os.listdir(host.root) == ["bin"] and not host.processes(), output
+
+
+def demo_killed():
+    host = machine("laptop")
+    for number in signal.SIGKILL, signal.SIGINT:
+        process = subprocess.Popen([BINARY, "demo"], cwd=host.root, env={**host.environment, "TMPDIR": host.root},
+                                   stdin=subprocess.PIPE, start_new_session=True)
+        until(lambda: len(list(pathlib.Path(host.root).glob("a2-demo-*/*/*/identity"))) == 3)
+        os.killpg(process.pid, number)
+        process.stdin.close(), process.wait()
+        until(lambda: os.listdir(host.root) == ["bin"] and not host.processes())
+
+
+run(globals())
