@@ -147,6 +147,8 @@ struct PeerCommandsTests {
             ("A2.LINK 2 DELAY -1", "-ERR delay must be between 0 and 3600000 milliseconds"),
             ("A2.LINK 2 DELAY 3600001", "-ERR delay must be between 0 and 3600000 milliseconds"),
             ("A2.LINK 2 DELAY x", "-ERR value is not an integer or out of range"),
+            ("A2.INVITE us 0f 60 payload", "-ERR the digest must be 64 lower-case hexadecimal digits"),
+            ("A2.REDEEM secret", "-ERR an invitation can be redeemed only over TLS"),
             ("A2.DEBUG CORRUPT", "-ERR wrong number of arguments for 'a2.debug|corrupt' command"),
             ("A2.DEBUG NOPE", "-ERR unknown subcommand 'NOPE'. Try A2.DEBUG HELP."),
         ])

@@ -29,7 +29,7 @@ final class DemoCluster {
     /// Founds the cluster.
     func launch() throws {
         for attempt in 1... {
-            ports = try Socket.freePorts(2 * nodes.count)
+            ports = try Endpoint.unused(2 * nodes.count).map(\.port)
             do {
                 for node in nodes { try spawn(node, directory: "\(scratch.path)/\(attempt)") }
                 for node in nodes { try waitUntilReady(node) }
