@@ -20,7 +20,8 @@ public enum DiskOperation: Sendable {
     /// Opens or creates the folder. One that is new, damaged or a copy gets `newVoter` as its id.
     case open(newVoter: VoterID, label: [UInt8]?)
     case remove
-    /// Copies the folder to another keyspace with another voter id, and writes `changes` there.
+    /// Copies the folder to another keyspace with another voter id, and writes `changes` there. A restored state
+    /// becomes the snapshot draft.
     case copy(to: KeyspaceID, newVoter: VoterID, changes: [LogChange])
     case write([LogChange])
     case readEntries(ClosedRange<Int>, bytesMax: Int, DiskReader)
@@ -47,6 +48,8 @@ public struct StoredVoter: Sendable {
     public var promised: Ballot
     public var commit: Int
     public var outline: LogOutline
+    /// The size of a state from a backup. It belongs to no position in the log, so only a recovery can use it.
+    public var restoredBytes: Int?
 
     public init(id: VoterID, promised: Ballot, commit: Int, outline: LogOutline) {
         self.id = id

@@ -7,6 +7,8 @@ final class VoterLog {
     let id: VoterID
     let context: ProtocolContext
     let firstConfiguration: Configuration
+    /// Valid while the log is empty.
+    let restoredBytes: Int?
     private(set) var outline: LogOutline
     private(set) var promised: Ballot
     private(set) var commit: Int
@@ -26,7 +28,7 @@ final class VoterLog {
     init(_ keyspace: KeyspaceID, _ stored: StoredVoter, first: Configuration, _ context: ProtocolContext) {
         self.keyspace = keyspace
         self.context = context
-        id = stored.id
+        (id, restoredBytes) = (stored.id, stored.restoredBytes)
         outline = stored.outline
         (firstConfiguration, configuration) = (first, first)
         (promised, durablePromise) = (stored.promised, stored.promised)

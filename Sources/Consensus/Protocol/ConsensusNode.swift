@@ -141,18 +141,23 @@ public final class ConsensusNode {
     }
 
     private func recover(_ old: KeyspaceID, as new: KeyspaceID) {
-        guard let log = participant(old)?.log, log.last.index >= max(log.outline.snapshot?.lastIndex ?? 0, 1) else {
-            return context.output.events.append(.recovered(new, nil))
-        }
+        // A snapshot from another node is no state until the entries that complete it have arrived.
+        guard let log = participant(old)?.log, log.last.index > 0 || log.restoredBytes != nil,
+            log.last.index >= log.outline.snapshot?.lastIndex ?? 0
+        else { return context.output.events.append(.recovered(new, nil)) }
         let voter = context.applicant(context.newVoterID()).voter
         let configuration = Configuration(
             VoterSet(zones: [[voter]], zoneFailures: 0), scope: log.configuration.scope, founder: voter.node)
         let ballot = Ballot(counter: log.promised.counter + 1, voter: voter.id)
         let index = log.last.index + 1
-        let changes: [LogChange] = [
-            .promise(ballot), .entry(LogItem(ballot: ballot, .configuration(configuration)), index: index),
-            .commit(index),
-        ]
+        var changes: [LogChange] = [.promise(ballot)]
+        if index == 1, let byteCount = log.restoredBytes {
+            let first = LogPosition(index: index, ballot: ballot)
+            let mark = SnapshotMark(first: first, lastIndex: index, configuration: configuration, byteCount: byteCount)
+            changes.append(.snapshot(mark, keepsLog: false))
+        } else {
+            changes += [.entry(LogItem(ballot: ballot, .configuration(configuration)), index: index), .commit(index)]
+        }
         recoveries[new] = configuration
         log.request(.copy(to: new, newVoter: voter.id, changes: changes))
     }

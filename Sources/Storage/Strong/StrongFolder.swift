@@ -30,6 +30,26 @@ public struct StrongFolder<D: Disk> {
     /// False while a snapshot from another node still lacks the entries that complete it.
     public var isConsistent: Bool { commit >= snapshot?.lastIndex ?? 0 }
 
+    /// The size of a state from a backup, which counts only while the log is empty.
+    public var restoredBytes: Int? { lastIndex == 0 && checkpoint.restoredBytes > 0 ? checkpoint.restoredBytes : nil }
+
+    /// Creates a folder with the state of a backup, as chunks of a snapshot. The node will be a new voter with an empty
+    /// log. The state is used only by a recovery, and is deleted once a live owner sends its log.
+    public static func writeRestored(
+        _ keyspace: KeyspaceID, label: [UInt8], chunks: [[UInt8]], in directory: String, on disk: D
+    ) throws(StorageError) {
+        var out = ByteBuffer()
+        StrongSnapshotFile.appendPreamble(to: &out)
+        for chunk in chunks { StrongSnapshotFile.append(chunk, to: &out) }
+        var checkpoint = StrongCheckpoint()
+        (checkpoint.label, checkpoint.restoredBytes) = (label, out.count)
+        let store = StrongStore(in: directory, on: disk)
+        try store.create(StrongPaths(keyspace, in: directory), VoterID(rawValue: 0)) { (target) throws(StorageError) in
+            try disk.replace(target.restored, in: target.folder, with: out.view)
+            try checkpoint.write(target, on: disk)
+        }
+    }
+
     /// The keyspaces that have a folder in a data directory, ascending.
     public static func list(in directory: String, on disk: D) throws(StorageError) -> [KeyspaceID] {
         guard try disk.exists(StrongPaths.rootName, in: directory) else { return [] }
@@ -96,17 +116,17 @@ public struct StrongFolder<D: Disk> {
         StorageError(.damaged, paths.segment(batch.segment), at: batch.fileOffset, "a malformed or misplaced record")
     }
 
-    /// Passes each chunk of the snapshot to `body`, after verifying it.
+    /// Passes each chunk of the snapshot or the restored state to `body`, after verifying it.
     func forEachChunk(_ body: ([UInt8]) -> Void) throws(StorageError) {
-        guard let snapshot = checkpoint.snapshot else { return }
-        let path = paths.snapshot(snapshot.number)
+        guard let fileBytes = checkpoint.snapshot?.fileBytes ?? restoredBytes else { return }
+        let path = checkpoint.snapshot.map { paths.snapshot($0.number) } ?? paths.restored
         let file: DiskFile
         do { file = try disk.open(path, for: .reading, permissions: 0) } catch { throw error.missingIfAbsent }
         defer { disk.close(file) }
         var next: Int? = 0
         while let offset = next {
             let piece = try StrongSnapshotFile.read(
-                file, path: path, fileBytes: snapshot.fileBytes, offset: offset, bytesMax: 1 << 20, on: disk)
+                file, path: path, fileBytes: fileBytes, offset: offset, bytesMax: 1 << 20, on: disk)
             piece.chunks.forEach(body)
             next = piece.nextOffset
         }
@@ -116,7 +136,7 @@ public struct StrongFolder<D: Disk> {
     public func replay(_ body: (RunnerOrder) -> Void) throws(StorageError) {
         body(.reset)
         try forEachChunk { body(.load($0)) }
-        if snapshot != nil { body(.finishLoading) }
+        if snapshot != nil || restoredBytes != nil { body(.finishLoading) }
         var index = outline.snapshotIndex
         var rest = places.prefix(commit - index)
         log.forEachBatch { batch in

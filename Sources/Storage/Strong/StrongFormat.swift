@@ -1,11 +1,12 @@
 /// The files of a strong keyspace, in strong/ID/ of the data directory.
 ///
 ///     voter        preamble(16) voter id(8) home(8) crc(4)
-///     checkpoint   preamble(16) promise, commit, log start, durable, last segment, label,
+///     checkpoint   preamble(16) promise, commit, log start, durable, last segment, label, restored length,
 ///                  snapshot number [snapshot mark, file length], crc(4)
 ///     log/         segments as in `LogFormat`, whose entries are records:
 ///                  promise: ballot   entry: index, entry   commit: index
 ///     snapshot/    preamble(16), then chunks: length(8) crc(4) bytes
+///     restored     a state from a backup, in the format of a snapshot
 ///
 /// The protocol's values are as in `ValueCoding`, and other numbers without a size are varints. The log only grows: an
 /// entry at a used index replaces all entries from there on. Replacing the checkpoint is what makes a snapshot count.
@@ -26,6 +27,7 @@ struct StrongPaths {
     var root: String { FileNames.parent(of: folder) }
     var voter: String { FileNames.join(folder, "voter") }
     var checkpoint: String { FileNames.join(folder, "checkpoint") }
+    var restored: String { FileNames.join(folder, "restored") }
     var log: String { FileNames.join(folder, FileNames.log) }
     var snapshots: String { FileNames.join(folder, FileNames.snapshot) }
     /// A folder has this name while it is created or removed.
@@ -65,7 +67,8 @@ extension StorageError {
     var missingIfAbsent: StorageError { errno == Self.noEntry ? StorageError(.missing, path, "missing") : self }
 }
 
-/// The file's own home is part of its contents, so a copy of the folder can be told from the original.
+/// The file's own home is part of its contents, so a copy of the folder can be told from the original. The id 0
+/// marks a folder that was made from a backup.
 enum VoterFile {
     private static let magic: StaticString = "a2 vote\n"
 
@@ -75,7 +78,7 @@ enum VoterFile {
         let file = try disk.open(paths.voter, for: .reading, permissions: 0)
         defer { disk.close(file) }
         let (id, home) = bytes.withView { ($0.word64(at: 0).littleEndian, $0.word64(at: 8).littleEndian) }
-        return (VoterID(rawValue: id), home != disk.home(file))
+        return (VoterID(rawValue: id), id == 0 || home != disk.home(file))
     }
 
     static func write(_ id: VoterID, _ paths: StrongPaths, on disk: some Disk) throws(StorageError) {
@@ -104,6 +107,8 @@ struct StrongCheckpoint {
     var durable: UInt64 = 0
     var lastSegment: UInt64 = 0
     var label: [UInt8] = []
+    /// The length of the restored file; 0 if there is none.
+    var restoredBytes = 0
     var snapshot: (number: UInt64, mark: SnapshotMark, fileBytes: Int)?
 
     private static let magic: StaticString = "a2 ckpt\n"
@@ -115,7 +120,7 @@ struct StrongCheckpoint {
             var reader = ByteReader(bytes)
             (promised, commit) = (reader.ballot(), reader.boundedNumber())
             (logStart, durable, lastSegment) = (reader.varint(), reader.varint(), reader.varint())
-            label = reader.lengthPrefixed().array
+            (label, restoredBytes) = (reader.lengthPrefixed().array, reader.boundedNumber())
             let number = UInt64(reader.boundedNumber())
             if number > 0 { snapshot = (number, reader.snapshotMark(), reader.boundedNumber()) }
             return reader.isValid && reader.isAtEnd
@@ -129,6 +134,7 @@ struct StrongCheckpoint {
         out.append(promised)
         for number in [UInt64(commit), logStart, durable, lastSegment] { out.append(varint: number) }
         out.append(counted: label)
+        out.append(varint: restoredBytes)
         out.append(varint: snapshot?.number ?? 0)
         if let snapshot {
             out.append(snapshot.mark)

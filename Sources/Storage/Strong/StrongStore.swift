@@ -142,10 +142,11 @@ public final class StrongStore<D: Disk> {
         let writer = try StrongWriter(folder, on: disk, segmentBytes: segmentBytes)
         if let label { try writer.setLabel(label) }
         slot.writer = writer
-        let id = folder.isCopy ? newVoter : folder.voter
-        reply(
-            slot,
-            .opened(StoredVoter(id: id, promised: folder.promised, commit: folder.commit, outline: folder.outline)))
+        var stored = StoredVoter(
+            id: folder.isCopy ? newVoter : folder.voter, promised: folder.promised, commit: folder.commit,
+            outline: folder.outline)
+        stored.restoredBytes = folder.restoredBytes
+        reply(slot, .opened(stored))
     }
 
     private static var advice: String {
@@ -173,7 +174,7 @@ public final class StrongStore<D: Disk> {
     }
 
     /// The folder gets its name only when it is complete.
-    private func create(
+    func create(
         _ paths: StrongPaths, _ voter: VoterID, fill: (StrongPaths) throws(StorageError) -> Void
     ) throws(StorageError) {
         if try !disk.exists(StrongPaths.rootName, in: directory) {
@@ -212,7 +213,8 @@ public final class StrongStore<D: Disk> {
     }
 
     private func copy(_ source: StrongPaths, to target: StrongPaths, adding changes: [LogChange]) throws(StorageError) {
-        let checkpoint = try StrongCheckpoint(source, on: disk)
+        var checkpoint = try StrongCheckpoint(source, on: disk)
+        let isRestored = exchange(&checkpoint.restoredBytes, with: 0) > 0
         for name in try disk.list(source.log).sorted() {
             guard let number = FileNames.number(of: name, suffix: FileNames.segmentSuffix) else { continue }
             try copyFile(source.segment(number), to: target.segment(number), in: target.log)
@@ -223,6 +225,11 @@ public final class StrongStore<D: Disk> {
         try checkpoint.write(target, on: disk)
         let folder = try StrongFolder(target, on: disk, mayChange: false, faults: faults)
         let writer = try StrongWriter(folder, on: disk, segmentBytes: segmentBytes)
+        if isRestored, folder.lastIndex == 0 {
+            var chunks: [[UInt8]] = []
+            try StrongFolder(source, on: disk, mayChange: false, faults: faults).forEachChunk { chunks.append($0) }
+            try writer.writeDraft(number: 0, chunks: chunks)
+        }
         for change in changes { try writer.add(change) }
         try writer.close()
     }

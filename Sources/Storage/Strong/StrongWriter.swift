@@ -125,6 +125,10 @@ final class StrongWriter<D: Disk> {
         do { try writer?.sync() } catch { throw stopping(error) }
         // Otherwise the loss of the newest segment could not be noticed.
         if writer?.segmentNumber ?? 0 != checkpoint.lastSegment { try writeCheckpoint { _ in } }
+        if checkpoint.restoredBytes > 0, !places.isEmpty || checkpoint.snapshot != nil {
+            try writeCheckpoint { $0.restoredBytes = 0 }
+            try? disk.remove(paths.restored)
+        }
     }
 
     /// Records the end of the log, so that damage to its last batch is not taken for a torn write.
