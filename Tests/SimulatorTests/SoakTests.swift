@@ -20,6 +20,22 @@ import Testing
 
     static let minutes = Int(environment("A2_SIM_MINUTES") ?? 0)
 
+    /// Every layout of voters. A run is cheap, so each seed of the soak stands for several. Returns the failed runs.
+    private static func runStrongKeyspaces(seed base: UInt64) -> Int {
+        var failed = 0
+        for layout in VotingPlan.Layout.allCases {
+            for seed in (0..<10).map({ base &* 10 &+ $0 }) {
+                let application = ToyApplication(VotingPlan(layout, seed: seed), seed: seed)
+                application.world.run()
+                guard let failure = application.world.failures.first ?? application.world.stall else { continue }
+                failed += 1
+                Issue.record(
+                    "\(layout): \(failure); replay: A2_SIM_SEED=\(seed) swift test --filter VotingSimulationTests")
+            }
+        }
+        return failed
+    }
+
     @Test("Nodes and clusters agree for as long as asked", .enabled(if: minutes > 0))
     func soak() {
         let start = Self.seconds()
@@ -60,6 +76,7 @@ import Testing
                     "seed \(seed), \(members) members: \(simulation.failures.prefix(5).joined(separator: "\n"))")
                 Issue.record(SimulationTests.replay(seed, members))
             }
+            failed += Self.runStrongKeyspaces(seed: seed)
             seed += 1
             if Self.seconds() - told >= 60 || Self.seconds() - start >= Self.minutes * 60 {
                 told = Self.seconds()

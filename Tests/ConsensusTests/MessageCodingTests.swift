@@ -1,0 +1,107 @@
+/// Messages read back as written, and no damaged or extreme message is misread or traps.
+import Base
+import Testing
+
+@testable import Consensus
+
+@Suite struct MessageCodingTests {
+    private static let keyspace = KeyspaceID(rawValue: 5)
+
+    private static func configuration(own: VoterID) -> Configuration {
+        let voters = [own, VoterID(rawValue: 2), VoterID(rawValue: 3)].enumerated().map {
+            Voter(id: $1, node: UInt8($0 + 1), region: "r\($0)")
+        }
+        var configuration = Configuration(
+            VoterSet(zones: [voters], zoneFailures: 0), scope: .local, namedNodes: [1, 2], founder: 1)
+        (configuration.next, configuration.pinnedOwner) = (VoterSet(zones: voters.map { [$0] }, zoneFailures: 1), 2)
+        return configuration
+    }
+
+    /// One of each kind, with numbers from `number`.
+    private static func examples(_ number: () -> Int) -> [DirectMessage] {
+        let (ballot, configuration) = (
+            Ballot(counter: number(), voter: VoterID(rawValue: 2)), configuration(own: VoterID(rawValue: 1))
+        )
+        let position = LogPosition(index: number(), ballot: Ballot(counter: number(), voter: VoterID(rawValue: 2)))
+        let items = [
+            LogItem(ballot: ballot, .barrier), LogItem(ballot: ballot, .payload([1, 2])),
+            LogItem(ballot: ballot, .configuration(configuration)),
+        ]
+        let report = OwnerReport(
+            ballot: ballot, service: 1, commit: number(), configuration: configuration, configurationIndex: number(),
+            voters: configuration.voters.map { .init(voter: $0, lagEntries: 4, isResponsive: true) }, summary: [9])
+        let messages: [VotingMessage] = [
+            .probe, .probeReply(ballot.voter, promised: ballot), .prepare(ballot),
+            .promise(ballot, LogPromise(voter: ballot.voter, last: position, configuration: configuration)),
+            .fetch(ballot, previous: position, commit: number()), .entries(ballot, previous: position, items),
+            .refuse(promised: ballot), .handOver(ballot, commit: number()),
+            .accept(Accept(ballot: ballot, previous: position, items: items, commit: number(), round: number())),
+            .accepted(
+                Accepted(
+                    ballot: ballot, voter: ballot.voter, fits: true, end: number(), round: number(), isReady: false)),
+            .snapshotOffer(
+                ballot,
+                SnapshotMark(first: position, lastIndex: number(), configuration: configuration, byteCount: number())),
+            .snapshotRequest(ballot, snapshotIndex: number(), offset: number()),
+            .snapshotPiece(
+                ballot, SnapshotPiece(snapshotIndex: number(), offset: number(), chunks: [[], [7]], nextOffset: nil)),
+            .owner(report), .application(Applicant(voter: configuration.voters[1], isDurable: true), isLeaving: true),
+            .change(.owner(3), configurationIndex: number(), ticket: .max),
+            .change(.voters([1, 2]), configurationIndex: 0, ticket: 1), .changeRefused(ticket: 2, reason: "why"),
+        ]
+        return [
+            .ping(sentMilliseconds: Int64(number())), .pong(sentMilliseconds: Int64(number())), .parcel([]),
+            .parcel([3]),
+        ]
+            + messages.map { .voting(keyspace, $0) }
+    }
+
+    private func encoded(_ message: DirectMessage) -> [UInt8] {
+        var out = ByteBuffer()
+        message.encode(into: &out)
+        return out.array
+    }
+
+    private func decoded(_ bytes: [UInt8]) throws -> DirectMessage? {
+        try bytes.withView { (view) throws(DirectMessage.Malformed) in try DirectMessage.decode(view)?.message }
+    }
+
+    @Test("A message reads back, a prefix is incomplete, and a flipped bit is noticed") func roundTrip() throws {
+        var random = SeededRandom(seed: 1)
+        for message in Self.examples({ Int(random.next() >> (4 + random.below(60))) }) {
+            let bytes = encoded(message)
+            #expect(try decoded(bytes + [1, 2, 3]) == message)
+            for index in bytes.indices {
+                #expect(try decoded(Array(bytes.prefix(index))) == nil)
+                var flipped = bytes
+                flipped[index] ^= 1 << random.below(8)
+                #expect(throws: DirectMessage.Malformed.self) { try decoded(flipped) }
+            }
+        }
+    }
+
+    @Test("Well-framed messages with random or extreme contents never trap", arguments: 0..<UInt64(20))
+    func extremes(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        let node = ConsensusNode(node: 1, region: "r0", isDurable: true, random: random)
+        let own = VoterID(rawValue: 1)
+        node.take(.open(Self.keyspace, first: Self.configuration(own: own), label: []))
+        node.take(
+            DiskReply(
+                Self.keyspace,
+                .opened(StoredVoter(id: own, promised: .zero, commit: 0, outline: LogOutline(after: nil)))))
+        node.linkOpened(LinkEnd(node: 2, link: 1))
+        for step in 0..<Int64(8) {
+            node.begin(nowMilliseconds: step * 300)
+            for message in Self.examples({ [0, 0, 1, 2, 3, 1 << 60 - 1][random.below(6)] }) where random.below(3) > 0 {
+                var bytes = encoded(message)
+                if random.below(3) == 0 { bytes[16 + random.below(bytes.count - 16)] = UInt8(random.below(256)) }
+                let crc = bytes.withView { crc32c($0.dropFirst(16)) }
+                for index in 0..<4 { bytes[12 + index] = UInt8(truncatingIfNeeded: crc >> (8 * index)) }
+                if let message = try? decoded(bytes) { node.receive(message, from: 2) }
+                _ = node.finish()
+            }
+        }
+        #expect(node.statuses.first?.tolerance != nil)
+    }
+}

@@ -1,0 +1,131 @@
+/// The folders of strong keyspaces on the real file system and in memory. `VotingWorld` covers crashes and full disks.
+import Base
+import Consensus
+import Foundation
+import Simulator
+import Storage
+import TestSupport
+import Testing
+
+@Suite struct StrongStoreTests {
+    private let keyspace = KeyspaceID(rawValue: 0xAB)
+    private let ballot = Ballot(counter: 3, voter: VoterID(rawValue: 1))
+
+    private func perform<D: Disk>(_ operations: [DiskOperation], _ store: StrongStore<D>) throws -> [DiskOutcome] {
+        try store.perform(operations.map { DiskRequest(keyspace, $0) }, unixMilliseconds: 0).map(\.outcome)
+    }
+
+    private func open<D: Disk>(_ store: StrongStore<D>, as id: UInt64) throws -> (voter: StoredVoter, hasWarning: Bool)
+    {
+        let outcomes = try perform([.open(newVoter: VoterID(rawValue: id), label: [7])], store)
+        guard case .opened(let voter) = outcomes.last else { throw TestSupportError("\(outcomes)") }
+        return (voter, outcomes.count > 1)
+    }
+
+    private func payload(_ index: Int) -> [UInt8] { [UInt8](repeating: UInt8(index), count: 500) }
+
+    /// Entries 1 to 40 in several segments, of which 30 are committed, and a snapshot that begins after entry 20.
+    private func fill<D: Disk>(_ directory: String, on disk: D) throws {
+        let store = StrongStore(in: directory, on: disk, segmentBytes: 4096)
+        _ = try open(store, as: 1)
+        let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)
+        let mark = SnapshotMark(
+            first: LogPosition(index: 20, ballot: ballot), lastIndex: 22,
+            configuration: Configuration(voters, scope: .global, founder: 1), byteCount: 3)
+        let replaced = (1...25).map { LogChange.entry(LogItem(ballot: .zero, .payload([0])), index: $0) }
+        let entries = (1...40).map { LogChange.entry(LogItem(ballot: ballot, .payload(payload($0))), index: $0) }
+        let outcomes = try perform(
+            [
+                .write(replaced + [.promise(ballot)] + entries + [.commit(30)]),
+                .writeDraft(draft: 0, chunks: [[1], [], [2, 3]]),
+                .write([.snapshot(mark, keepsLog: true)]), .readEntries(21...22, bytesMax: 1, .runner),
+            ], store)
+        guard case .entries(let items, 21, _) = outcomes[1] else { throw TestSupportError("\(outcomes)") }
+        #expect(items.first?.payload == payload(21))
+        try store.close()
+    }
+
+    private func checkContents<D: Disk>(_ directory: String, on disk: D) throws {
+        #expect(try StrongFolder.list(in: directory, on: disk) == [keyspace])
+        let folder = try StrongFolder(keyspace, in: directory, on: disk)
+        #expect(folder.label == [7] && folder.commit == 30 && folder.lastIndex == 40 && folder.promised == ballot)
+        var (chunks, payloads): ([[UInt8]], [[UInt8]]) = ([], [])
+        try folder.replay { order in
+            if case .load(let chunk) = order { chunks.append(chunk) }
+            if case .apply(let more, _) = order { payloads += more }
+        }
+        #expect(chunks == [[1], [], [2, 3]] && payloads == (21...30).map(payload))
+    }
+
+    private func roundTrip<D: Disk>(_ directory: String, on disk: D) throws {
+        try fill(directory, on: disk)
+        try checkContents(directory, on: disk)
+        let store = StrongStore(in: directory, on: disk)
+        let (voter, hasWarning) = try open(store, as: 2)
+        #expect(voter.id.rawValue == 1 && voter.commit == 30 && !hasWarning)
+        _ = try perform([.remove], store)
+        #expect(try disk.list(directory + "/strong") == [])
+    }
+
+    @Test("A folder replays its snapshot and its committed entries, and can be removed") func replay() throws {
+        let directory = try TemporaryDirectory()
+        try roundTrip(directory.path, on: SystemDisk())
+        let memory = MemoryDisk()
+        try memory.makeDirectory("/data", permissions: 0)
+        try roundTrip("/data", on: memory)
+    }
+
+    @Test("A restored state is no log: a recovery turns it into a snapshot, and an owner's entries delete it")
+    func restored() throws {
+        let disk = SimDisk(seed: 1)
+        try StrongFolder.writeRestored(keyspace, label: [7], chunks: [[1], [2]], in: "/", on: disk)
+        let (store, new) = (StrongStore(in: "/", on: disk, segmentBytes: 4096), KeyspaceID(rawValue: 2))
+        let node = ConsensusNode(node: 1, region: "", isDurable: true, random: SeededRandom(seed: 1))
+        let voters = VoterSet(zones: [[Voter(id: ballot.voter, node: 1, region: "")]], zoneFailures: 0)
+        for input in [
+            ConsensusInput.open(keyspace, first: Configuration(voters, scope: .global, founder: 1), label: [7]),
+            .recover(keyspace, as: new),
+        ] {
+            node.take(input)
+            try store.perform(node.finish().output.diskRequests, unixMilliseconds: 0).forEach(node.take)
+        }
+        #expect(node.statuses.map(\.role) == [.forwarder])
+        for id in [keyspace, new] {
+            var chunks: [[UInt8]] = []
+            try StrongFolder(id, in: "/", on: disk).replay { if case .load(let chunk) = $0 { chunks.append(chunk) } }
+            #expect(chunks == [[1], [2]])
+        }
+        #expect(try StrongFolder(new, in: "/", on: disk).commit == 1)
+        _ = try perform([.write([.entry(LogItem(ballot: ballot, .barrier), index: 1)])], store)
+        #expect(!disk.paths.contains { $0.hasSuffix("restored") })
+    }
+
+    @Test("A copy keeps the log, and is another voter") func copy() throws {
+        let (original, copy) = (try TemporaryDirectory(), try TemporaryDirectory())
+        try fill(original.path, on: SystemDisk())
+        try FileManager.default.copyItem(atPath: original.file("strong"), toPath: copy.file("strong"))
+        let (voter, hasWarning) = try open(StrongStore(in: copy.path, on: SystemDisk()), as: 2)
+        #expect(voter.id.rawValue == 2 && hasWarning)
+        try checkContents(copy.path, on: SystemDisk())
+        #expect(try open(StrongStore(in: copy.path, on: SystemDisk()), as: 3).voter.id.rawValue == 2)
+    }
+
+    @Test(
+        "A folder with any file damaged or missing is set aside unchanged, and the node is another voter",
+        arguments: ["voter", "checkpoint", "snapshot", "log"], [false, true])
+    func damage(part: String, isMissing: Bool) throws {
+        let directory = try TemporaryDirectory()
+        try fill(directory.path, on: SystemDisk())
+        let folder = directory.file("strong/\(keyspace)")
+        let inner = (try? SystemDisk().list("\(folder)/\(part)"))?.filter { $0 != "next" }.max()
+        let name = inner.map { "\(part)/\($0)" } ?? part
+        var bytes = try Data(contentsOf: URL(filePath: "\(folder)/\(name)"))
+        bytes[try #require(bytes.lastIndex { $0 != 0 })] ^= 1
+        try FileManager.default.removeItem(atPath: "\(folder)/\(name)")
+        if !isMissing { try bytes.write(to: URL(filePath: "\(folder)/\(name)")) }
+        let (voter, hasWarning) = try open(StrongStore(in: directory.path, on: SystemDisk()), as: 2)
+        #expect(voter.id.rawValue == 2 && voter.outline.last == .start && hasWarning)
+        #expect(
+            FileManager.default.contents(atPath: "\(folder).damaged.\(voter.id)/\(name)") == (isMissing ? nil : bytes))
+    }
+}

@@ -1,0 +1,72 @@
+/// The rules of the protocol that a mutation test leaves out, each with the kind of run that shows the harm soonest.
+import Consensus
+import Storage
+
+public enum VotingMutation: String, CaseIterable, Sendable {
+    case q1, promise, ack, resume, ownlog, longest, slotwise, barrier, blind, joint, overlap, oldvoters, wiped
+    case dirty, noround, oldround, rollback, late, snapshot
+    case quorumsFromHealth, noticeBeforeCommit, logCutAtDamage, snapshotServedEarly
+
+    /// The run has all rules; `leaveOut` removes this one.
+    public func plan(seed: UInt64) -> VotingPlan {
+        var plan = VotingPlan(self == .q1 ? .unequalRegions : .threeRegions, seed: seed)
+        (plan.regions, plan.namedNodes) = self == .q1 ? ([0, 0, 0, 1, 2], [1, 2, 3, 4, 5]) : ([0, 1, 2], nil)
+        plan.faults = [.networkPartition, .steal]
+        switch self {
+        case .promise, .ack, .resume:
+            plan.faults.append(.crash)
+            (plan.diskMicroseconds, plan.malicePercent[self == .promise ? .promised : .acknowledged]) = (15_000, 50)
+        case .barrier, .slotwise, .blind:
+            (plan.settings.messageBytes, plan.settings.snapshotAfterBytes, plan.readPercent) = (1, 1 << 20, 0)
+            (plan.malicePercent[.tookOver], plan.malicePercent[.committed]) = (50, 50)
+        case .joint, .overlap, .oldvoters:
+            plan.faults += [.changeOfVoters, .changeOfVoters]
+            (plan.lossPercent, plan.malicePercent) = (0, [.changedVoters: 60])
+            plan.addSpareNodes()
+        case .wiped: plan.faults.append(.lostFolder)
+        case .logCutAtDamage: plan.faults.append(.damagedFolder)
+        case .noround: (plan.readPercent, plan.partitionMilliseconds, plan.lossPercent) = (90, 300, 0)
+        case .oldround:
+            // Only an owner's first read after its last answered round is at risk, so no heartbeat may intervene.
+            plan.faults = [.stoppedClock, .stoppedClock, .steal]
+            (plan.readPercent, plan.partitionMilliseconds, plan.lossPercent, plan.stallPerMille) = (60, 300, 0, 0)
+            (plan.thinkMicroseconds, plan.faultMilliseconds, plan.faultsEndMilliseconds) = (150_000, 400, 4000)
+            (plan.diskMicroseconds, plan.malicePercent) = (1000, [:])
+        case .snapshot, .snapshotServedEarly:
+            plan.faults.append(.crash)
+            plan.settings.snapshotAfterBytes = 500
+        default: break
+        }
+        return plan
+    }
+
+    public func leaveOut(of plan: inout VotingPlan) {
+        plan.reusesVoterIDs = self == .wiped
+        if self == .logCutAtDamage { plan.storageFaults = .durableIgnored }
+        plan.consensusFaults =
+            switch self {
+            case .q1: .takeoverWithoutMajority
+            case .promise: .promiseBeforeSync
+            case .ack: .acknowledgementBeforeSync
+            case .resume: .resumesBallot
+            case .ownlog: .keepsOwnLog
+            case .longest: .takesLongestLog
+            case .slotwise: .fillsSlots
+            case .barrier: .commitsBeforeBarrier
+            case .blind: .commitsUnmatched
+            case .joint: .changesVotersAtOnce
+            case .overlap: .leavesJointEarly
+            case .oldvoters: .countsOwnVoters
+            case .dirty: .repliesBeforeCommit
+            case .noround: .repliesWithoutRound
+            case .oldround: .countsEarlierRound
+            case .rollback: .skipsReload
+            case .late: .appendsLateBatch
+            case .snapshot: .adoptsUncommittedSnapshot
+            case .quorumsFromHealth: .quorumsFromHealth
+            case .noticeBeforeCommit: .noticesBeforeCommit
+            case .snapshotServedEarly: .readsBeforeSnapshotEnd
+            case .wiped, .logCutAtDamage: []
+            }
+    }
+}

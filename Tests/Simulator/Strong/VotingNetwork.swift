@@ -1,0 +1,114 @@
+/// The direct links of simulated nodes. Every message passes through the real codec.
+///
+/// A link is FIFO, as TCP is. The protocol's own messages may also vanish from it, which is harsher than TCP. A lost
+/// parcel ends the connection, because the origins rely on hearing of that.
+import Base
+import Consensus
+
+final class VotingNetwork {
+    private final class Connection {
+        let number: Int
+        /// By direction: from the lower node, and from the higher.
+        var arrivals: [Int64] = [0, 0]
+        var hasLostParcel = false
+        var isOpen = true
+
+        init(number: Int) { self.number = number }
+    }
+
+    private unowned let world: VotingWorld
+    private var connections: [Int: Connection] = [:]
+    private var connectionCount = 0
+    /// By `key(from, to)`.
+    var blocked: Set<Int> = []
+    private var buffer = ByteBuffer()
+
+    init(_ world: VotingWorld) { self.world = world }
+
+    static func key(_ from: UInt8, _ to: UInt8) -> Int { Int(from) << 8 | Int(to) }
+
+    private func pair(_ one: UInt8, _ other: UInt8) -> Int { Self.key(min(one, other), max(one, other)) }
+
+    private func latency(_ from: VotingMachine, _ to: VotingMachine) -> Int64 {
+        world.plan.roundTripMicroseconds.map { Int64($0[from.region][to.region] / 2) } ?? 1000 + world.delay(2000)
+    }
+
+    /// Runs `body` at the receiver, after everything sent before on this connection.
+    private func transmit(
+        _ connection: Connection, _ from: VotingMachine, _ to: VotingMachine, _ body: @escaping () -> Void
+    ) {
+        let direction = from.node < to.node ? 0 : 1
+        connection.arrivals[direction] = max(connection.arrivals[direction], world.now + latency(from, to))
+        to.after(connection.arrivals[direction] - world.now, body)
+    }
+
+    /// Which connection each end believes in, by `key(node, peer)`.
+    private var adopted: [Int: Connection] = [:]
+
+    func connect(_ machine: VotingMachine) {
+        for other in world.machines where other !== machine { connect(machine, other) }
+    }
+
+    private func connect(_ one: VotingMachine, _ other: VotingMachine) {
+        guard one.isUp, other.isUp, connections[pair(one.node, other.node)] == nil else { return }
+        connectionCount += 1
+        let connection = Connection(number: connectionCount)
+        connections[pair(one.node, other.node)] = connection
+        for (from, to) in [(one, other), (other, one)] {
+            transmit(connection, from, to) { [unowned self] in
+                guard connection.isOpen else { return }
+                adopted[Self.key(to.node, from.node)] = connection
+                to.drive { $0.linkOpened(LinkEnd(node: from.node, link: connection.number)) }
+            }
+        }
+    }
+
+    func disconnect(_ machine: VotingMachine) {
+        for other in world.machines where other !== machine {
+            adopted[Self.key(machine.node, other.node)] = nil
+            reset(machine, other)
+        }
+    }
+
+    /// Each end hears of it by itself. Messages on their way arrive up to a random point.
+    func reset(_ one: VotingMachine, _ other: VotingMachine) {
+        guard let connection = connections.removeValue(forKey: pair(one.node, other.node)) else { return }
+        connection.isOpen = false
+        for (from, to) in [(one, other), (other, one)] {
+            to.after(latency(from, to)) { [unowned self] in
+                guard adopted[Self.key(to.node, from.node)] === connection else { return }
+                adopted[Self.key(to.node, from.node)] = nil
+                to.drive { $0.linkClosed(from.node) }
+            }
+        }
+        world.after(1000 + world.delay(20_000)) { [unowned self] in connect(one, other) }
+    }
+
+    func send(_ message: DirectMessage, from: VotingMachine, to node: UInt8) {
+        guard let connection = adopted[Self.key(from.node, node)], connection.isOpen else { return }
+        let to = world.machine(node)
+        let isBlocked = blocked.contains(Self.key(from.node, node))
+        if case .parcel = message {
+            if isBlocked, !exchange(&connection.hasLostParcel, with: true) {
+                world.after(world.delay(200_000)) { [unowned self] in if connection.isOpen { reset(from, to) } }
+            }
+            if connection.hasLostParcel { return }
+        } else if isBlocked || world.hasFaults && world.random.below(100) < world.plan.lossPercent {
+            return
+        }
+        buffer.removeAll()
+        message.encode(into: &buffer)
+        guard let (decoded, _) = try? DirectMessage.decode(buffer.view) else {
+            return world.fail("unreadable: \(message)")
+        }
+        let isSplit = world.random.below(50) == 0
+        transmit(connection, from, to) { [unowned self] in
+            guard adopted[Self.key(node, from.node)] === connection else { return }
+            world.trace("\(from.node) → \(node): \(decoded)", level: 2)
+            to.drive {
+                if isSplit { $0.noteProgress(from: from.node) }
+                $0.receive(decoded, from: from.node)
+            }
+        }
+    }
+}

@@ -1,0 +1,106 @@
+/// The layout, the timing and the faults of one simulated run of strong keyspaces.
+import Base
+import Consensus
+import Storage
+
+public struct VotingPlan: Sendable {
+    /// The nodes of each region, and the commit scope.
+    public enum Layout: String, CaseIterable, Sendable {
+        case one, two, threeInOneRegion, fiveInTwoRegions, threeRegions, unequalRegions, nineGlobal, nineLocal
+
+        public var regions: [Int] {
+            switch self {
+            case .one: [1]
+            case .two: [2]
+            case .threeInOneRegion: [3]
+            case .fiveInTwoRegions: [3, 2]
+            case .threeRegions: [1, 1, 1]
+            case .unequalRegions: [3, 1, 1]
+            case .nineGlobal, .nineLocal: [3, 3, 3]
+            }
+        }
+    }
+
+    public enum Fault: CaseIterable, Sendable {
+        /// Messages are lost between two sides, possibly in one direction only.
+        case networkPartition
+        case linkReset, steal, crash, pause, orderlyRestart, fullDisk
+        /// The monotonic clock stands still, as in a suspended virtual machine.
+        case stoppedClock
+        case wallClockJump, changeOfVoters, changeOfOwner
+        /// At most one of these two happens in a run.
+        case lostFolder, damagedFolder
+    }
+
+    /// A step of the protocol at which a fault is more likely to do harm.
+    public enum Moment: CaseIterable, Sendable { case promised, acknowledged, tookOver, committed, changedVoters }
+
+    /// By node, from node 1 on.
+    public var regions: [Int]
+    public var scope = CommitScope.global
+    /// Nil for AUTO.
+    public var namedNodes: [UInt8]?
+    public var settings = ConsensusSettings()
+    public var segmentBytes = 4096
+    public var faults: [Fault] = []
+    /// The mean time between faults, and their end.
+    public var faultMilliseconds = 100
+    public var faultsEndMilliseconds = 0
+    public var partitionMilliseconds = 80
+    /// The chance of a fault right after each kind of step.
+    public var malicePercent: [Moment: Int] = [:]
+    public var lossPercent = 0
+    /// The chance that a queue, a disk or a message stalls for up to 200 ms.
+    public var stallPerMille = 0
+    public var diskMicroseconds = 1000
+    public var queueMicroseconds = 300
+    /// Between two regions. Nil for a random delay of 1 to 3 ms.
+    public var roundTripMicroseconds: [[Int]]?
+    public var readPercent = 30
+    public var thinkMicroseconds = 10_000
+
+    public var consensusFaults: ConsensusFaults = []
+    public var storageFaults: StorageFaults = []
+    /// A fault of its own: a new folder takes the voter id of the lost one.
+    public var reusesVoterIDs = false
+
+    /// No faults, and the timing of a real node.
+    public init(regions counts: [Int]) {
+        regions = counts.enumerated().flatMap { region, count in repeatElement(region, count: count) }
+    }
+
+    public init(_ layout: Layout) {
+        self.init(regions: layout.regions)
+        if layout == .nineLocal { scope = .local }
+        if layout == .unequalRegions { namedNodes = [1, 2, 3, 4, 5] }
+    }
+
+    /// Random faults, with timers and sizes so small that a second has many elections and snapshots.
+    public init(_ layout: Layout, seed: UInt64) {
+        self.init(layout)
+        var random = SeededRandom(seed: seed ^ 0x706C_616E)
+        func pick<Value>(_ values: Value...) -> Value { values[random.below(values.count)] }
+        let patience: Int64 = pick(60, 150)
+        (settings.heartbeatMilliseconds, settings.electionMilliseconds) = (20, patience)
+        (settings.quorumLossMilliseconds, settings.reportMilliseconds) = (4 * patience, 60)
+        (settings.trafficWindowMilliseconds, settings.retentionMilliseconds) = (pick(150, 5000), 300)
+        settings.changeTimeoutMilliseconds = 1000
+        (settings.messageBytes, settings.windowBytes) = (pick(1, 300, 4000), pick(300, 10_000))
+        (settings.uncommittedBytes, settings.cacheBytes) = (pick(1000, 100_000), pick(0, 1000, 100_000))
+        settings.snapshotAfterBytes = pick(500, 3000, 1 << 20)
+        (faultMilliseconds, faultsEndMilliseconds, partitionMilliseconds) = (pick(40, 100, 250), 1200, pick(80, 300))
+        (lossPercent, stallPerMille, diskMicroseconds) = (pick(0, 0, 2, 15), pick(0, 5, 30), pick(1000, 4000, 15_000))
+        (readPercent, thinkMicroseconds) = (pick(20, 50, 90), pick(10_000, 40_000))
+        faults = [.networkPartition] + Fault.allCases.filter { _ in pick(true, false) }
+        for moment in Moment.allCases { malicePercent[moment] = pick(0, 0, 20, 50) }
+        if faults.contains(.changeOfVoters) { addSpareNodes() }
+    }
+
+    /// Nodes that a change of voters can choose.
+    public mutating func addSpareNodes() {
+        guard regions.count < 6 else { return }
+        let regionCount = Set(regions).count
+        if regions.count < 3 || regionCount > 2 { namedNodes = (1...UInt8(regions.count)).map { $0 } }
+        regions += (0..<3).map { $0 % regionCount }
+    }
+}
