@@ -75,6 +75,13 @@ public struct DataDirectory<D: Disk>: ~Copyable {
         do throws(StorageError) {
             try disk.makeDirectory(path, permissions: FileNames.directoryPermissions)
         } catch {
+            // The missing parent of an absolute path may be a volume that is not mounted.
+            let parent = FileNames.parent(of: path)
+            if error.errno == StorageError.noEntry, !path.hasPrefix("/"), parent != "." {
+                try makeDirectory(parent, on: disk)
+                try disk.syncDirectory(FileNames.parent(of: parent))
+                return try disk.makeDirectory(path, permissions: FileNames.directoryPermissions)
+            }
             guard error.errno == StorageError.exists else { throw error }
         }
     }
