@@ -7,6 +7,7 @@ import PackageDescription
 ///     a2 → Server Bench Console Offline Manual
 ///     Server → Core Storage Options TLS     Offline → Core Storage Client     Storage → Replication OS Consensus
 ///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options TLS
+///     Server Bench → GRPC → RESP CHTTP2   Server → CYAML   A2Client → Client
 ///     OS → Base CLinux                  TLS → OS COpenSSL
 ///     ──── below: no syscalls, no clock, no entropy, no Foundation, no async ────
 ///     Core Manual → Commands → NodeState CLua CXXHash   NodeState → Engine RDB RESP Replication Options Consensus
@@ -96,7 +97,10 @@ let package = Package(
         .target(name: "COpenSSL", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
         module("TLS", ["Base", "OS", "COpenSSL"]),
         module("Client", ["Base", "RESP", "OS", "Options", "TLS"]),
-        module("Bench", ["Base", "RESP", "OS", "Options", "TLS", "Client"]),
+        .target(name: "CHTTP2", linkerSettings: [.linkedLibrary("nghttp2")]),
+        .target(name: "CYAML", linkerSettings: [.linkedLibrary("yaml")]),
+        module("GRPC", ["Base", "RESP", "CHTTP2"]),
+        module("Bench", ["Base", "RESP", "OS", "Options", "TLS", "Client", "GRPC"]),
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
         module("Console", ["Base", "RESP", "OS", "Options", "NodeState", "Commands", "Client", "CEdit"]),
         module(
@@ -109,11 +113,13 @@ let package = Package(
             "Server",
             [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
-                "Storage", "TLS", "CLinux", "Consensus",
+                "Storage", "TLS", "CLinux", "Consensus", "CYAML", "GRPC",
             ]),
         .executableTarget(
             name: "a2",
-            dependencies: ["Base", "Manual", "OS", "Options", "Client", "Server", "Bench", "Console", "Offline"],
+            dependencies: [
+                "Base", "Manual", "OS", "Options", "Client", "Server", "Bench", "Console", "Offline", "GRPC",
+            ],
             swiftSettings: settings),
 
         // Drives real processes; shared by every test target that does.
@@ -142,6 +148,7 @@ let package = Package(
                 "Storage", "Client", "Offline", "TestSupport",
             ]),
         tests("ConsensusTests", ["Base", "Consensus", "Storage", "Simulator", "TestSupport"]),
+        tests("GRPCTests", ["Base", "RESP", "GRPC", "TestSupport"]),
         tests("RDBTests", ["Base", "RDB"]),
         tests("RESPTests", ["Base", "RESP"]),
         tests("EngineTests", ["Base", "CRDT", "Engine", "TestSupport"]),

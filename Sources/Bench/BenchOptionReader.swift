@@ -21,6 +21,7 @@ struct BenchOptionReader {
     private var usesRESP3 = false
     private var uri: String?
     private var list: [String] = []
+    private var grpcPorts: [UInt16] = []
 
     private func bad(_ name: String, _ value: String, _ wanted: String) -> BenchFailure {
         BenchOptions.usage("--\(name): '\(value)' is not \(wanted)")
@@ -52,6 +53,10 @@ struct BenchOptionReader {
             }
             password = answer
         case "targets": list += value.split(separator: ",").map(String.init)
+        case "grpc":
+            for port in value.split(separator: ",", omittingEmptySubsequences: false) {
+                grpcPorts.append(UInt16(try integer(name, String(port), 1...65535)))
+            }
         // ClientSecurity has read these.
         default: return SharedFlags.encryption().contains { $0.name == name }
         }
@@ -237,6 +242,12 @@ extension BenchOptionReader {
             if uri != nil || unixPath != nil { throw BenchOptions.usage("--targets and -u or -s cannot be combined") }
             for entry in list { targets.append(try target(entry)) }
         }
+        if grpcPorts.isEmpty { return targets }
+        guard grpcPorts.count == targets.count else { throw BenchOptions.usage("--grpc needs one port for each node") }
+        guard !usesRESP3, targets.allSatisfy({ $0.endpoint.database == 0 && $0.endpoint.socketPath == nil }) else {
+            throw BenchOptions.usage("--grpc cannot be combined with RESP3, another database or a Unix socket")
+        }
+        for index in targets.indices { targets[index].grpcPort = grpcPorts[index] }
         return targets
     }
 

@@ -96,7 +96,7 @@ public struct NamedNodes: Sendable {
 
     public static func read(_ text: String, path: String) throws(ClientError) -> NamedNodes {
         var nodes = NamedNodes()
-        if [".json", ".conf"].contains(where: path.lowercased().hasSuffix) { return nodes }
+        if [".json", ".yaml", ".yml", ".conf"].contains(where: path.lowercased().hasSuffix) { return nodes }
         var members: [ConfigurationMember]
         do { members = try TOMLDocument.read(text).members } catch { throw .usage("\(path):\(error)") }
         members.removeAll { $0.path.count < 3 || !$0.path.starts(with: ["console", "nodes"]) }

@@ -55,6 +55,9 @@ public final class TLSStream {
         bytes.count >= 2 && bytes[0] == 0x16 && bytes[1] == 3
     }
 
+    /// Call before the handshake.
+    public func negotiateHTTP2() { a2_tls_negotiate_http2(session) }
+
     public var isEstablished: Bool { SSL_is_init_finished(session) == 1 }
 
     /// Positive once the handshake is complete. `send` and `receive` also advance it.

@@ -1,4 +1,5 @@
 /// `a2 generate`: prints the templates of the Manual module, or writes them into a directory.
+import GRPC
 import Manual
 import OS
 import Options
@@ -28,11 +29,12 @@ func generate(_ arguments: Arguments) throws(UsageError) -> Int32 {
         case "dashboard": [("dashboard.json", MonitoringFiles.dashboard)]
         case "alerts": [("alerts.yaml", MonitoringFiles.alerts)]
         case "debian": try DebianPackage.files(manDirectory: arguments.value("man-dir") ?? "man")
+        case "proto": ProtoFile.served.map { ($0.path, $0.text) }
         default: throw UsageError("generate needs one of: \(arguments.subcommand.operandWords.joined(separator: ", "))")
         }
     guard let directory = arguments.value("out"), !directory.isEmpty else {
-        guard files.count == 1 else { throw UsageError("a package is several files: give --out DIR") }
-        Terminal.print(files[0].text)
+        guard kind != "debian" else { throw UsageError("a package is several files: give --out DIR") }
+        Terminal.print(files.map(\.text).joined(separator: "\n"))
         return ExitStatus.success
     }
     do throws(SystemError) {

@@ -77,9 +77,18 @@ private func print(_ arguments: Arguments, oneOf names: [String], _ render: (Str
     return ExitStatus.success
 }
 
+/// The file to which standard output is redirected, if any.
+private func outputPath() -> String {
+    var path = [CChar](repeating: 0, count: Int(PATH_MAX))
+    let count = readlink("/proc/self/fd/1", &path, path.count)
+    return String(decoding: path.prefix(max(count, 0)).map(UInt8.init(bitPattern:)), as: UTF8.self)
+}
+
 private func serve(_ arguments: Arguments) throws(UsageError) -> Int32 {
     if arguments.has("generate-config") {
-        Terminal.print(Settings.generatedConfiguration)
+        let named = arguments.has("json") ? "json" : try arguments.choice("format")
+        let format = named.flatMap(ConfigurationFormat.init(rawValue:)) ?? ConfigurationFormat(path: outputPath())
+        Terminal.print(Settings.generatedConfiguration(format))
         return ExitStatus.success
     }
     if arguments.has("generate-unit") {
@@ -92,7 +101,7 @@ private func serve(_ arguments: Arguments) throws(UsageError) -> Int32 {
         _ = try launch.password()
         try launch.checkEntrances()
         let peers = try launch.peerOptions()
-        for warning in launch.warnings + peers.warnings { Terminal.printError("a2: \(warning)\n") }
+        for warning in launch.notes + launch.warnings + peers.warnings { Terminal.printError("a2: \(warning)\n") }
         let isJSON = arguments.has("json")
         Terminal.print(isJSON ? launch.settings.jsonReport : launch.settings.report)
         return ExitStatus.success

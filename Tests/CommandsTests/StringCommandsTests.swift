@@ -9,6 +9,21 @@ import Testing
         #expect(NodeHarness().line("PFSELFTEST") == "+OK")
     }
 
+    @Test func timeOfLastWrite() {
+        let node = NodeHarness()
+        let start = node.nowMilliseconds
+        #expect(node.line("A2.GETMTIME k") == node.line("GET k"))
+        for (command, value, elapsed) in [("SET k 1", "1", Int64(0)), ("INCR k", "2", 5000)] {
+            node.nowMilliseconds = start + elapsed
+            _ = node.line(command)
+            node.nowMilliseconds += 1000
+            let reply = node.run([Array("A2.GETMTIME".utf8), Array("k".utf8)])
+            #expect(String(decoding: reply, as: UTF8.self) == "*2\r\n$1\r\n\(value)\r\n:\(start + elapsed)\r\n")
+        }
+        _ = node.line("HSET h f v")
+        #expect(node.line("A2.GETMTIME h").hasPrefix("-WRONGTYPE"))
+    }
+
     @Test func lcsBoundsItsMemory() {
         let node = NodeHarness()
         let long = [UInt8](repeating: 0x61, count: 13_000)

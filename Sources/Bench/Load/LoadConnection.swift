@@ -79,6 +79,7 @@ struct LoadConnection: ~Copyable {
     let successor: Int
     var socket: Int32 = -1
     var tls: TLSStream?
+    var tunnel: CallTunnel?
     var state = State.closed
     /// In the queue of those that may send.
     var isQueued = false

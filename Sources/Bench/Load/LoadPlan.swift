@@ -7,6 +7,10 @@ import OS
 public struct LoadTarget: Sendable {
     public var endpoint: Endpoint
     public var usesRESP3: Bool
+    /// The load goes to this port as gRPC calls.
+    var grpcPort: UInt16?
+
+    var loadPort: UInt16 { grpcPort ?? endpoint.port }
 
     public init(_ endpoint: Endpoint, usesRESP3: Bool = false) {
         self.endpoint = endpoint
@@ -18,12 +22,14 @@ public struct LoadTarget: Sendable {
 
     func connect() throws(SystemError) -> Int32 {
         if let path = endpoint.socketPath { return try Socket.connect(path: path).release() }
-        return try Socket.connect(address: endpoint.host, port: endpoint.port).release()
+        return try Socket.connect(address: endpoint.host, port: loadPort).release()
     }
 
     /// The setup commands of every connection, and their number of replies.
     var prologue: (bytes: [UInt8], replies: Int) {
         var commands: [[String]] = []
+        // Each call carries the password.
+        if grpcPort != nil { return (Array("*1\r\n$4\r\nPING\r\n".utf8), 1) }
         if usesRESP3 {
             commands.append(endpoint.helloCommand(clientName: nil))
         } else if let command = endpoint.authCommand {

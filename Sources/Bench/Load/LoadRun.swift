@@ -119,7 +119,7 @@ enum LoadRun {
             for target in plan.targets {
                 resolved.append(
                     target.endpoint.socketPath == nil
-                        ? try SocketAddress.resolve(target.endpoint.host, port: target.endpoint.port) : [])
+                        ? try SocketAddress.resolve(target.endpoint.host, port: target.loadPort) : [])
             }
             let addresses = resolved
             var threads: [Thread] = []

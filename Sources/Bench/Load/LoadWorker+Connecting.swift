@@ -45,6 +45,9 @@ extension LoadWorker {
         do {
             connections[index].tls = try ClientSecurity.stream(over: connections[index].socket, to: target.endpoint)
         } catch { return board.fail(BenchFailure(error)) }
+        if target.grpcPort != nil {
+            connections[index].tunnel = CallTunnel(connections[index].socket, connections[index].tls, to: target)
+        }
         var prologue = target.prologue
         // The handshake is over before the first request is timed.
         if connections[index].tls != nil, prologue.replies == 0 { prologue = (Array("PING\r\n".utf8), 1) }
@@ -108,6 +111,7 @@ extension LoadWorker {
         if connections[index].socket >= 0 { Socket.close(connections[index].socket) }
         connections[index].socket = -1
         connections[index].tls = nil
+        connections[index].tunnel = nil
         connections[index].state = .closed
         connections[index].output.removeAll()
         connections[index].carry.removeAll()

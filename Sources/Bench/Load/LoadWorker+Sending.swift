@@ -211,7 +211,8 @@ extension LoadWorker {
     func send(_ index: Int) {
         while !connections[index].output.isEmpty {
             let count =
-                connections[index].tls?.send(connections[index].output.view)
+                connections[index].tunnel?.send(connections[index].output.view)
+                ?? connections[index].tls?.send(connections[index].output.view)
                 ?? Socket.send(connections[index].socket, connections[index].output.view)
             if count == Errno.wouldBlock { return }
             if count <= 0 { return lose(index) }

@@ -219,7 +219,7 @@ final class LoadWorker {
         let index = Int(event.token)
         switch connections[index].state {
         case .open, .greeting:
-            if event.isReadable { receive(index) }
+            if event.isReadable || connections[index].tunnel != nil { receive(index) }
             if event.isWritable, connections[index].state != .closed, !connections[index].output.isEmpty { send(index) }
         case .connecting: if event.isWritable { finishConnecting(index) }
         case .closed: break
@@ -232,7 +232,8 @@ final class LoadWorker {
             let kept = connections[index].carry.count
             if kept > 0 { receiveBuffer.update(from: connections[index].carry.view.start, count: kept) }
             let count =
-                connections[index].tls?.receive(into: receiveBuffer + kept, count: Self.receiveBytes)
+                connections[index].tunnel?.receive(into: receiveBuffer + kept, count: Self.receiveBytes)
+                ?? connections[index].tls?.receive(into: receiveBuffer + kept, count: Self.receiveBytes)
                 ?? Socket.receive(
                     connections[index].socket, into: receiveBuffer + kept, count: Self.receiveBytes)
             if count == Errno.wouldBlock { return }

@@ -23,6 +23,11 @@ let a2Commands: [Command] = [
         since: "0.1.0", group: "a2", conflict: "shows every concurrent value that has not been compacted yet",
         handler: meta),
     Command(
+        name: "A2.GETMTIME", arity: 2, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key",
+        summary:
+            "Reads a string and the Unix time of its last write in milliseconds. Replies null if the key is missing.",
+        since: "0.1.0", group: "a2", handler: getWithTime),
+    Command(
         name: "A2.VERSIONS", arity: -1, flags: flags, arguments: "[partition]",
         summary:
             "Shows the version vector of one partition or of all: the latest timestamp that this node has applied from each replica.",
@@ -133,6 +138,19 @@ private final class VersionsWalk: Walk {
             call.reply.versions(stamps)
         }
     }
+}
+
+// MARK: A2.GETMTIME
+
+@Sendable
+private func getWithTime(_ call: inout Invocation) throws(CommandError) {
+    let key = call.key(1)
+    let value = key.read()
+    if case .wrongType = value { throw .wrongType }
+    guard let description = key.describe() else { return call.reply.null() }
+    call.reply.array(2)
+    call.replyValue(value)
+    call.reply.integer(description.stamp.unixMilliseconds)
 }
 
 // MARK: A2.META

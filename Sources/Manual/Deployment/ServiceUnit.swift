@@ -8,7 +8,9 @@ public enum ServiceUnit {
     public static func text(executable: String, flags: [FlagValue]) throws(UsageError) -> String {
         var command = [executable, "serve"]
         for flag in flags {
-            guard let row = OptionTable.row(named: flag.option.name) else { preconditionFailure("no \(flag.spelling)") }
+            guard let row = flag.option?.row else {
+                throw UsageError("a unit needs a2's own flags: --check-config shows those for \(flag.spelling)")
+            }
             if row.isSecret {
                 throw UsageError(
                     "every user may read a unit: give a password with --password-file, not \(flag.spelling)")

@@ -3,11 +3,11 @@ import Options
 
 public enum ManualPages {
     /// Written by hand in man/. The binary does not contain them, so that an edit compiles nothing.
-    public static let handwritten = ["a2-durability.7", "a2-replication.7", "a2-undo.7"]
+    public static let handwritten = ["a2-client.7", "a2-durability.7", "a2-grpc.7", "a2-replication.7", "a2-undo.7"]
 
     public static let generated =
         ["a2.1"] + tools.filter { !$0.isHidden }.map { "a2-\($0.name).1" }
-        + ["a2-serve.8", "a2.toml.5", "a2-commands.7"] + Guide.all.map(\.pageName)
+        + ["a2-serve.8", "a2.toml.5", "a2-commands.7", "a2-switching.7"] + Guide.all.map(\.pageName)
 
     private static let tools = [
         Subcommand.demo, .console, .bench, .snapshot, .inspect, .cluster, .certificates, .generate,
@@ -18,6 +18,7 @@ public enum ManualPages {
         let name = generated.first { $0.dropLast(2) == name } ?? name
         return switch name {
         case "a2-commands.7": CommandPages.manual
+        case "a2-switching.7": SwitchingPage.manual
         case "a2.1": overview
         case "a2-serve.8": serve
         case "a2.toml.5": configuration
@@ -99,7 +100,8 @@ public enum ManualPages {
     private static var configuration: String {
         var text = Mdoc.head("a2.toml", "5", "configuration of a2 serve")
         text += ".Sh DESCRIPTION\nThe file is in TOML format.\nComments start with\n.Ql # .\n"
-        text += "A file whose name ends in .json is JSON with the same structure.\n"
+        text += "A file whose name ends in .json, .yaml or .yml is JSON or YAML with the same structure.\n"
+        text += "There, null leaves an option unset.\n"
         text += "Put each key in its table, or at the top of the file before any table.\n"
         text += "An unknown key, or one set twice, is an error.\n.Pp\n"
         text +=

@@ -27,7 +27,7 @@ struct NodeSetup {
         (configurationPath, stateDirectory) = try Self.places(tool.arguments, environment)
         directory = Files.directory(of: configurationPath)
         logPath = stateDirectory + "/a2.log"
-        if let flag = tool.arguments.options.first(where: { Self.ownedOptions.contains($0.option) }) {
+        if let flag = tool.arguments.options.first(where: { $0.option.map(Self.ownedOptions.contains) == true }) {
             throw tool.arguments.usage("\(flag.spelling): this command creates the secrets and certificates itself")
         }
         do {

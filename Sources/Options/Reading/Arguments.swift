@@ -27,6 +27,7 @@ public struct Arguments: Sendable {
         switch arguments.first {
         case nil, "-h", "--help": subcommand = Self.subcommand("help")
         case "-V", "--version": subcommand = Self.subcommand("version")
+        case "start": subcommand = Self.subcommand("serve")  // As Atlas calls it.
         case let name?:
             guard let known = Subcommand.named(name) else { throw Self.unknown(name) }
             subcommand = known
@@ -150,6 +151,7 @@ public struct Arguments: Sendable {
             flags.insert("help")
             return
         }
+        if try takeForeign(argument, nil, &rest) { return }
         guard let flag = invoked.flag(letter: letter) else { throw unknownFlag(argument) }
         try take(flag, spelled: argument, nil, &rest)
     }
@@ -159,6 +161,7 @@ public struct Arguments: Sendable {
         let name = String(parts[0])
         let value = parts.count > 1 ? String(parts[1]) : nil
         if let flag = invoked.flag(named: name) { return try take(flag, spelled: "--" + name, value, &rest) }
+        if try takeForeign("--" + name, value, &rest) { return }
         if invoked.takesOptions, let row = OptionTable.row(named: name) {
             let text: String
             if let value { text = value } else { text = try nextValue(of: row, &rest) }
@@ -170,6 +173,19 @@ public struct Arguments: Sendable {
         } else {
             throw unknownFlag("--" + name)
         }
+    }
+
+    /// False unless this is a flag of an earlier system.
+    private mutating func takeForeign(
+        _ spelling: String, _ value: String?, _ rest: inout ArraySlice<String>
+    ) throws(UsageError) -> Bool {
+        guard invoked.path == "serve", let row = ForeignOptionTable.row(spelled: spelling, value: value ?? rest.first)
+        else { return false }
+        guard let text = value ?? (row.isSwitch ? "yes" : rest.popFirst()) else {
+            throw usage("\(spelling) needs a value")
+        }
+        options.append(FlagValue(option: nil, value: text, spelling: spelling))
+        return true
     }
 
     private mutating func take(

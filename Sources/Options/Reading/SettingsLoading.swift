@@ -12,27 +12,50 @@ public struct SettingsError: Error, Equatable, CustomStringConvertible {
         self.message = message
     }
 
+    /// One error that lists each of `errors` on a line; nil if there are none.
+    init?(all errors: [SettingsError]) {
+        guard let first = errors.first else { return nil }
+        let lines = [first.message] + errors.dropFirst().map(\.description)
+        self.init(place: first.place, message: lines.joined(separator: "\n"))
+    }
+
     public var description: String { "\(place): \(message)" }
+}
+
+public enum ConfigurationFormat: String, CaseIterable, Sendable {
+    case toml, json, yaml
+
+    /// By the extension; TOML for any other.
+    public init(path: String) {
+        let suffix = path.split(separator: ".").last?.lowercased() ?? ""
+        self = suffix == "yml" ? .yaml : ConfigurationFormat(rawValue: suffix) ?? .toml
+    }
 }
 
 /// The text of a configuration file; nothing here opens one.
 public struct ConfigurationFile: Sendable {
+    /// The server provides it, so that the clients need not link a YAML parser.
+    public typealias YAMLReading =
+        @Sendable (_ text: String, _ path: String) throws(SettingsError) -> [ConfigurationMember]
+
     public let path: String
     public let text: String
+    private let readYAML: YAMLReading?
 
-    public init(path: String, text: String) {
+    public init(path: String, text: String, readYAML: YAMLReading? = nil) {
         self.path = path
         self.text = text
+        self.readYAML = readYAML
     }
 
-    /// JSON by extension, TOML otherwise.
-    public var isJSON: Bool { path.lowercased().hasSuffix(".json") }
+    public var format: ConfigurationFormat { ConfigurationFormat(path: path) }
 
     /// The paths to try. An explicitly named file must exist; otherwise the first existing one is used.
     public static func candidates(
         flag: String?, environment: [String: String]
     ) -> (paths: [String], mustExist: Bool) {
-        if let named = flag ?? environment["A2_CONFIG"], !named.isEmpty { return ([named], true) }
+        let named = flag ?? environment["A2_CONFIG"] ?? environment["A2DB_CONFIG"]
+        if let named, !named.isEmpty { return ([named], true) }
         var paths: [String] = []
         if let home = environment["XDG_CONFIG_HOME"], !home.isEmpty {
             paths.append(home + "/a2/a2.toml")
@@ -43,9 +66,13 @@ public struct ConfigurationFile: Sendable {
     }
 
     func members() throws(SettingsError) -> [ConfigurationMember] {
+        if format == .yaml {
+            guard let readYAML else { throw SettingsError(place: path, message: "only a2 serve reads YAML") }
+            return try readYAML(text, path)
+        }
         let document: JSONValue
         do {
-            if !isJSON { return try TOMLDocument.read(text).members }
+            if format == .toml { return try TOMLDocument.read(text).members }
             document = try JSONReader.read(text)
         } catch { throw SettingsError(place: "\(path):\(error.line):\(error.column)", message: error.message) }
         guard case .object = document else { throw SettingsError(place: "\(path):1:1", message: "expected an object") }
@@ -63,37 +90,49 @@ public struct ConfigurationFile: Sendable {
 
 /// A flag of the command line with its value, as spelled.
 public struct FlagValue: Sendable, Equatable {
-    public let option: Option
+    /// Nil for a flag of `ForeignOptionTable`.
+    public let option: Option?
     public let value: String
     /// "--port".
     public let spelling: String
 }
 
 extension Settings {
-    /// The settings for `a2 serve`, and warnings about ignored names.
+    /// The settings for `a2 serve`, warnings about ignored names, and notes on the options of earlier systems.
     public static func load(
         flags: [FlagValue], environment: [String: String], file: ConfigurationFile?
-    ) throws(SettingsError) -> (settings: Settings, warnings: [String]) {
-        var settings = Settings()
-        if let file { try settings.apply(file) }
+    ) throws(SettingsError) -> (settings: Settings, warnings: [String], notes: [String]) {
+        var (settings, foreign) = (Settings(), ForeignTranslation())
+        if let file { try settings.apply(file, &foreign) }
+        try foreign.apply(environment: environment, to: &settings)
         let warnings = try settings.apply(environment: environment)
-        try settings.apply(flags)
-        return (settings, warnings)
+        try settings.apply(flags, &foreign)
+        try foreign.finish(&settings)
+        return (settings, warnings + foreign.warnings, foreign.notes)
     }
 
-    private mutating func apply(_ file: ConfigurationFile) throws(SettingsError) {
-        for member in try file.members() {
-            // The console's section of the same file.
-            if member.path.starts(with: ["console", "nodes"]) { continue }
-            let place = "\(file.path):\(member.line):\(member.column)"
-            let row = try Self.row(of: member, place: place)
+    private mutating func apply(_ file: ConfigurationFile, _ foreign: inout ForeignTranslation) throws(SettingsError) {
+        var errors: [SettingsError] = []
+        for member in try file.members() where !member.isForConsole {
+            let (place, key) = ("\(file.path):\(member.line):\(member.column)", member.path.joined(separator: "."))
+            let source = OptionSource.file(file.path, line: member.line)
+            // Null leaves an option unset. In YAML it is also the value of a table without keys.
+            if member.value == .null, OptionTable.sections.contains(key) { continue }
+            var name = key
             do {
-                let value = try row.value(of: member.value)
-                set(row.option, value, from: .file(file.path, line: member.line))
+                if let row = member.foreignRow {
+                    if member.value == .null { continue }
+                    try foreign.apply(row, key, try member.value.flagText(), from: source, to: &self)
+                } else {
+                    let row = try Self.row(of: member, place: place)
+                    name = row.name
+                    if member.value != .null { set(row.option, try row.value(of: member.value), from: source) }
+                }
             } catch {
-                throw SettingsError(place: place, message: "\(row.name): \(error.description)")
+                errors.append(error as? SettingsError ?? SettingsError(place: place, message: "\(name): \(error)"))
             }
         }
+        if let error = SettingsError(all: errors) { throw error }
     }
 
     /// The option for a key in the file, which must be in its own table or at the top level.
@@ -138,19 +177,32 @@ extension Settings {
         }
     }
 
-    private mutating func apply(_ flags: [FlagValue]) throws(SettingsError) {
+    private mutating func apply(_ flags: [FlagValue], _ foreign: inout ForeignTranslation) throws(SettingsError) {
         for flag in flags {
-            do {
-                var value = try flag.option.row.parse(flag.value)
-                // A list may be given a word at a time.
-                if case .list(let more) = value, case .flag = source(of: flag.option) {
-                    value = .list(list(flag.option) + more)
+            do throws(ValueError) {
+                guard let option = flag.option else {
+                    guard let row = ForeignOptionTable.row(spelled: flag.spelling, value: flag.value) else {
+                        preconditionFailure("no flag \(flag.spelling)")
+                    }
+                    try foreign.apply(row, flag.spelling, flag.value, from: .flag(flag.spelling), to: &self)
+                    continue
                 }
-                set(flag.option, value, from: .flag(flag.spelling))
+                var value = try option.row.parse(flag.value)
+                // A list may be given a word at a time.
+                if case .list(let more) = value, case .flag = source(of: option) { value = .list(list(option) + more) }
+                set(option, value, from: .flag(flag.spelling))
             } catch {
                 throw SettingsError(place: flag.spelling, message: error.description)
             }
         }
+    }
+}
+
+extension ConfigurationMember {
+    var isForConsole: Bool { path.starts(with: ["console", "nodes"]) }
+
+    var foreignRow: ForeignOption? {
+        path.first?.first?.isLowercase == true ? ForeignOptionTable.row(spelled: path.joined(separator: ".")) : nil
     }
 }
 

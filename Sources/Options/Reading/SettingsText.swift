@@ -25,23 +25,42 @@ extension OptionRow {
 }
 
 extension Settings {
-    /// The output of `--generate-config`: every option in its table, commented out with its default.
-    public static var generatedConfiguration: String {
+    /// The output of `--generate-config`: every option in its table with its default, commented out except in JSON.
+    public static func generatedConfiguration(_ format: ConfigurationFormat) -> String {
+        let tables = OptionTable.sections.map { section in
+            (name: section, rows: OptionTable.rows.filter { $0.section == section && !$0.isCommandLineOnly })
+        }
+        if format == .json {
+            let members = tables.map { table in
+                // Setting one of these, even to its default, opens the peer port.
+                let lines = table.rows.map { row in
+                    let isUnset = [.peer, .peerPort, .advertise].contains(row.option)
+                    return "    \"\(row.name)\": \(isUnset ? "null" : row.literal(row.defaultValue))"
+                }
+                return "  \"\(table.name)\": {\n\(lines.joined(separator: ",\n"))\n  }"
+            }
+            return "{\n" + members.joined(separator: ",\n") + "\n}\n"
+        }
         var text = """
             # Configuration of a2 serve. Lines commented out show the defaults.
             # Flags override A2_ variables, which override this file. See a2.toml(5).
 
             """
-        for section in OptionTable.sections {
-            text += "\n[\(section)]\n"
-            for row in OptionTable.rows where row.section == section && !row.isCommandLineOnly {
-                text += "\n# \(row.summary)\n"
-                if case .choice(let words) = row.kind { text += "# One of: \(words.joined(separator: ", ")).\n" }
-                text += "# \(row.name) = \(row.literal(row.defaultValue))\n"
+        let (comment, sign) = format == .yaml ? ("  # ", ": ") : ("# ", " = ")
+        for table in tables {
+            text += format == .yaml ? "\n\(table.name):\n" : "\n[\(table.name)]\n"
+            for row in table.rows {
+                text += "\n\(comment)\(row.summary)\n"
+                if case .choice(let words) = row.kind {
+                    text += "\(comment)One of: \(words.joined(separator: ", ")).\n"
+                }
+                text += "\(comment)\(row.name)\(sign)\(row.literal(row.defaultValue))\n"
             }
         }
         return text
     }
+
+    public static var generatedConfiguration: String { generatedConfiguration(.toml) }
 
     private func shown(_ row: OptionRow) -> OptionValue {
         row.isSecret && self[row.option] != row.defaultValue ? .text("(redacted)") : self[row.option]
@@ -83,14 +102,19 @@ extension ConfigurationFile {
     /// The file after CONFIG REWRITE. Existing keys get the values of `settings`, missing keys set by CONFIG SET are
     /// added to their tables, and everything else is preserved.
     public func rewritten(with settings: Settings) throws(SettingsError) -> String {
-        if isJSON { throw SettingsError(place: path, message: "only a TOML file can be rewritten") }
+        if format != .toml { throw SettingsError(place: path, message: "only a TOML file can be rewritten") }
         let document: TOMLDocument
         do { document = try TOMLDocument.read(text) } catch {
             throw SettingsError(place: "\(path):\(error.line):\(error.column)", message: error.message)
         }
         var edits: [(bytes: Range<Int>, text: String)] = []
         var present = Set<String>()
-        for member in document.members where !member.path.starts(with: ["console", "nodes"]) {
+        for member in document.members where !member.isForConsole {
+            if member.foreignRow != nil {
+                throw SettingsError(
+                    place: "\(path):\(member.line)",
+                    message: "keys of an earlier system cannot be rewritten; --check-config prints them in a2's form")
+            }
             let row = try Settings.row(of: member, place: "\(path):\(member.line):\(member.column)")
             present.insert(row.name)
             if (try? row.value(of: member.value)) != settings[row.option] {

@@ -12,6 +12,12 @@ public struct ConfigurationMember: Sendable {
     var valueBytes = 0..<0
 }
 
+extension ConfigurationMember {
+    public init(_ path: [String], _ value: JSONValue, line: Int, column: Int) {
+        self.init(path: path, value: value, line: line, column: column)
+    }
+}
+
 public struct TOMLDocument: Sendable {
     /// Every key with a value that is not a table, in the order of the text.
     public fileprivate(set) var members: [ConfigurationMember] = []

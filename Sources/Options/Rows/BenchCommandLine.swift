@@ -57,7 +57,7 @@ extension Subcommand {
         "run", "Send requests and measure throughput and latency.", operands: "[COMMAND [ARGUMENT...]]",
         operandsMax: .max,
         flags: benchConnection + benchNodes + benchLoadFlags + benchLoopFlags + benchOpenFlags + benchKeyFlags
-            + benchMixFlags + benchStyleFlags + benchReportFlags,
+            + benchMixFlags + benchStyleFlags + benchReportFlags + [benchGRPC],
         stopsAtOperand: true,
         description: "With --rate, requests follow a fixed schedule, and latency is measured from the scheduled time. "
             + "Without it, each connection waits for its replies, and latency excludes queueing. A command "
@@ -148,6 +148,11 @@ private let benchConnection: [CommandFlag] =
         CommandFlag("dbnum", value: "N", section: "Connection", "Database to select. Default: 0."),
         CommandFlag("resp3", letter: "3", section: "Connection", "Use RESP3."),
     ]
+
+private let benchGRPC = CommandFlag(
+    "grpc", value: "PORT,...", section: "Connection",
+    "Send the load as calls of a2.v1.Redis/Execute to this gRPC port of each node. -P is then the number of "
+        + "concurrent streams. Statistics are still read from the Redis port.")
 
 private let benchNodes: [CommandFlag] = [
     CommandFlag(

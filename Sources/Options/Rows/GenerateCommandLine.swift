@@ -3,7 +3,7 @@
 extension Subcommand {
     public static let generate = Subcommand(
         "generate", "Generate files for deployment and monitoring.", operands: "KIND", operandsMin: 1, operandsMax: 1,
-        operandWords: ["unit", "dockerfile", "compose", "kubernetes", "dashboard", "alerts", "debian"],
+        operandWords: ["unit", "dockerfile", "compose", "kubernetes", "dashboard", "alerts", "debian", "proto"],
         flags: [
             CommandFlag(
                 "out", value: "DIR", "Write into this directory instead of standard output. Never overwrites a file."),
@@ -14,8 +14,8 @@ extension Subcommand {
         ],
         description:
             "KIND is unit (systemd), dockerfile, compose (three regions), kubernetes, dashboard (Grafana), "
-            + "alerts (Prometheus) or debian (the file tree of a package with this binary). A comment at the "
-            + "top of the file explains its use.",
+            + "alerts (Prometheus), debian (the file tree of a package with this binary) or proto (the gRPC "
+            + "services). A comment at the top of the file explains its use.",
         examples: [
             ("a2 generate compose > compose.yaml", "describe a cluster of three regions with TLS"),
             (

@@ -140,8 +140,11 @@ public struct OptionRow: Sendable {
     private func parseChoice(_ text: String, _ words: [String]) throws(ValueError) -> String {
         let word = text.lowercased()
         if words.contains(word) { return word }
-        // Redis has levels of its own.
-        if option == .logLevel, let same = ["verbose": "info", "nothing": "error"][word] { return same }
+        // Redis and the earlier systems have words of their own.
+        if option == .logLevel, let same = ["verbose": "info", "nothing": "error", "warn": "warning"][word] {
+            return same
+        }
+        if option == .logFormat, word == "text" { return "pretty" }
         throw ValueError("argument(s) must be one of the following: " + words.joined(separator: ", "))
     }
 

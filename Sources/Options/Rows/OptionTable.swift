@@ -8,6 +8,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case config, nodeID, name, region, cluster, ephemeral
     case bind, port, tcpBacklog, tcpKeepalive, timeout, maxclients, threads
     case http, httpTLS, httpCommands, readyLagSeconds
+    case grpc, grpcTLS, grpcRead
     case clusterEnabled, clusterAnnounceIP, clusterAnnounceHostname, clusterAnnouncePort, clusterAnnounceTLSPort
     case peer, peerPort, advertise, peerSecretFile, peerPlaintext, peerBufferBytes, stabilityTimeout, repairInterval
     case protectedMode, requirepass, passwordFile, enableDebugCommand, aclfile, acllogMaxLen, aclPubsubDefault
@@ -32,6 +33,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "config", "node-id", "name", "region", "cluster", "ephemeral",
         "bind", "port", "tcp-backlog", "tcp-keepalive", "timeout", "maxclients", "threads",
         "http", "http-tls", "http-commands", "ready-lag-seconds",
+        "grpc", "grpc-tls", "grpc-read",
         "cluster-enabled", "cluster-announce-ip", "cluster-announce-hostname",
         "cluster-announce-port", "cluster-announce-tls-port",
         "peer", "peer-port", "advertise", "peer-secret-file", "peer-plaintext", "peer-buffer-bytes",
@@ -74,7 +76,8 @@ public enum OptionTable {
     private static let identityRows = [
         OptionRow(
             .config, section: "identity", .path, "", commandLineOnly: true,
-            "Configuration file in TOML, or in JSON if its name ends in .json. Also read from A2_CONFIG."),
+            "Configuration file in TOML, or in JSON or YAML if its name ends in .json, .yaml or .yml. Also read "
+                + "from A2_CONFIG."),
         OptionRow(
             .nodeID, section: "identity", .integer(0...255), "0",
             "Id of this node, unique in its cluster. With 0 the cluster assigns one."),
@@ -131,6 +134,13 @@ public enum OptionTable {
             .readyLagSeconds, section: "network", .integer(natural), "0", changeable: true,
             "Fail /ready if a peer lags or is unreachable for this many seconds. A network partition then "
                 + "fails the probe on both sides. 0 disables the check."),
+        OptionRow(.grpc, section: "network", .text, "", "Address for gRPC clients, such as 127.0.0.1:50051."),
+        OptionRow(
+            .grpcTLS, section: "network", .flag, "no",
+            "Serve gRPC over TLS, with the same certificate and settings as tls-port."),
+        OptionRow(
+            .grpcRead, section: "network", .choice(["local", "nearest", "consistent"]), "local",
+            "Read mode of atlas.AtlasDB/Get without consistent_read. See A2.READ."),
         OptionRow(
             .clusterEnabled, section: "network", .flag, "no", changeable: true,
             "Report cluster_enabled:1 in INFO, which some Redis Cluster clients require. The CLUSTER commands "

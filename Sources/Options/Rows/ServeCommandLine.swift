@@ -7,6 +7,9 @@ extension Subcommand {
             CommandFlag("check-config", "Print the merged configuration with its sources and exit."),
             CommandFlag("json", "With --check-config: print JSON."),
             CommandFlag("generate-config", "Print a commented configuration file and exit."),
+            CommandFlag(
+                "format", words: ConfigurationFormat.allCases.map(\.rawValue),
+                "With --generate-config: the format. Default: that of the file to which the output is redirected."),
             CommandFlag("generate-unit", "Print a systemd unit that runs a2 with the other given flags, and exit."),
         ],
         takesOptions: true,
@@ -46,5 +49,8 @@ extension Subcommand {
                 ("$XDG_CONFIG_HOME/a2/a2.toml", "The configuration file, unless --config or A2_CONFIG names another."),
                 ("/etc/a2/a2.toml", "Used if the file above does not exist."),
             ],
-            seeAlso: ["a2.toml(5)", "a2-commands(7)", "a2-durability(7)", "a2-replication(7)", "systemd.service(5)"]))
+            seeAlso: [
+                "a2.toml(5)", "a2-commands(7)", "a2-durability(7)", "a2-grpc(7)", "a2-replication(7)",
+                "a2-switching(7)", "systemd.service(5)",
+            ]))
 }

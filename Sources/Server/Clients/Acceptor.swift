@@ -1,6 +1,7 @@
 /// Accepting connections: the first loop accepts, and hands each to the loop with the fewest clients.
 import Base
 import Commands
+import GRPC
 import NodeState
 import OS
 import Synchronization
@@ -75,7 +76,11 @@ struct Acceptor {
                 // A client that has already disconnected has no address, and would look like a remote one.
                 if !Socket.peerAddress(descriptor).isEmpty {
                     LoopCounters.bump(counters.connectionsRejected, 1)
-                    _ = Socket.send(descriptor, ByteView(refusal.reply))
+                    let speaksGRPC = limits.grpcPort != 0 && Socket.localPort(descriptor) == limits.grpcPort
+                    let reply =
+                        speaksGRPC
+                        ? HTTP2Session.refusal(reason: ByteView(refusal.reason)) : ByteView(refusal.reply).array
+                    _ = reply.withView { Socket.send(descriptor, $0) }
                     reportRefusal(refusal.reason, descriptor, limits)
                 }
                 Socket.close(descriptor)

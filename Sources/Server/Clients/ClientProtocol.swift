@@ -9,12 +9,24 @@ import Engine
 import NodeState
 import RESP
 
-protocol ClientProtocol: AnyObject {
-    /// The bytes for the client. The loop sends them before it asks for another command.
+/// What the loop needs of every protocol but RESP.
+protocol ProtocolDriver: AnyObject {
+    /// The bytes for the client.
     var output: UnsafeMutablePointer<ReplyWriter> { get }
-    /// Once this much input is buffered, `decode` makes progress without more.
+    /// Once this much input is buffered, `serve` makes progress without more.
     var inputBytesMax: Int { get }
     var memoryBytes: Int { get }
+
+    /// The counterpart of `Batch.execute`.
+    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop)
+    func tick(at nowMilliseconds: Int64)
+    func hasTimedOut(at nowMilliseconds: Int64) -> Bool
+    /// The loop is closing the connection.
+    func close()
+}
+
+/// Runs one command at a time. The loop sends `output` before it asks for another.
+protocol ClientProtocol: ProtocolDriver {
     /// The connection is to be closed once `output` is sent.
     var hasEnded: Bool { get }
 
@@ -23,14 +35,21 @@ protocol ClientProtocol: AnyObject {
     func advance()
     /// Consumes the replies, which handlers have written in RESP. False if they cannot be translated.
     func encode(_ replies: inout ReplyWriter) -> Bool
-    func hasTimedOut(at nowMilliseconds: Int64) -> Bool
+}
+
+extension ClientProtocol {
+    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
+        loop.executeDecoded(self, slot, connection)
+    }
+
+    func tick(at nowMilliseconds: Int64) {}
+    func close() {}
 }
 
 extension EventLoop {
-    /// The counterpart of `Batch.execute` for a connection with a `ClientProtocol`.
-    @inline(never)
-    func executeDecoded(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        guard let clientProtocol = connection.pointee.clientProtocol else { return }
+    func executeDecoded(
+        _ clientProtocol: some ClientProtocol, _ slot: Int, _ connection: UnsafeMutablePointer<Connection>
+    ) {
         while !connection.pointee.isHeld {
             guard clientProtocol.encode(&connection.reply.pointee) else { return connection.pointee.abort() }
             guard !connection.pointee.closesAfterReply, !connection.output.pointee.hasOutput,

@@ -46,7 +46,7 @@ struct ClientWarnings {
     }
 
     mutating func notePassword(from connection: UnsafeMutablePointer<Connection>) {
-        guard connection.pointee.tls == nil, !connection.session.pointee.isLocal,
+        guard !connection.session.pointee.isEncrypted, !connection.session.pointee.isLocal,
             plainPasswords.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil
         else { return }
         logger.warning(

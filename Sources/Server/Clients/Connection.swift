@@ -14,10 +14,11 @@ import TLS
 #endif
 
 struct Connection: ~Copyable {
+    /// `noSocket` for a `CallRunner`.
     let descriptor: Int32
     var tls: TLSStream?
     /// Nil for RESP, which `Batch` parses in place and whose replies need no translation.
-    private(set) var clientProtocol: (any ClientProtocol)?
+    private(set) var clientProtocol: (any ProtocolDriver)?
     /// Nil on the plain port, and once the handshake is over.
     var handshake: HandshakeStage?
     let address: String
@@ -121,6 +122,7 @@ struct Connection: ~Copyable {
         }
     }
 
+    static let noSocket: Int32 = -1
     static let queryBytesKept = 16 * 1024
     static var receiveBytesMin: Int { 16 * 1024 }
     /// Buffers up to this size are normal for any client, and count as the cost of maxclients.
@@ -141,7 +143,7 @@ struct Connection: ~Copyable {
         output = reply
     }
 
-    mutating func speak(_ clientProtocol: any ClientProtocol) {
+    mutating func speak(_ clientProtocol: any ProtocolDriver) {
         self.clientProtocol = clientProtocol
         (output, queryBytesMax) = (clientProtocol.output, clientProtocol.inputBytesMax)
     }
@@ -154,8 +156,10 @@ struct Connection: ~Copyable {
         reply.deinitialize(count: 1)
         reply.deallocate()
         tls?.end()
-        Socket.close(descriptor)
+        if descriptor != Self.noSocket { Socket.close(descriptor) }
     }
+
+    var hasSocket: Bool { descriptor != Self.noSocket }
 
     @inline(__always)
     func receive(into bytes: UnsafeMutableRawPointer, count: Int) -> Int {

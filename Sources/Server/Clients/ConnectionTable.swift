@@ -8,6 +8,7 @@ struct ConnectionTable: ~Copyable {
     private(set) var slots: [UnsafeMutablePointer<Connection>?] = []
     private var freeSlots: [Int] = []
     private(set) var count = 0
+    private(set) var socketCount = 0
 
     private static let slotBits: UInt64 = 24
 
@@ -18,6 +19,7 @@ struct ConnectionTable: ~Copyable {
         place.initialize(to: connection)
         slots[slot] = place
         count += 1
+        if place.pointee.hasSocket { socketCount += 1 }
         return slot
     }
 
@@ -26,6 +28,7 @@ struct ConnectionTable: ~Copyable {
         slots[slot] = nil
         freeSlots.append(slot)
         count -= 1
+        if place.pointee.hasSocket { socketCount -= 1 }
         place.deinitialize(count: 1)
         place.deallocate()
     }

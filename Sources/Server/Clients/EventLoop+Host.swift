@@ -104,7 +104,7 @@ extension EventLoop {
             lookAfterTokens(slot, connection)
             connection.pointee.isWithheld = false
             executor.context.pointee.quotas.attempt = .only
-            receive(slot, connection)
+            if connection.pointee.hasSocket { receive(slot, connection) }
             execute(slot, connection)
             abandonWait(slot, connection)
             connection.pointee.closesAfterReply = true

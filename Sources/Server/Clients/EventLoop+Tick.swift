@@ -24,6 +24,7 @@ extension EventLoop {
         closeUnread()
         endProbation()
         closeSlowHandshakes()
+        for client in timedClients { connections[client]?.pointee.clientProtocol?.tick(at: now) }
         for client in timedClients where connections[client]?.pointee.clientProtocol?.hasTimedOut(at: now) == true {
             // A response that waits for fsync is not the client's delay.
             if connections[client]?.pointee.isWithheld == false { close(client.slot) }

@@ -244,7 +244,7 @@ final class EventLoop {
         if connection.pointee.clientProtocol == nil {
             batch.execute(slot, connection, self)
         } else {
-            executeDecoded(slot, connection)
+            connection.pointee.clientProtocol?.serve(slot, connection, on: self)
         }
         noteSpending(connection)
         // One of the commands may have set the fsync policy to `always`.
@@ -285,12 +285,19 @@ final class EventLoop {
                 HTTPProtocol(connection.session, shared, servesCommands: limits.servesHTTPCommands))
             timedClients.append(place)
         }
-        if speaksHTTP ? limits.encryptsHTTP : localAddress.hasSuffix(":\(limits.tlsPort)") {
+        let speaksGRPC = localAddress.hasSuffix(":\(limits.grpcPort)")
+        if speaksGRPC, let connection = connections[slot] {
+            connection.pointee.speak(GRPCConnection(slot, connection, on: self))
+            timedClients.append(place)
+        }
+        if speaksHTTP && limits.encryptsHTTP || speaksGRPC && limits.encryptsGRPC
+            || localAddress.hasSuffix(":\(limits.tlsPort)")
+        {
             connections[slot]?.pointee.handshake = .awaitsFirstBytes
             handshakes.begun.append(place)
         }
         node.listeners.tracking.addresses.withLock { $0[client] = place }
-        counters.clients.store(connections.count, ordering: .relaxed)
+        counters.clients.store(connections.socketCount, ordering: .relaxed)
         do {
             try poller.add(descriptor, token: ConnectionTable.token(slot: slot, client: client))
         } catch {
@@ -301,6 +308,7 @@ final class EventLoop {
     /// Closes a connection, and removes its watches and its entries in the loop's lists.
     func close(_ slot: Int) {
         guard let connection = connections[slot] else { return }
+        connection.pointee.clientProtocol?.close()
         stopListening(slot, connection)
         if case .blocked(let waiter) = connection.pointee.hold { withdraw(waiter) }
         let client = connection.session.pointee.id
@@ -318,9 +326,11 @@ final class EventLoop {
         scheduled.removeAll { $0 == slot }
         withheld.removeAll { $0 == slot }
         counters.repliesWithheld.store(withheld.count, ordering: .sequentiallyConsistent)
-        poller.remove(connection.pointee.descriptor)
+        if connection.pointee.hasSocket {
+            poller.remove(connection.pointee.descriptor)
+            shared.clientCount.subtract(1, ordering: .relaxed)
+        }
         connections.remove(slot)
-        counters.clients.store(connections.count, ordering: .relaxed)
-        shared.clientCount.subtract(1, ordering: .relaxed)
+        counters.clients.store(connections.socketCount, ordering: .relaxed)
     }
 }

@@ -10,6 +10,8 @@ struct HTTPRoute {
     let commands: [[[UInt8]]]
     /// It needs no password, and runs as `UserDirectory.observer`.
     var isPublic = false
+    /// It changes nothing, although the flags of its commands do not say so.
+    var onlyReads = false
     let respond: ([ReplyValue]) -> HTTPResponse
 
     static func fixed(_ response: HTTPResponse) -> HTTPRoute {
@@ -36,7 +38,9 @@ enum Gateway {
         }
         let route = try find(request, reads: reads, isHealthy: isHealthy())
         // A link or an image makes a browser send a GET, but it cannot add an Authorization header.
-        if reads, request.fields["authorization"] == nil, !route.isPublic, !route.commands.allSatisfy(onlyReads) {
+        if reads, request.fields["authorization"] == nil, !route.isPublic, !route.onlyReads,
+            !route.commands.allSatisfy(onlyReads)
+        {
             throw HTTPResponse(.wrongMethod, error: "a GET without Authorization can only read: use POST")
         }
         return route
@@ -69,6 +73,9 @@ enum Gateway {
         case "metrics": return text("A2.METRICS", type: "text/plain; version=0.0.4; charset=utf-8")
         case "v1" where request.path == words("v1", "status"):
             return HTTPRoute(commands: [words("INFO"), words("A2.PEERS")]) { HTTPResponse(json.outcomes($0)) }
+        case "stats" where request.path.count == 1: return report(words("INFO"), ServerReports.statistics)
+        case "config" where request.path.count == 1 && request.query.isEmpty && request.body.isEmpty:
+            return report(words("CONFIG", "GET", "*"), ServerReports.configuration)
         case "api" where request.path.count > 2 && request.path.starts(with: words("api", "kv")):
             return try keyValue(Array(request.path[2...].joined(separator: "/".utf8)), reads ? nil : document(request))
         case "pipeline":
@@ -103,6 +110,14 @@ enum Gateway {
             case .simple(let text), .bulk(let text): HTTPResponse(type: type, text)
             case let failure: HTTPResponse(.unavailable, ReplyJSON().outcome(failure))
             }
+        }
+    }
+
+    /// crkv's paths, for users who may read the configuration.
+    private static func report(_ command: [[UInt8]], _ document: @escaping (ReplyValue) -> JSONValue) -> HTTPRoute {
+        HTTPRoute(opening: words("CONFIG", "GET", "port"), commands: [command], onlyReads: true) { replies in
+            if isError(replies[0]) { return HTTPResponse(.forbidden, ReplyJSON().outcome(replies[0])) }
+            return HTTPResponse(document(replies[0]).text.utf8)
         }
     }
 
@@ -156,14 +171,20 @@ enum Gateway {
     }
 
     private static func checked(_ command: [[UInt8]]) throws(HTTPResponse) -> [[UInt8]] {
-        guard let row = command[0].withView({ CommandTable.shared.find($0) }) else { return command }
+        guard isSelfContained(command) else {
+            let name = String(decoding: command[0], as: UTF8.self).uppercased()
+            throw HTTPResponse(.badRequest, error: "ERR \(name) is not available over HTTP")
+        }
+        return command
+    }
+
+    /// Whether the command neither blocks nor depends on the state of its connection, which users may share.
+    static func isSelfContained(_ command: [[UInt8]]) -> Bool {
+        guard let row = command[0].withView({ CommandTable.shared.find($0) }) else { return true }
         let flags = row.pointee.flags
         let blocks =
             flags.contains(.blocking)
             && (!flags.contains(.blocksByOption) || command.contains { $0.withView { $0.equalsIgnoringCase("block") } })
-        if blocks || !flags.isDisjoint(with: [.subscribes, .stateful]) {
-            throw HTTPResponse(.badRequest, error: "ERR \(row.pointee.name) is not available over HTTP")
-        }
-        return command
+        return !blocks && flags.isDisjoint(with: [.subscribes, .stateful])
     }
 }

@@ -15,15 +15,8 @@ extension HTTPRequest {
         guard isOwnOrigin, isOwnPage, fields["sec-fetch-site"].map(["same-origin", "none"].contains) ?? true else {
             throw HTTPResponse(.forbidden, error: "cross-origin requests are refused")
         }
-        var (user, password) = (users.standard, token)
-        if let token = password, let colon = token.firstIndex(of: UInt8(ascii: ":")) {
-            // Otherwise the colon is part of the default user's password.
-            if let named = colon == 0 ? user : users[Array(token[..<colon])] {
-                (user, password) = (named, Array(token[(colon + 1)...]))
-            } else if user.admitsAll {
-                return (Array(token[..<colon]), [])
-            }
-        }
+        let (name, found, password) = users.login(authorization: fields["authorization"])
+        guard let user = found else { return (name, []) }
         // Checking the Host defeats DNS rebinding.
         if user.admitsAll,
             !isLocal || !(host.hasPrefix("[::1]") || PeerOptions.isLoopback(String(host.prefix { $0 != ":" })))
@@ -38,11 +31,22 @@ extension HTTPRequest {
         }
         return nil
     }
+}
 
-    private var token: [UInt8]? {
-        guard let parts = fields["authorization"]?.split(separator: " ", maxSplits: 1), parts.count == 2 else {
-            return nil
+extension UserDirectory {
+    /// Reads "Bearer PASSWORD", "Bearer USER:PASSWORD" or "Basic ...". The user is nil if it does not exist.
+    func login(authorization: String?) -> (name: [UInt8], user: User?, password: [UInt8]?) {
+        let standard = standard
+        guard let parts = authorization?.split(separator: " ", maxSplits: 1), parts.count == 2,
+            let token = parts[0].lowercased() == "basic" ? Base64.decoded(String(parts[1])) : Array(parts[1].utf8)
+        else { return (standard.name, standard, nil) }
+        if let colon = token.firstIndex(of: UInt8(ascii: ":")) {
+            // Otherwise the colon is part of the default user's password.
+            if let named = colon == 0 ? standard : self[Array(token[..<colon])] {
+                return (named.name, named, Array(token[(colon + 1)...]))
+            }
+            if standard.admitsAll { return (Array(token[..<colon]), nil, []) }
         }
-        return parts[0].lowercased() == "basic" ? Base64.decoded(String(parts[1])) : Array(parts[1].utf8)
+        return (standard.name, standard, token)
     }
 }

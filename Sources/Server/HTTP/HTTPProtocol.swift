@@ -27,11 +27,10 @@ final class HTTPProtocol: ClientProtocol {
     private var state = State.awaitsHead
     /// The commands of the current state that have not started.
     private var commands: ArraySlice<[[UInt8]]> = []
-    private var unparsed = ByteBuffer(capacity: 256)
-    private var parser = ReplyParser()
+    private var collector = ReplyCollector()
     private var replies: [ReplyValue] = []
     /// These belong to the request under way.
-    private var (bodyBytes, replyBytes) = (0, 0)
+    private var bodyBytes = 0
     private var closes = true
     private var wantsBody = true
     /// The size of `output` when it was last looked at.
@@ -41,7 +40,6 @@ final class HTTPProtocol: ClientProtocol {
 
     private static let requestMillisecondsMax: Int64 = 10_000
     private static let idleMillisecondsMax: Int64 = 60_000
-    private static let replyBytesMax = 64 << 20
     /// Up to this size the replies of one request stay in the connection's writer, where its limits apply to their sum.
     private static let gatheredBytesMax = 1 << 20
 
@@ -60,7 +58,7 @@ final class HTTPProtocol: ClientProtocol {
         return head.bodyBytes
     }
 
-    var memoryBytes: Int { bodyBytes + unparsed.capacity + output.pointee.buffer.capacity }
+    var memoryBytes: Int { bodyBytes + collector.memoryBytes + output.pointee.buffer.capacity }
     var hasEnded: Bool { if case .closed = state { true } else { false } }
 
     func hasTimedOut(at nowMilliseconds: Int64) -> Bool {
@@ -150,20 +148,10 @@ final class HTTPProtocol: ClientProtocol {
     func encode(_ writer: inout ReplyWriter) -> Bool {
         if writer.hasOverflowed { return false }
         guard commands.isEmpty || writer.outputBytes > Self.gatheredBytesMax else { return true }
-        replyBytes += writer.outputBytes
-        guard replyBytes <= Self.replyBytesMax else { return false }
-        // The bytes only change their buffer, and `replyBytesMax` bounds them.
-        let limit = writer.admits.take()
-        unparsed.append(writer.takeAll())
-        writer.admits = limit
-        writer.buffer.shrink(to: 16 << 10)
-        while true {
-            switch parser.next(&unparsed) {
-            case .incomplete: return true
-            case .failure: return false
-            case .reply(let reply): take(reply)
-            }
-        }
+        var complete: [ReplyValue] = []
+        guard collector.take(from: &writer, { complete.append($0) }) else { return false }
+        for reply in complete { take(reply) }
+        return true
     }
 
     private func take(_ reply: ReplyValue) {
@@ -186,7 +174,7 @@ final class HTTPProtocol: ClientProtocol {
         // Between requests the connection belongs to no user, so that DELUSER leaves it alone.
         session.pointee.logIn(as: shared.node.users.observer, on: shared.node)
         // After a malformed head the next request cannot be found, so closing is the default.
-        (closes, wantsBody, bodyBytes, replyBytes, commands) = (true, true, 0, 0, [])
-        unparsed.shrink(to: 16 << 10)
+        (closes, wantsBody, bodyBytes, commands) = (true, true, 0, [])
+        collector.startOver()
     }
 }

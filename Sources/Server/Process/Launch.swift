@@ -6,6 +6,8 @@ public struct Launch: Sendable {
     public let settings: Settings
     /// Warnings about ignored option names, to be logged.
     public let warnings: [String]
+    /// What the options of earlier systems mean to a2, to be logged.
+    public let notes: [String]
     /// The file read, nil when there was none.
     public let configurationPath: String?
     private let flags: [FlagValue]
@@ -22,6 +24,7 @@ public struct Launch: Sendable {
         let loaded = try Settings.load(flags: flags, environment: environment, file: file)
         settings = loaded.settings
         warnings = loaded.warnings
+        notes = loaded.notes
         configurationPath = file?.path
         self.flags = flags
         self.environment = environment
@@ -37,7 +40,7 @@ public struct Launch: Sendable {
         guard let text = String(validating: contents, as: UTF8.self) else {
             throw SettingsError(place: path, message: "is not UTF-8")
         }
-        return ConfigurationFile(path: path, text: text)
+        return ConfigurationFile(path: path, text: text, readYAML: YAMLReader.members)
     }
 
     /// Reads the same sources again, for SIGHUP.

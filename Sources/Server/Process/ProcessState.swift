@@ -21,6 +21,8 @@ struct ConnectionLimits: Sendable {
     var httpPort = 0
     var encryptsHTTP = false
     var servesHTTPCommands = true
+    var grpcPort = 0
+    var encryptsGRPC = false
     var isProtected = true
     var ticksPerSecond = 10
     var busyMilliseconds = 5000

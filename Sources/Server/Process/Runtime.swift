@@ -52,7 +52,7 @@ final class Runtime {
         if tlsPort == 0 || settings.port != 0 {
             listeners = try Self.listen(settings.addresses, settings.port, settings.backlog) + listeners
         }
-        if let (host, port) = settings.options.httpAddress {
+        for (host, port) in [Option.http, .grpc].compactMap(settings.options.address) {
             listeners += try Self.listen([host], port, settings.backlog)
         }
         self.listeners = listeners

@@ -14,6 +14,7 @@ public enum ServerMain {
             Terminal.printError("a2: log-file: \(error)\n")
             return ExitStatus.configuration
         }
+        for note in launch.notes { logger.notice(note) }
         do {
             let peers = try launch.peerOptions()
             try launch.checkEntrances()
@@ -100,7 +101,9 @@ extension ConnectionLimits {
         output = settings.outputLimits
         hasPassword = !settings.text(.requirepass).isEmpty
         tlsPort = settings.integer(.tlsPort)
-        httpPort = Int(settings.httpAddress?.port ?? 0)
+        httpPort = Int(settings.address(.http)?.port ?? 0)
+        grpcPort = Int(settings.address(.grpc)?.port ?? 0)
+        encryptsGRPC = settings.flag(.grpcTLS)
         encryptsHTTP = settings.flag(.httpTLS)
         servesHTTPCommands = settings.flag(.httpCommands)
         isProtected = settings.flag(.protectedMode)
@@ -109,9 +112,9 @@ extension ConnectionLimits {
 }
 
 extension Settings {
-    /// Nil if `http` is empty or not an address.
-    var httpAddress: (host: String, port: UInt16)? {
-        let address = text(.http)
+    /// Nil if the option is empty or not an address.
+    func address(_ option: Option) -> (host: String, port: UInt16)? {
+        let address = text(option)
         guard let colon = address.lastIndex(of: ":"), let port = UInt16(address[colon...].dropFirst()), port > 0
         else { return nil }
         return (colon == address.startIndex ? "127.0.0.1" : address[..<colon].filter { !"[]".contains($0) }, port)

@@ -1,4 +1,4 @@
-/// Certificates, the HTTP address and the users' file, checked before anything is opened.
+/// Certificates, the HTTP and gRPC addresses and the users' file, checked before anything is opened.
 import Commands
 import NodeState
 import OS
@@ -17,14 +17,18 @@ extension Launch {
                 place: Option.tlsPort.name,
                 message: "is also the plaintext port: add --port 0 to serve TLS only, or choose another port")
         }
-        let others = [settings.integer(.port), settings.integer(.tlsPort)]
-        if !settings.text(.http).isEmpty, settings.httpAddress.map({ others.contains(Int($0.port)) }) ?? true {
-            throw SettingsError(
-                place: Option.http.name,
-                message: "expected HOST:PORT with a port that no other option uses, such as 127.0.0.1:9121")
-        }
-        if settings.flag(.httpTLS), settings.integer(.tlsPort) == 0 {
-            throw SettingsError(place: Option.httpTLS.name, message: "requires tls-port and a certificate")
+        var taken = [settings.integer(.port), settings.integer(.tlsPort)]
+        for (option, encryption, example) in [(Option.http, Option.httpTLS, 9121), (.grpc, .grpcTLS, 50051)] {
+            let port = settings.address(option).map { Int($0.port) }
+            if !settings.text(option).isEmpty, port.map(taken.contains) ?? true {
+                throw SettingsError(
+                    place: option.name,
+                    message: "expected HOST:PORT with a port that no other option uses, such as 127.0.0.1:\(example)")
+            }
+            if settings.flag(encryption), settings.integer(.tlsPort) == 0 {
+                throw SettingsError(place: encryption.name, message: "requires tls-port and a certificate")
+            }
+            if let port { taken.append(port) }
         }
         let trial = UserDirectory(.shared)
         trial.adopt(settings)

@@ -52,6 +52,7 @@ extension EventLoop {
             }
             guard let context = shared.certificates.context else { throw TLSFailure("no certificate is loaded") }
             connection.pointee.tls = try TLSStream(socket, context, .acceptor)
+            if connection.pointee.clientProtocol is GRPCConnection { connection.pointee.tls?.negotiateHTTP2() }
             connection.pointee.handshake = .underWay
         }
         guard let tls = connection.pointee.tls, case let result = tls.shakeHands(), result != Errno.wouldBlock else {

@@ -1,0 +1,4 @@
+// libyaml, which reads configuration files.
+#pragma once
+
+#include <yaml.h>

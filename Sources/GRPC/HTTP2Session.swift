@@ -1,0 +1,267 @@
+/// One end of an HTTP/2 connection that carries gRPC: bytes in, bytes out, and calls to its streams.
+///
+/// nghttp2 does the framing, header compression and flow control. It also ends a connection that floods it with resets,
+/// CONTINUATION frames, pings or settings.
+import Base
+import CHTTP2
+
+/// One call. The session invokes these methods from within `receive` and `send`, which they must not call themselves.
+open class HTTP2Stream {
+    /// Data that flow control or the socket has not admitted yet.
+    public final var outgoing = ByteBuffer(capacity: 32)
+    fileprivate final var id: Int32 = 0
+    fileprivate final var hasSentHead = false
+    fileprivate final var ending = Ending.open
+
+    fileprivate enum Ending {
+        case open, endOfData
+        case trailers(CallStatus)
+    }
+
+    public init() {}
+
+    /// A header or a trailer.
+    open func take(_ name: ByteView, _ value: ByteView) {}
+    open func headersEnded() {}
+    open func take(data: ByteView) {}
+    open func inputEnded() {}
+    /// `outgoing` has become empty.
+    open func drained() {}
+    /// Complete, or reset by either side.
+    open func closed() {}
+}
+
+public final class HTTP2Session {
+    public private(set) var streams: [Int32: HTTP2Stream] = [:]
+    /// The other end has sent its preface.
+    public private(set) var isEstablished = false
+    private var handle: OpaquePointer?
+    private var hasFailed = false
+    private let accept: (() -> HTTP2Stream)?
+
+    public static let streamsMax = 128
+    /// About what nghttp2 allocates for a connection: a frame buffer and two header tables.
+    public static let memoryBytes = 28 << 10
+
+    /// A server has `accept`, which makes the stream for each request.
+    public init(accept: (() -> HTTP2Stream)?) {
+        self.accept = accept
+        var (callbacks, options) = (Self.makeCallbacks(), OpaquePointer?.none)
+        precondition(nghttp2_option_new(&options) == 0, "no memory for HTTP/2")
+        nghttp2_option_set_no_closed_streams(options, 1)
+        let context = Unmanaged.passUnretained(self).toOpaque()
+        let create = accept == nil ? nghttp2_session_client_new2 : nghttp2_session_server_new2
+        precondition(create(&handle, callbacks, context, options) == 0, "no memory for HTTP/2")
+        nghttp2_session_callbacks_del(callbacks.take())
+        nghttp2_option_del(options)
+        let settings = [
+            (NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, Self.streamsMax), (NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 1 << 20),
+            (NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, CallHead.bytesMax),
+        ].map { nghttp2_settings_entry(settings_id: Int32($0.rawValue), value: UInt32($1)) }
+        check(nghttp2_submit_settings(handle, 0, settings, settings.count))
+        check(nghttp2_session_set_local_window_size(handle, 0, 0, 4 << 20))
+    }
+
+    deinit { nghttp2_session_del(handle) }
+
+    /// Nothing more will be received or sent.
+    public var hasEnded: Bool {
+        hasFailed || nghttp2_session_want_read(handle) == 0 && nghttp2_session_want_write(handle) == 0
+    }
+
+    public func receive(_ bytes: ByteView) {
+        guard !hasFailed else { return }
+        if nghttp2_session_mem_recv(handle, bytes.start, bytes.count) < 0 { hasFailed = true }
+    }
+
+    /// Appends frames until there are no more, or `output` has `bytesMax`.
+    public func send(into output: inout ByteBuffer, bytesMax: Int) {
+        var start: UnsafePointer<UInt8>?
+        while !hasFailed, output.count < bytesMax {
+            let count = nghttp2_session_mem_send(handle, &start)
+            if count < 0 { hasFailed = true }
+            guard count > 0, let start else { return }
+            output.append(ByteView(start: start, count: count))
+        }
+    }
+
+    private func check(_ result: Int32) { if nghttp2_is_fatal(result) != 0 { hasFailed = true } }
+
+    // MARK: The server's side
+
+    /// Sends the stream's outgoing data. A status ends the call after it.
+    public func respond(_ stream: HTTP2Stream, status: CallStatus?) {
+        if let status { stream.ending = .trailers(status) }
+        if exchange(&stream.hasSentHead, with: true) { return check(nghttp2_session_resume_data(handle, stream.id)) }
+        Self.withFields(head: "200", status: stream.outgoing.isEmpty ? status : nil) { fields, count in
+            var provider = Self.provider(for: stream)
+            if status != nil, stream.outgoing.isEmpty {
+                check(nghttp2_submit_response(handle, stream.id, fields, count, nil))
+            } else {
+                check(nghttp2_submit_response(handle, stream.id, fields, count, &provider))
+            }
+        }
+    }
+
+    public func refuse(_ stream: HTTP2Stream, httpStatus: StaticString) {
+        Self.withFields(head: httpStatus, status: CallStatus(.internalError, "this port serves only gRPC")) {
+            check(nghttp2_submit_response(handle, stream.id, $0, $1, nil))
+        }
+    }
+
+    public func reset(_ stream: HTTP2Stream) {
+        check(nghttp2_submit_rst_stream(handle, 0, stream.id, NGHTTP2_CANCEL.rawValue))
+    }
+
+    /// Tells the client which calls have been seen, so that it can repeat the others elsewhere.
+    public func goAway() {
+        check(nghttp2_submit_goaway(handle, 0, nghttp2_session_get_last_proc_stream_id(handle), 0, nil, 0))
+    }
+
+    /// All that a server sends to a client that it does not admit: empty SETTINGS, and GOAWAY with the reason.
+    public static func refusal(reason: ByteView) -> [UInt8] {
+        let text = reason.raw.prefix(200)
+        return [0, 0, 0, 4, 0, 0, 0, 0, 0] + [0, 0, UInt8(8 + text.count), 7, 0, 0, 0, 0, 0]
+            + [0, 0, 0, 0, 0, 0, 0, UInt8(NGHTTP2_REFUSED_STREAM.rawValue)] + text
+    }
+
+    // MARK: The client's side
+
+    /// Starts a call whose whole request is in the stream's outgoing data.
+    public func request(_ stream: HTTP2Stream, headers: [(name: StaticString, value: [UInt8])]) {
+        var values = ByteBuffer(capacity: headers.reduce(0) { $0 + $1.value.count })
+        let fields = headers.map { header in
+            values.append(header.value)
+            return Self.field(header.name, values.view.dropFirst(values.count - header.value.count))
+        }
+        var provider = Self.provider(for: stream)
+        stream.ending = .endOfData
+        stream.id = nghttp2_submit_request(handle, nil, fields, fields.count, &provider, provider.source.ptr)
+        withExtendedLifetime(values) {}
+        if stream.id < 0 { hasFailed = true } else { streams[stream.id] = stream }
+    }
+
+    // MARK: Headers
+
+    private static func field(_ name: StaticString, _ value: ByteView) -> nghttp2_nv {
+        nghttp2_nv(
+            name: UnsafeMutablePointer(mutating: name.utf8Start), value: UnsafeMutablePointer(mutating: value.start),
+            namelen: name.utf8CodeUnitCount, valuelen: value.count, flags: UInt8(NGHTTP2_NV_FLAG_NO_COPY_NAME.rawValue))
+    }
+
+    /// The headers of a response, its trailers, or both in one block.
+    private static func withFields(
+        head: StaticString?, status: CallStatus?, _ body: (UnsafePointer<nghttp2_nv>?, Int) -> Void
+    ) {
+        let code = status?.code.rawValue ?? 0
+        let texts = code == 0 ? [] : [48 + code / 10, 48 + code % 10] + (status?.encodedMessage ?? [])
+        texts.withView { texts in
+            withUnsafeTemporaryAllocation(of: nghttp2_nv.self, capacity: 5) { fields in
+                var count = 0
+                func add(_ name: StaticString, _ value: ByteView) {
+                    fields.initializeElement(at: count, to: field(name, value))
+                    count += 1
+                }
+                if let head {
+                    add(":status", ByteView(head))
+                    add("content-type", ByteView("application/grpc"))
+                }
+                if code != 0 {
+                    add("grpc-status", code < 10 ? texts.slice(1, 1) : texts.slice(0, 2))
+                    add("grpc-message", texts.dropFirst(2))
+                    if status?.code == .unimplemented { add("grpc-accept-encoding", ByteView("identity")) }
+                } else if status != nil {
+                    add("grpc-status", ByteView("0"))
+                }
+                body(fields.baseAddress, count)
+            }
+        }
+    }
+
+    // MARK: Callbacks
+
+    private static func provider(for stream: HTTP2Stream) -> nghttp2_data_provider {
+        nghttp2_data_provider(source: nghttp2_data_source(ptr: Unmanaged.passUnretained(stream).toOpaque())) {
+            handle, _, target, capacity, flags, source, _ in
+            guard let target, let flags, let address = source?.pointee.ptr else { return 0 }
+            let stream = Unmanaged<HTTP2Stream>.fromOpaque(address).takeUnretainedValue()
+            return HTTP2Session.read(stream, handle, into: target, capacity, &flags.pointee)
+        }
+    }
+
+    private static func read(
+        _ stream: HTTP2Stream, _ handle: OpaquePointer?, into target: UnsafeMutablePointer<UInt8>, _ capacity: Int,
+        _ flags: inout UInt32
+    ) -> Int {
+        let count = min(capacity, stream.outgoing.count)
+        target.update(from: stream.outgoing.view.start, count: count)
+        stream.outgoing.consume(count)
+        guard stream.outgoing.isEmpty else { return count }
+        if count > 0 { stream.drained() }
+        switch stream.ending {
+        case .open: return count > 0 ? count : Int(NGHTTP2_ERR_DEFERRED.rawValue)
+        case .endOfData: flags |= NGHTTP2_DATA_FLAG_EOF.rawValue
+        case .trailers(let status):
+            flags |= NGHTTP2_DATA_FLAG_EOF.rawValue | NGHTTP2_DATA_FLAG_NO_END_STREAM.rawValue
+            var result: Int32 = 0
+            withFields(head: nil, status: status) { result = nghttp2_submit_trailer(handle, stream.id, $0, $1) }
+            if result != 0 { return Int(NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE.rawValue) }
+        }
+        return count
+    }
+
+    private static func of(_ context: UnsafeMutableRawPointer?) -> HTTP2Session? {
+        context.map { Unmanaged<HTTP2Session>.fromOpaque($0).takeUnretainedValue() }
+    }
+
+    private static func stream(_ handle: OpaquePointer?, _ id: Int32) -> HTTP2Stream? {
+        nghttp2_session_get_stream_user_data(handle, id).map { Unmanaged.fromOpaque($0).takeUnretainedValue() }
+    }
+
+    private func begin(_ frame: UnsafePointer<nghttp2_frame>) {
+        guard frame.pointee.hd.type == NGHTTP2_HEADERS.rawValue, frame.pointee.headers.cat == NGHTTP2_HCAT_REQUEST,
+            let stream = accept?()
+        else { return }
+        stream.id = frame.pointee.hd.stream_id
+        streams[stream.id] = stream
+        check(nghttp2_session_set_stream_user_data(handle, stream.id, Unmanaged.passUnretained(stream).toOpaque()))
+    }
+
+    private func received(_ header: nghttp2_frame_hd) {
+        isEstablished = true
+        let isHeaders = header.type == NGHTTP2_HEADERS.rawValue
+        guard isHeaders || header.type == NGHTTP2_DATA.rawValue, let stream = Self.stream(handle, header.stream_id)
+        else { return }
+        if isHeaders { stream.headersEnded() }
+        if UInt32(header.flags) & NGHTTP2_FLAG_END_STREAM.rawValue != 0 { stream.inputEnded() }
+    }
+
+    private static func makeCallbacks() -> OpaquePointer? {
+        var callbacks: OpaquePointer?
+        precondition(nghttp2_session_callbacks_new(&callbacks) == 0, "no memory for HTTP/2")
+        nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks) { _, frame, context in
+            if let frame { HTTP2Session.of(context)?.begin(frame) }
+            return 0
+        }
+        nghttp2_session_callbacks_set_on_header_callback(callbacks) {
+            handle, frame, name, nameCount, value, valueCount, _, _ in
+            guard let frame, let name else { return 0 }
+            HTTP2Session.stream(handle, frame.pointee.hd.stream_id)?.take(
+                ByteView(start: name, count: nameCount), value.map { ByteView(start: $0, count: valueCount) } ?? .empty)
+            return 0
+        }
+        nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks) { handle, _, id, data, count, _ in
+            if let data { HTTP2Session.stream(handle, id)?.take(data: ByteView(start: data, count: count)) }
+            return 0
+        }
+        nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks) { _, frame, context in
+            if let frame { HTTP2Session.of(context)?.received(frame.pointee.hd) }
+            return 0
+        }
+        nghttp2_session_callbacks_set_on_stream_close_callback(callbacks) { _, id, _, context in
+            HTTP2Session.of(context)?.streams.removeValue(forKey: id)?.closed()
+            return 0
+        }
+        return callbacks
+    }
+}

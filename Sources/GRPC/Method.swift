@@ -1,0 +1,128 @@
+/// A gRPC method turns a request into commands, and their replies into responses. It runs nothing itself.
+import Base
+import RESP
+
+public struct Method: Sendable {
+    public enum Shape: Sendable {
+        case unary, streamsResponses
+        /// Each request gets its responses before the next one is read.
+        case streamsBoth
+    }
+
+    public let name: String
+    let request: String
+    let response: String
+    public let shape: Shape
+    /// It needs no password, and may run only what the probes of the HTTP port run.
+    public let isPublic: Bool
+    public let plan: @Sendable (_ request: ByteView, CallContext) throws(CallStatus) -> CallPlan
+
+    /// The messages are named after the method unless `messages` gives their common prefix.
+    init(
+        _ name: String, messages: String? = nil, _ shape: Shape = .unary, isPublic: Bool = false,
+        plan: @escaping @Sendable (ByteView, CallContext) throws(CallStatus) -> CallPlan
+    ) {
+        (request, response) = ((messages ?? name) + "Request", (messages ?? name) + "Response")
+        (self.name, self.shape, self.isPublic, self.plan) = (name, shape, isPublic, plan)
+    }
+
+    public var requestBytesMax: Int { isPublic ? 4 << 10 : 4 << 20 }
+
+    private static let all = ProtoFile.all.flatMap { file in
+        file.methods.map { (path: Array("/\(file.serviceName)/\($0.name)".utf8), method: $0) }
+    }
+
+    public static func at(path: ByteView) -> Method? {
+        for index in all.indices where all[index].path.withView({ $0 == path }) { return all[index].method }
+        return nil
+    }
+}
+
+/// What methods need to know of the node.
+public struct CallContext: Sendable {
+    let nodeName: String
+    /// Whether the command neither blocks nor depends on the state of a connection.
+    let isSelfContained: @Sendable ([[UInt8]]) -> Bool
+
+    public init(nodeName: String, isSelfContained: @escaping @Sendable ([[UInt8]]) -> Bool) {
+        (self.nodeName, self.isSelfContained) = (nodeName, isSelfContained)
+    }
+}
+
+/// One step of a call.
+public struct CallPlan {
+    public typealias Responder = ([ReplyValue], _ responses: inout ByteBuffer) throws(CallStatus) -> CallPlan?
+
+    /// If the first one fails, the others do not run: after a rejected MULTI they would run one by one.
+    public let commands: [[[UInt8]]]
+    /// A read of a strong key may return an older value.
+    public var allowsStaleReads = false
+    public var delayMilliseconds: Int64 = 0
+    /// Appends the response messages, and returns the next step of a stream.
+    public let respond: Responder
+
+    init(_ commands: [[[UInt8]]], respond: @escaping Responder) { (self.commands, self.respond) = (commands, respond) }
+}
+
+extension ReplyValue {
+    /// Throws for an error reply.
+    func successful() throws(CallStatus) -> ReplyValue {
+        if case .error(let text) = self { throw CallStatus(errorReply: text) }
+        return self
+    }
+
+    func asInteger() throws(CallStatus) -> Int64 {
+        guard case .integer(let number) = try successful() else { throw .unexpectedReply }
+        return number
+    }
+
+    func asBytes() throws(CallStatus) -> [UInt8] {
+        guard case .bulk(let bytes) = try successful() else { throw .unexpectedReply }
+        return bytes
+    }
+
+    func asArray(count: Int? = nil) throws(CallStatus) -> [ReplyValue] {
+        guard case .array(let elements) = try successful(), elements.count == count ?? elements.count else {
+            throw .unexpectedReply
+        }
+        return elements
+    }
+}
+
+func word(_ text: StaticString) -> [UInt8] { ByteView(text).array }
+
+func word(decimal number: Int64) -> [UInt8] {
+    withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 20) { digits in
+        digits.baseAddress.map { Array(digits[..<writeDecimal(number, to: $0)]) } ?? []
+    }
+}
+
+/// The earlier systems have no empty key.
+func requireKey(_ key: ByteView) throws(CallStatus) -> [UInt8] {
+    guard !key.isEmpty else { throw CallStatus(.invalidArgument, "the key is empty") }
+    return key.array
+}
+
+/// The last occurrence of a field of bytes, which is the one that counts.
+func bytes(ofField number: Int, in message: ByteView) throws(CallStatus) -> ByteView {
+    var (reader, found) = (ProtobufReader(message), ByteView.empty)
+    while let field = try reader.next() { if field.number == number { found = try field.bytes() } }
+    return found
+}
+
+func unsigned(ofField number: Int, in message: ByteView) throws(CallStatus) -> UInt64 {
+    var (reader, found) = (ProtobufReader(message), UInt64(0))
+    while let field = try reader.next() { if field.number == number { found = try field.unsigned() } }
+    return found
+}
+
+/// Every occurrence of a repeated field.
+func elements(ofField number: Int, in message: ByteView, countMax: Int) throws(CallStatus) -> [ByteView] {
+    var (reader, found) = (ProtobufReader(message), [ByteView]())
+    while let field = try reader.next() {
+        guard field.number == number else { continue }
+        guard found.count < countMax else { throw CallStatus(.resourceExhausted, "more than \(countMax) elements") }
+        found.append(try field.bytes())
+    }
+    return found
+}

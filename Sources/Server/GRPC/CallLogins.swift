@@ -1,0 +1,58 @@
+/// Decides as which user a gRPC call runs. The user belongs to the call, not to its connection.
+///
+/// A password goes through AUTH, with its rate limit and its log. The result is remembered until any user is edited.
+import Base
+import GRPC
+import NodeState
+
+struct CallLogins {
+    enum Verdict {
+        case user(User)
+        case needsCheck(command: [[UInt8]])
+    }
+
+    private var accepted: [(authorization: [UInt8]?, user: User)] = []
+    private var generation: UInt64?
+    /// The generation before the pending check; nil if there is none.
+    private var checkedGeneration: UInt64?
+
+    private static let acceptedMax = 32
+
+    /// One password is checked at a time, which bounds the runners of a client that has none.
+    var isChecking: Bool { checkedGeneration != nil }
+
+    /// `certified` is the user that the client's certificate names.
+    mutating func verdict(
+        on authorization: [UInt8]?, certified: @autoclosure () -> [UInt8]?, _ users: UserDirectory
+    ) throws(CallStatus) -> Verdict {
+        let current = users.generation
+        if exchange(&generation, with: current) != current { accepted = [] }
+        for known in accepted where known.authorization == authorization { return .user(known.user) }
+        guard let authorization else {
+            let name = certified()
+            guard let user = users[name ?? User.standardName], name == nil ? user.admitsAll : user.isOn else {
+                throw Self.noPassword
+            }
+            remember(user, for: nil)
+            return .user(user)
+        }
+        let login = users.login(authorization: String(decoding: authorization, as: UTF8.self))
+        guard let password = login.password else { throw Self.noPassword }
+        return .needsCheck(command: Gateway.logIn(login.name, password))
+    }
+
+    mutating func beginCheck() { checkedGeneration = generation }
+
+    /// `user` is nil if the check has failed or was given up.
+    mutating func endCheck(of authorization: [UInt8]?, user: User?) {
+        if checkedGeneration.take() == generation, let user { remember(user, for: authorization) }
+    }
+
+    private mutating func remember(_ user: User, for authorization: [UInt8]?) {
+        if accepted.count == Self.acceptedMax { accepted.removeFirst() }
+        accepted.append((authorization, user))
+    }
+
+    private static let noPassword = CallStatus(
+        .unauthenticated, "NOAUTH send the metadata authorization: Bearer PASSWORD, or Bearer USER:PASSWORD")
+}

@@ -1,0 +1,132 @@
+/// Runs the commands of one gRPC call at a time, as a client of the loop that has no socket.
+///
+/// So a call is admitted, limited and held as any client is, and while it waits, other runners serve its connection.
+import Base
+import Commands
+import GRPC
+import NodeState
+import RESP
+import Synchronization
+
+final class CallRunner: ClientProtocol {
+    /// Always empty.
+    let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
+    private let slot: Int
+    /// Nil once the loop has closed the client.
+    private var client: UnsafeMutablePointer<Connection>?
+    private weak var owner: GRPCConnection?
+    /// Nil while it is idle, or finishes the command of a cancelled call.
+    var call: GRPCCall?
+    private var commands: ArraySlice<[[UInt8]]> = []
+    private var repliesAwaited = 0
+    private var collector = ReplyCollector()
+    private var replies: [ReplyValue] = []
+    private var hasOverflowed = false
+    /// The owner is running it, and needs no notice of its progress.
+    private var isStarting = false
+    /// It is closed once its command has ended.
+    private var isRetired = false
+    private(set) var hasEnded = false
+
+    init(for owner: GRPCConnection, like connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
+        self.owner = owner
+        output.initialize(to: ReplyWriter(capacity: 16))
+        let id = loop.shared.nextClient.add(1, ordering: .relaxed).oldValue
+        var session = Session(id: id, isAuthenticated: false)
+        session.address = connection.session.pointee.address
+        session.localAddress = connection.session.pointee.localAddress
+        session.isEncrypted = connection.session.pointee.isEncrypted
+        session.libraryName = Array("grpc".utf8)
+        slot = loop.connections.insert(
+            Connection(
+                descriptor: Connection.noSocket, session: session, address: connection.pointee.address,
+                localAddress: connection.pointee.localAddress, nowMilliseconds: loop.steadyMilliseconds))
+        guard let client = loop.connections[slot] else { preconditionFailure("a new client is gone") }
+        self.client = client
+        client.session.pointee.place = ClientAddress(loop: loop.index, slot: slot, client: id)
+        client.pointee.speak(self)
+        loop.limitReplies(of: client)
+    }
+
+    deinit {
+        output.deinitialize(count: 1)
+        output.deallocate()
+    }
+
+    // MARK: For the owner
+
+    /// False once it has been killed, its user deleted, or its reply refused.
+    var isOpen: Bool { client?.pointee.closesAfterReply == false }
+
+    var user: User? { client?.session.pointee.user }
+
+    /// `user` is nil for a login.
+    func start(_ commands: [[[UInt8]]], as user: User?, on loop: EventLoop) {
+        guard let client else { return }
+        assert(repliesAwaited == 0 && !client.pointee.isHeld, "a runner is started twice")
+        let user = user ?? loop.node.users.observer
+        if client.session.pointee.user !== user || !client.session.pointee.isAuthenticated {
+            client.session.pointee.logIn(as: user, on: loop.node)
+        }
+        client.pointee.lastActiveMilliseconds = loop.steadyMilliseconds
+        (self.commands, repliesAwaited, isStarting) = (commands[...], commands.count, true)
+        loop.execute(slot, client)
+        isStarting = false
+    }
+
+    /// The replies; nil while a command runs. The response must wait for the disk as long as they would have.
+    func takeReplies(for connection: UnsafeMutablePointer<Connection>) throws(CallStatus) -> [ReplyValue]? {
+        if hasOverflowed { throw CallStatus(.resourceExhausted, "the reply is too large, or its client was killed") }
+        guard repliesAwaited == 0 else {
+            if isOpen { return nil }
+            throw CallStatus(.unknown, "the call's client was closed while it ran")
+        }
+        guard let client else { throw CallStatus(.unknown, "the call's client was closed after it ran") }
+        connection.pointee.replyPosition = max(connection.pointee.replyPosition, client.pointee.replyPosition)
+        connection.pointee.spendingPosition = max(connection.pointee.spendingPosition, client.pointee.spendingPosition)
+        collector.startOver()
+        return exchange(&replies, with: [])
+    }
+
+    /// The client is closed, which drops the commands that have not run. One that is under way ends first, so that
+    /// cancelling calls cannot pile up work.
+    func retire(on loop: EventLoop, waits: Bool = true) {
+        (call, commands, replies) = (nil, [], [])
+        guard let client else { return }
+        if case .paused = client.pointee.hold { return loop.expel(slot, client) }
+        if waits, client.pointee.isHeld { isRetired = true } else { loop.expel(slot, client) }
+    }
+
+    // MARK: For the loop
+
+    var inputBytesMax: Int { 0 }
+    var memoryBytes: Int { collector.memoryBytes }
+
+    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
+        loop.executeDecoded(self, slot, connection)
+        if !isStarting, let call { owner?.wake(call) }
+    }
+
+    func decode(_ input: inout ByteBuffer) -> [[UInt8]]? { commands.first }
+
+    func advance() { if !commands.isEmpty { commands.removeFirst() } }
+
+    func encode(_ writer: inout ReplyWriter) -> Bool {
+        hasOverflowed = !collector.take(from: &writer) { reply in
+            guard repliesAwaited > 0 else { return }
+            repliesAwaited -= 1
+            if replies.isEmpty, case .error = reply { (commands, repliesAwaited) = ([], 0) }
+            replies.append(reply)
+        }
+        if isRetired { hasEnded = true }
+        return !hasOverflowed
+    }
+
+    func hasTimedOut(at nowMilliseconds: Int64) -> Bool { false }
+
+    func close() {
+        client = nil
+        owner?.noteClosed(self)
+        call = nil
+    }
+}

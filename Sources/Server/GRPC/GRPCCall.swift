@@ -1,0 +1,117 @@
+/// The state of one gRPC call. It collects what arrives on its stream; `GRPCConnection` moves it forward.
+import Base
+import GRPC
+
+final class GRPCCall: HTTP2Stream {
+    enum Stage {
+        case readsHead
+        case awaitsRequest(Method)
+        case awaitsStart(Method, CallPlan, atMilliseconds: Int64)
+        case runs(Method, CallPlan)
+        /// The status has been submitted, or the stream is gone. Further input is dropped.
+        case ended
+    }
+
+    private unowned let connection: GRPCConnection
+    var stage = Stage.readsHead
+    private(set) var head = CallHead()
+    /// Runs its commands, or checks its password if the stage is not `runs`.
+    var runner: CallRunner?
+    /// Its password has been accepted, so it may hold more memory.
+    var isAuthenticated = false
+    var deadlineMilliseconds = Int64.max
+    /// It is in the connection's list of calls to advance.
+    var isDue = false
+    /// Its share of the connection's totals.
+    var counted = CallMemory()
+    private var incoming = ByteBuffer(capacity: 64)
+    /// The size of the request whose commands wait or run.
+    private(set) var requestBytes = 0
+    private(set) var hasInputEnded = false
+
+    init(_ connection: GRPCConnection) { self.connection = connection }
+
+    var method: Method? {
+        switch stage {
+        case .awaitsRequest(let method), .awaitsStart(let method, _, _), .runs(let method, _): method
+        case .readsHead, .ended: nil
+        }
+    }
+
+    var hasEnded: Bool { if case .ended = stage { true } else { false } }
+
+    var memory: CallMemory {
+        let input = incoming.capacity + requestBytes + (head.authorization?.count ?? 0)
+        return CallMemory(
+            requestBytes: input, unauthenticatedBytes: isAuthenticated ? 0 : input, responseBytes: outgoing.count)
+    }
+
+    func end() {
+        (stage, requestBytes, head) = (.ended, 0, CallHead())
+        incoming.removeAll()
+        incoming.shrink(to: 64)
+    }
+
+    /// The plan for the next request; nil if that has not arrived.
+    func takeRequest(_ method: Method, _ context: CallContext) throws(CallStatus) -> CallPlan? {
+        guard let message = try CallMessage.first(in: incoming.view, bytesMax: method.requestBytesMax) else {
+            if hasInputEnded, !incoming.isEmpty { throw .malformedMessage }
+            if hasInputEnded, method.shape != .streamsBoth { throw Self.notOneRequest }
+            return nil
+        }
+        let length = CallMessage.prefixBytes + message.count
+        if method.shape != .streamsBoth {
+            guard incoming.count == length else { throw Self.notOneRequest }
+            guard hasInputEnded else { return nil }
+        }
+        let plan = try method.plan(message, context)
+        requestBytes = length
+        incoming.consume(length)
+        incoming.shrink(to: 1024)
+        return plan
+    }
+
+    private static let notOneRequest = CallStatus(.unimplemented, "this method takes exactly one request message")
+
+    // MARK: Events of the stream
+
+    override func take(_ name: ByteView, _ value: ByteView) {
+        if case .readsHead = stage { head.take(name, value) }
+    }
+
+    override func headersEnded() {
+        if case .readsHead = stage { connection.begin(self) }
+    }
+
+    override func take(data: ByteView) {
+        guard !hasEnded else { return }
+        incoming.append(data)
+        connection.noteInput(of: self)
+    }
+
+    override func inputEnded() {
+        hasInputEnded = true
+        connection.markDue(self)
+    }
+
+    override func drained() {
+        outgoing.shrink(to: 1024)
+        connection.noteDrained(self)
+    }
+
+    override func closed() { connection.noteClosed(self) }
+}
+
+/// The bytes that calls hold.
+struct CallMemory {
+    var requestBytes = 0
+    /// The part of `requestBytes` that no password vouches for.
+    var unauthenticatedBytes = 0
+    var responseBytes = 0
+
+    mutating func replace(_ old: CallMemory, with new: CallMemory) {
+        requestBytes += new.requestBytes - old.requestBytes
+        unauthenticatedBytes += new.unauthenticatedBytes - old.unauthenticatedBytes
+        responseBytes += new.responseBytes - old.responseBytes
+    }
+}

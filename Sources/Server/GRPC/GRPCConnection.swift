@@ -1,0 +1,315 @@
+/// A connection on the gRPC port: passes its bytes through HTTP/2, and its calls to runners.
+///
+/// A call runs at once on an idle `CallRunner`. If that has to wait, it keeps the call, and the next call takes another
+/// runner. The object belongs to the connection's loop.
+import Base
+import Commands
+import GRPC
+import NodeState
+import Options
+import RESP
+
+final class GRPCConnection: ProtocolDriver {
+    let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
+    private unowned let loop: EventLoop
+    private let slot: Int
+    private let connection: UnsafeMutablePointer<Connection>
+    private let context: CallContext
+    private lazy var session = HTTP2Session { [unowned self] in GRPCCall(self) }
+    private var logins = CallLogins()
+    private var hasAuthenticated = false
+    private var runners: [CallRunner] = []
+    private var idleRunners: [CallRunner] = []
+    /// Calls that may be able to go on.
+    private var due: [GRPCCall] = []
+    /// Calls that wait for a runner, for another call's login, or until the client has read responses.
+    private var waiting: [GRPCCall] = []
+    private var mayResume = false
+    private var memory = CallMemory()
+
+    /// Passwords are checked between slices of input, so that a large first request is admitted in time.
+    private static let sliceBytes = 16 << 10
+    private static let prefaceMillisecondsMax: Int64 = 10_000
+    private static let unauthenticatedBytesMax = 128 << 10
+    private static let responseBytesMax = 128 << 20
+
+    /// With this much in `output`, the connection rests until it has been sent.
+    private var outputBytesMax: Int { hasAuthenticated ? 256 << 10 : Limits.replyBytesMaxUnauthenticated }
+    /// With this much held back by flow control, no call starts. One stalled stream does not reach it.
+    private var backlogBytesMax: Int { hasAuthenticated ? 16 << 20 : 64 << 10 }
+
+    init(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
+        (self.loop, self.slot, self.connection) = (loop, slot, connection)
+        context = CallContext(nodeName: loop.node.settings.nodeName) { Gateway.isSelfContained($0) }
+        output.initialize(to: ReplyWriter(capacity: 256))
+        // From here on only a client certificate authenticates the connection itself.
+        connection.session.pointee.logIn(as: loop.node.users.observer, on: loop.node)
+    }
+
+    deinit {
+        output.deinitialize(count: 1)
+        output.deallocate()
+    }
+
+    // MARK: For the loop
+
+    var inputBytesMax: Int { 2 * Self.sliceBytes }
+
+    var memoryBytes: Int {
+        HTTP2Session.memoryBytes + memory.requestBytes + memory.responseBytes + output.pointee.buffer.capacity
+    }
+
+    func serve(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, on loop: EventLoop) {
+        guard !connection.pointee.closesAfterReply else { return }
+        while output.pointee.buffer.count < outputBytesMax, !session.hasEnded {
+            let input = connection.pointee.query.view
+            if !input.isEmpty {
+                session.receive(input.slice(0, min(input.count, Self.sliceBytes)))
+                connection.pointee.query.consume(min(input.count, Self.sliceBytes))
+            }
+            advanceDueCalls()
+            session.send(into: &output.pointee.buffer, bytesMax: outputBytesMax)
+            if exchange(&mayResume, with: false) { for call in exchange(&waiting, with: []) { markDue(call) } }
+            if due.isEmpty, connection.pointee.query.isEmpty { break }
+        }
+        if loop.isStopping {
+            session.goAway()
+            session.send(into: &output.pointee.buffer, bytesMax: Self.responseBytesMax)
+        }
+        if session.hasEnded { connection.pointee.closesAfterReply = true }
+        connection.pointee.isResting = output.pointee.buffer.count >= outputBytesMax
+        if connection.pointee.mayHaveInput { loop.unread.append(slot) }
+    }
+
+    /// Ends the calls whose deadline has passed, starts delayed steps, and sheds an idle runner.
+    func tick(at nowMilliseconds: Int64) {
+        for case let call as GRPCCall in session.streams.values {
+            if call.deadlineMilliseconds <= nowMilliseconds {
+                expire(call)
+                loop.makeReady(slot, connection)
+            } else if case .awaitsStart(_, let plan, let start) = call.stage, plan.delayMilliseconds > 0,
+                start <= nowMilliseconds
+            {
+                wake(call)
+            }
+        }
+        if idleRunners.count < runners.count { connection.pointee.lastActiveMilliseconds = nowMilliseconds }
+        if idleRunners.count > 1 { idleRunners.removeFirst().retire(on: loop) }
+    }
+
+    func hasTimedOut(at nowMilliseconds: Int64) -> Bool {
+        !session.isEstablished && nowMilliseconds - connection.pointee.createdMilliseconds > Self.prefaceMillisecondsMax
+    }
+
+    func close() {
+        for runner in exchange(&runners, with: []) { runner.retire(on: loop, waits: false) }
+    }
+
+    // MARK: Events of calls and runners
+
+    func begin(_ call: GRPCCall) {
+        if let status = call.head.httpRefusal {
+            call.end()
+            return session.refuse(call, httpStatus: status)
+        }
+        do { call.stage = .awaitsRequest(try call.head.resolve()) } catch { return finish(call, error) }
+        if let timeout = call.head.timeoutMilliseconds { call.deadlineMilliseconds = loop.steadyMilliseconds + timeout }
+        noteInput(of: call)
+    }
+
+    func noteInput(of call: GRPCCall) {
+        count(call)
+        if !call.isAuthenticated, memory.unauthenticatedBytes > Self.unauthenticatedBytesMax {
+            return finish(call, CallStatus(.resourceExhausted, "too much data before authentication"))
+        }
+        let isLarge = memory.requestBytes > Connection.uncountedBytes
+        if memory.requestBytes > loop.limits.queryBufferBytesMax || isLarge && !loop.node.memory.hasRoomForArguments {
+            return finish(call, CallStatus(.resourceExhausted, "the requests of this connection need too much memory"))
+        }
+        markDue(call)
+    }
+
+    func markDue(_ call: GRPCCall) {
+        if !call.hasEnded, !exchange(&call.isDue, with: true) { due.append(call) }
+    }
+
+    /// For events outside `serve`.
+    func wake(_ call: GRPCCall) {
+        markDue(call)
+        loop.makeReady(slot, connection)
+    }
+
+    func noteDrained(_ call: GRPCCall) {
+        count(call)
+        mayResume = true
+        markDue(call)
+    }
+
+    func noteClosed(_ call: GRPCCall) {
+        if !call.hasEnded { stop(call) }
+        memory.replace(exchange(&call.counted, with: CallMemory()), with: CallMemory())
+        mayResume = true
+    }
+
+    func noteClosed(_ runner: CallRunner) {
+        runners.removeAll { $0 === runner }
+        idleRunners.removeAll { $0 === runner }
+        mayResume = true
+        if let call = runner.call { wake(call) } else if !waiting.isEmpty { loop.makeReady(slot, connection) }
+    }
+
+    private func count(_ call: GRPCCall) {
+        let now = call.memory
+        memory.replace(exchange(&call.counted, with: now), with: now)
+    }
+
+    // MARK: Ending calls
+
+    private func finish(_ call: GRPCCall, _ status: CallStatus) {
+        stop(call)
+        session.respond(call, status: status)
+        count(call)
+    }
+
+    private func expire(_ call: GRPCCall) {
+        call.deadlineMilliseconds = .max
+        // Trailers would queue behind data that the client does not read.
+        if !call.outgoing.isEmpty { session.reset(call) }
+        if !call.hasEnded { finish(call, CallStatus(.deadlineExceeded, "the deadline has passed")) }
+    }
+
+    private func stop(_ call: GRPCCall) {
+        if let runner = call.runner.take() {
+            if case .runs = call.stage {} else { logins.endCheck(of: nil, user: nil) }
+            runner.retire(on: loop)
+            mayResume = true
+        }
+        if !waiting.isEmpty { waiting.removeAll { $0 === call } }
+        call.end()
+    }
+
+    // MARK: Advancing calls
+
+    private func advanceDueCalls() {
+        var position = 0
+        while position < due.count {
+            let call = due[position]
+            position += 1
+            call.isDue = false
+            do { while try step(call) {} } catch { finish(call, error) }
+        }
+        due.removeAll(keepingCapacity: true)
+    }
+
+    /// Returns whether the call can go on at once.
+    private func step(_ call: GRPCCall) throws(CallStatus) -> Bool {
+        if let runner = call.runner { return try collect(call, runner) }
+        guard let method = call.method else { return false }
+        guard call.deadlineMilliseconds > loop.steadyMilliseconds else {
+            expire(call)
+            return false
+        }
+        guard let user = method.isPublic ? loop.node.users.observer : try authenticate(call) else {
+            return call.runner != nil
+        }
+        if case .awaitsRequest = call.stage { try readRequest(of: call, method) }
+        // A stream's next step waits until the client has taken the last one.
+        guard case .awaitsStart(_, let plan, let start) = call.stage, start <= loop.steadyMilliseconds,
+            call.outgoing.isEmpty
+        else { return false }
+        guard memory.responseBytes < backlogBytesMax, let runner = takeRunner(for: call) else { return wait(call) }
+        call.stage = .runs(method, plan)
+        runner.start(plan.commands, as: user, on: loop)
+        return true
+    }
+
+    /// Nil while its password is being checked, or waits for that.
+    private func authenticate(_ call: GRPCCall) throws(CallStatus) -> User? {
+        let users = loop.node.users
+        var certified: [UInt8]? {
+            connection.session.pointee.user === users.observer ? nil : connection.session.pointee.user.name
+        }
+        switch try logins.verdict(on: call.head.authorization, certified: certified, users) {
+        case .user(let user):
+            hasAuthenticated = true
+            if !exchange(&call.isAuthenticated, with: true) { count(call) }
+            return user
+        case .needsCheck(let command):
+            if !logins.isChecking, let runner = takeRunner(for: call) {
+                logins.beginCheck()
+                runner.start([command], as: nil, on: loop)
+            } else {
+                wait(call)
+            }
+            return nil
+        }
+    }
+
+    private func readRequest(of call: GRPCCall, _ method: Method) throws(CallStatus) {
+        guard let plan = try call.takeRequest(method, context) else {
+            if call.hasInputEnded { finish(call, .ok) }
+            return
+        }
+        let bytesMax = loop.limits.bulkBytesMax
+        if call.requestBytes > bytesMax, plan.commands.joined().contains(where: { $0.count > bytesMax }) {
+            throw CallStatus(.resourceExhausted, "an argument exceeds proto-max-bulk-len")
+        }
+        call.stage = .awaitsStart(method, plan, atMilliseconds: 0)
+    }
+
+    private func collect(_ call: GRPCCall, _ runner: CallRunner) throws(CallStatus) -> Bool {
+        guard let replies = try runner.takeReplies(for: connection) else { return false }
+        (call.runner, runner.call, mayResume) = (nil, nil, true)
+        idleRunners.append(runner)
+        guard case .runs(let method, let plan) = call.stage else {
+            if case .error(let text) = replies.first {
+                logins.endCheck(of: nil, user: nil)
+                throw CallStatus(errorReply: text)
+            }
+            logins.endCheck(of: call.head.authorization, user: runner.user)
+            return true
+        }
+        let next = try plan.respond(replies, &call.outgoing)
+        try checkResponse(of: call)
+        if let next {
+            call.stage = .awaitsStart(method, next, atMilliseconds: loop.steadyMilliseconds + next.delayMilliseconds)
+        } else if method.shape == .streamsBoth {
+            call.stage = .awaitsRequest(method)
+        } else {
+            finish(call, .ok)
+            return false
+        }
+        session.respond(call, status: nil)
+        count(call)
+        return true
+    }
+
+    /// Calls that waited may all end at once, whatever the backlog. A small response is never dropped.
+    private func checkResponse(of call: GRPCCall) throws(CallStatus) {
+        guard call.outgoing.count > Connection.uncountedBytes else { return }
+        let hardBytes = loop.limits.output.normal.hardBytes
+        let limit = min(hardBytes > 0 ? hardBytes : .max, Self.responseBytesMax)
+        guard memory.responseBytes + call.outgoing.count > limit else { return }
+        call.outgoing.removeAll()
+        call.outgoing.shrink(to: 16)
+        throw CallStatus(.resourceExhausted, "the unread responses of this connection need too much memory")
+    }
+
+    @discardableResult
+    private func wait(_ call: GRPCCall) -> Bool {
+        if !waiting.contains(where: { $0 === call }) { waiting.append(call) }
+        return false
+    }
+
+    /// Runners that finish cancelled calls count too.
+    private func takeRunner(for call: GRPCCall) -> CallRunner? {
+        while call.runner == nil, let idle = idleRunners.popLast() { if idle.isOpen { call.runner = idle } }
+        if call.runner == nil, runners.count < HTTP2Session.streamsMax {
+            let runner = CallRunner(for: self, like: connection, on: loop)
+            runners.append(runner)
+            call.runner = runner
+        }
+        call.runner?.call = call
+        return call.runner
+    }
+}

@@ -1,0 +1,24 @@
+/// gRPC on real processes: calls.py has generated clients, and frames.py writes HTTP/2 by hand.
+import TestSupport
+import Testing
+
+extension EndToEnd {
+    @Suite struct GRPCServer {
+        /// Debian's packages for gRPC belong to Debian's own Python.
+        private func run(_ name: String, of file: String) throws {
+            let result = try ChildProcess.run(
+                "/usr/bin/python3", ["-B", helper("Scripts/\(file)"), TestEnvironment.a2Binary(), name])
+            #expect(result.exit == .exited(0), "\(result.output)\n'.ci/setup test' installs what the script imports")
+        }
+
+        @Test(
+            "The clients of the earlier systems work unchanged",
+            arguments: ["methods", "methods_with_tls", "reflection", "users", "certificates", "slow_calls"])
+        func calls(name: String) throws { try run(name, of: "calls.py") }
+
+        @Test(
+            "A hostile client harms only its own connection",
+            arguments: ["malformed", "floods", "never_reads", "unauthenticated"])
+        func frames(name: String) throws { try run(name, of: "frames.py") }
+    }
+}
