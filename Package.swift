@@ -60,7 +60,7 @@ func tests(_ name: String, _ dependencies: [Target.Dependency], path: String? = 
 
 let package = Package(
     name: "a2",
-    products: [.executable(name: "a2", targets: ["a2"])],
+    products: [.executable(name: "a2", targets: ["a2"]), .library(name: "A2Client", targets: ["A2Client"])],
     targets: [
         .target(name: "CIntrinsics"),
         .target(name: "CLinux"),
@@ -97,6 +97,7 @@ let package = Package(
         .target(name: "COpenSSL", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
         module("TLS", ["Base", "OS", "COpenSSL"]),
         module("Client", ["Base", "RESP", "OS", "Options", "TLS"]),
+        module("A2Client", ["Base", "RESP", "OS", "TLS", "Client"]),
         .target(name: "CHTTP2", linkerSettings: [.linkedLibrary("nghttp2")]),
         .target(name: "CYAML", linkerSettings: [.linkedLibrary("yaml")]),
         module("GRPC", ["Base", "RESP", "CHTTP2"]),
@@ -149,6 +150,7 @@ let package = Package(
             ]),
         tests("ConsensusTests", ["Base", "Consensus", "Storage", "Simulator", "TestSupport"]),
         tests("GRPCTests", ["Base", "RESP", "GRPC", "TestSupport"]),
+        tests("A2ClientTests", ["A2Client", "TestSupport"]),
         tests("RDBTests", ["Base", "RDB"]),
         tests("RESPTests", ["Base", "RESP"]),
         tests("EngineTests", ["Base", "CRDT", "Engine", "TestSupport"]),

@@ -22,6 +22,10 @@ public enum ClientSecurity {
             self.serverName = serverName
         }
 
+        public init(_ profile: TLSProfile, serverName: String?) {
+            (self.profile, self.serverName) = (profile, serverName)
+        }
+
         public init(authorityFile: String) {
             self.init(isInsecure: false, serverName: nil) { $0 == "cacert" ? authorityFile : nil }
         }
