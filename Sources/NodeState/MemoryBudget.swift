@@ -43,6 +43,18 @@ public struct MemoryBudget: ~Copyable, Sendable {
         if change != 0 { data.add(change, ordering: .relaxed) }
     }
 
+    /// Call before a partition is destroyed.
+    public func withdraw(_ partition: UnsafeMutablePointer<Partition>) {
+        report(partition)
+        data.subtract(partition.pointee.usedBytes, ordering: .relaxed)
+    }
+
+    /// Strong keys are never evicted. Under an eviction policy the node is always near its limit, so their writes are
+    /// refused only once evicting CRDT keys has stopped making room.
+    public var isFullForStrongKeys: Bool {
+        isOverLimit && (evictionPolicy == .noEviction || dataBytes - limitBytes > limitBytes / 8)
+    }
+
     /// The minimum memory use of an empty node.
     private static let ownBytes = 1024
 

@@ -66,6 +66,11 @@ public final class Node: Sendable {
         return known.isEmpty ? settings.nodeName : known
     }
 
+    /// The node ids of the members, with this node's, in ascending order.
+    public var memberNodes: [UInt8] {
+        Set(cluster.withLock { $0.peers.filter(\.isPresent).map(\.replica.node) } + [replica.node]).sorted()
+    }
+
     /// The replica that this node writes as.
     public var replica: Replica { Replica(rawValue: replicaNumber.load(ordering: .relaxed)) }
 
@@ -177,6 +182,7 @@ public final class Node: Sendable {
         listeners.adopt(settings)
         configuration.streams.adopt(settings)
         statistics.adopt(settings)
+        cluster.keyspaces.adopt(settings)
         refreshSlowPath()
     }
 }

@@ -1,5 +1,6 @@
 /// The interface between commands and the server process. It is injected, so that commands are deterministic in the
 /// simulator.
+import Consensus
 import Options
 
 /// The node's identity, fixed at startup.
@@ -74,6 +75,8 @@ public struct ProcessInterface: Sendable {
     public var log: @Sendable (_ level: Int, _ text: String) -> Void = { _, _ in }
     /// Recent log events.
     public var events: @Sendable () -> [RecentEvents.Event] = { [] }
+    /// This node's view of the open strong keyspaces.
+    public var keyspaceStatuses: @Sendable () -> [KeyspaceStatus] = { [] }
     /// MEMORY PURGE: gives free memory back to the system.
     public var releaseMemory: @Sendable () -> Void = {}
     /// The peer thread is about to lock a partition for a long time, so loops must avoid it. Nil ends the reservation.

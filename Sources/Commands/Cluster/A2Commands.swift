@@ -11,8 +11,10 @@ private let flags: CommandFlags = [.admin, .loading, .walks]
 
 let a2Commands: [Command] = [
     Command(
-        name: "A2.EXPORT", arity: 2, flags: flags.union(.readsAllKeys), arguments: "partition",
-        summary: "Exports one partition, including its replication metadata, in the snapshot format.", since: "0.1.0",
+        name: "A2.EXPORT", arity: -2, flags: flags.union(.readsAllKeys), arguments: "<partition | KEYSPACE name>",
+        summary:
+            "Exports one partition or one strong keyspace, including its replication metadata, in the snapshot format.",
+        since: "0.1.0",
         group: "a2",
         complexity: "O(N) for N keys and elements in the partition.",
         conflict: "merging it with another export of the partition loses no write of either", handler: export),
@@ -50,6 +52,11 @@ extension ReplyWriter {
 
 @Sendable
 private func export(_ call: inout Invocation) throws(CommandError) {
+    if call.arguments.count > 2 {
+        guard call.arguments.count == 3, call.arguments.isWord(1, "keyspace") else { throw .syntax }
+        guard call.partitions.isSingle else { throw .noSuchKeyspace }
+        return call.effect = .walk(ExportWalk(partition: 0))
+    }
     let partition = try call.arguments.number(
         1, below: Slots.partitionCount, "ERR partition must be between 0 and 255")
     guard let partition else { throw .notInteger }

@@ -8,9 +8,9 @@ import RESP
 let digestCommands: [Command] = [
     Command(
         name: "A2.DIGEST", arity: -1, flags: [.admin, .loading, .walks, .readsAllKeys],
-        arguments: "[PARTITIONS | partition [BUCKETS | bucket]] [WITHVERSIONS] [KEYS]",
+        arguments: "[PARTITIONS | partition [BUCKETS | bucket] | KEYSPACE name] [WITHVERSIONS] [KEYS]",
         summary:
-            "Computes a checksum of the keys, values and expiration times in all data, one partition or one bucket. Nodes with equal data have equal checksums.",
+            "Computes a checksum of the keys, values and expiration times in all data, one partition or one bucket. Nodes with equal data have equal checksums. Without arguments it includes the nearest copy of each strong keyspace.",
         since: "0.1.0", group: "a2", complexity: "O(N) for N keys and elements in the partitions covered.",
         conflict: "equal on all nodes that have applied the same writes", handler: digest)
 ]
@@ -58,6 +58,12 @@ private func digest(_ call: inout Invocation) throws(CommandError) {
     if index < call.arguments.count, call.arguments.isWord(index, "partitions") {
         scope = .everyPartition
         index += 1
+    } else if call.arguments.count == 3, call.arguments.isWord(1, "keyspace") {
+        guard call.partitions.isSingle else {
+            guard let sum = call.strongDigestSum else { throw .noSuchKeyspace }
+            return call.reply.bulk(Fingerprint.hexadecimal(sum))
+        }
+        index = 3
     } else if let partition = try call.arguments.number(
         index, below: Slots.partitionCount, "ERR partition must be between 0 and 255")
     {
@@ -86,7 +92,17 @@ private func digest(_ call: inout Invocation) throws(CommandError) {
         }
         index += 1
     }
+    walk.add(call.strongDigestSum ?? 0)
     call.effect = .walk(walk)
+}
+
+extension Invocation {
+    /// Nil if no strong keyspace has been asked for its digest.
+    fileprivate var strongDigestSum: UInt128? {
+        session.strong.gathered?.reduce(0) {
+            $0 &+ (UInt128($1.dropLast(2).suffix(32).map(\.self).text, radix: 16) ?? 0)
+        }
+    }
 }
 
 /// Sums the keys' fingerprints. The sum is commutative, so hash seeds and insertion order do not affect it.
@@ -124,6 +140,8 @@ private final class DigestWalk: Walk {
         super.init()
         partition = scope.partition ?? 0
     }
+
+    func add(_ sum: UInt128) { parts[0].sum &+= sum }
 
     override func visit(_ visit: inout PartitionVisit) {
         var bucketsLeft = visit.bucketsMax

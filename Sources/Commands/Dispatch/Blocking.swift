@@ -37,7 +37,7 @@ extension Invocation {
 
     /// Whether the partition of the key at an argument index is locked.
     func mayLook(at index: Int) -> Bool {
-        serving?.pointee.held.contains(Slots.partition(of: arguments[index])) ?? true
+        serving?.pointee.held.contains(partitions.index(of: arguments[index])) ?? true
     }
 
     /// Must be called before a blocking command consumes anything. Returns false if the client is no longer waiting.
@@ -49,12 +49,15 @@ extension Invocation {
 
     /// Schedules a recheck of a key that will become ready for a blocked client without another write.
     func lookAgain(at key: KeyHandle) {
+        if partitions.isSingle { return }
         node.listeners[key.partitionIndex].stalled.insert(
             WaitedKey(database: key.database, name: key.name.array))
     }
 
     /// Announces to peers that this node consumes a queue. Returns the turn schedule if a peer consumes it too.
     func turns(of key: KeyHandle, group: ByteView = .empty) -> Turns? {
+        // A strong keyspace's owner serves the consumers of all nodes.
+        if partitions.isSingle { return nil }
         let waited = WaitedKey(database: key.database, name: key.name.array)
         let queue = Topic(.queue, [UInt8(key.database)] + waited.name + [0] + group.raw)
         node.listeners[key.partitionIndex].noteUse(of: queue, waited, nowMilliseconds, node.listeners.interest)

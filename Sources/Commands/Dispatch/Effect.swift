@@ -21,6 +21,8 @@ public enum Effect {
     case block(Waiter)
     /// No tokens were spent and nothing was replied: run the command again later.
     indirect case awaitTokens(TokenWait)
+    /// The command has failed, and so does the transaction around it, as a whole.
+    indirect case rollBack(CommandError)
     /// Close the connection once the reply is sent.
     case close
 }
@@ -32,6 +34,8 @@ public enum Effect {
 open class Walk {
     /// The partition to visit next, nil when done.
     public var partition: Int? = 0
+    /// See `PartitionArray.count`.
+    public var partitionCount = Slots.partitionCount
 
     public init() {}
 
@@ -43,6 +47,6 @@ open class Walk {
 
     public func advance() {
         guard let at = partition else { return }
-        partition = at + 1 < Slots.partitionCount ? at + 1 : nil
+        partition = at + 1 < partitionCount ? at + 1 : nil
     }
 }

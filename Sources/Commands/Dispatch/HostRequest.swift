@@ -23,6 +23,8 @@ public enum HostRequest {
     case peers(PeerRequest)
     indirect case invite(Invitation)
     case redeem(secretDigest: [UInt8])
+    /// The subcommands of A2.KEYSPACE that change something.
+    indirect case keyspaces(KeyspaceRequest)
     /// SAVE and BGSAVE. The reply is already written, unless the client waits for completion.
     case save(SaveRequest)
     case shutdown(ShutdownMode)

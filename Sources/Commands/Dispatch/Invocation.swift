@@ -125,6 +125,17 @@ public struct Invocation: ~Copyable {
             hash: partition.pointee.hash(of: name), name: name)
     }
 
+    /// A key of a system database, which is in the node's partitions also while a strong keyspace runs the call.
+    func systemKey(named name: ByteView, database: Int) -> KeyHandle {
+        let partition = node.partitions[Slots.partition(of: name)]
+        return KeyHandle(
+            partition: partition, context: context, database: database, hash: partition.pointee.hash(of: name),
+            name: name)
+    }
+
+    /// In a strong keyspace.
+    var orderedNames: OrderedNames { partitions[0].pointee.orderedNames(database: session.database) }
+
     /// Visits every `step`th argument as a key, in order. Prefetches sixteen keys at a time to overlap cache misses.
     @inline(__always)
     func forEachKey<Failure: Error>(

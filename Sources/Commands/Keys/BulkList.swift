@@ -36,6 +36,15 @@ final class BulkList {
         block.count = place + 2 - block.bytes
     }
 
+    /// Appends the elements of an encoded array of bulk strings.
+    func append(array: ByteView) {
+        guard let end = array.firstIndex(of: 10), end > 2, let length = array.slice(1, end - 2).canonicalInteger,
+            1...Int64(array.count) ~= length
+        else { return }
+        count += Int(length)
+        blocks.append(.copying(array.dropFirst(end + 1)))
+    }
+
     func write(to reply: inout ReplyWriter) {
         reply.array(count)
         guard blocks.count > 1 else {

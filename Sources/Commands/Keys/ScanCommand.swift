@@ -2,6 +2,7 @@
 /// meanwhile.
 import Base
 import CRDT
+import Consensus
 import Engine
 import NodeState
 import RESP
@@ -80,8 +81,37 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     guard let number = call.arguments[1].scanCursor else { throw .fixed("ERR invalid cursor") }
     let options = try ScanOptions(call.arguments, from: 2, of: nil)
     let walk = ScanWalk(database: call.session.database, options: options, listable: call.listableKeys)
-    if let cursor = ScanCursor(number) { walk.begin(at: cursor) } else { walk.partition = nil }
+    let inKeyspace = KeyspaceCursor(number)
+    if !call.partitions.isSingle, call.node.cluster.keyspaces.generation != 0 {
+        let map = call.node.cluster.keyspaces.map
+        let later = options.pattern.withView {
+            map.keyspaces(overlapping: $0.literalPrefix, database: call.session.database)
+        }
+        let next = later.first { $0.id.scanTag > inKeyspace?.tag ?? -1 }
+        walk.nextCursor = next.map { KeyspaceCursor(tag: $0.id.scanTag).number } ?? 0
+        if let inKeyspace, let reply = call.session.strong.gathered?.first {
+            return call.replyScan(reply, from: inKeyspace, thenAt: walk.nextCursor)
+        }
+    }
+    let own = call.partitions.isSingle ? inKeyspace?.inner ?? number : number
+    if let cursor = ScanCursor(own), cursor.partition < call.partitions.count {
+        walk.begin(at: cursor)
+    } else {
+        walk.partition = nil
+    }
     call.effect = .walk(walk)
+}
+
+extension Invocation {
+    /// Passes on a strong keyspace's reply to SCAN, with a cursor that names the keyspace.
+    fileprivate func replyScan(_ inner: [UInt8], from start: KeyspaceCursor, thenAt following: UInt64) {
+        let lines = inner.split(separator: 10, maxSplits: 3)
+        var cursor = start
+        cursor.inner = lines.count == 4 ? Array(lines[2].dropLast()).withView { $0.scanCursor } ?? 0 : 0
+        reply.array(2)
+        reply.bulk(String(cursor.inner == 0 ? following : cursor.number))
+        if lines.count == 4 { Array(lines[3]).withView { reply.append(encoded: $0) } } else { reply.array(0) }
+    }
 }
 
 extension ByteView {
@@ -110,7 +140,8 @@ private final class ScanWalk: Walk {
     private var seen: Int64 = 0
     private var bucketsVisited: Int64 = 0
     private var found = BulkList()
-    private var nextCursor: UInt64 = 0
+    /// At first, the cursor that follows the last partition.
+    var nextCursor: UInt64 = 0
 
     /// Bounds the buckets visited per requested key, since the table may be sparse or few keys may match.
     private static let bucketsPerKeyMax: Int64 = 10
@@ -160,7 +191,7 @@ private final class ScanWalk: Walk {
 
     private func leave(_ left: Int) {
         position = 0
-        if isSatisfied, left + 1 < Slots.partitionCount {
+        if isSatisfied, left + 1 < partitionCount {
             stop(at: ScanCursor(partition: left + 1, position: 0))
         } else {
             advance()

@@ -59,6 +59,10 @@ final class SurveyWalk: Walk {
         self.reply = reply
         survey = KeyspaceSurvey(
             databases: Array(repeating: KeyspaceSurvey.Database(), count: node.clientDatabaseCount))
+        for report in KeyspaceReport.all(on: node) where report.keyspace.definition.database < survey.databases.count {
+            survey.databases[report.keyspace.definition.database].keys += report.summary.keys
+            survey.databases[report.keyspace.definition.database].volatileKeys += report.summary.volatileKeys
+        }
     }
 
     override func visit(_ visit: inout PartitionVisit) {

@@ -64,7 +64,9 @@ private func swapDatabases(_ call: inout Invocation) throws(CommandError) {
 @Sendable
 private func keys(_ call: inout Invocation) throws(CommandError) {
     let pattern = try call.arguments.pattern(1).array
-    call.effect = .walk(KeysWalk(database: call.session.database, pattern: pattern, listable: call.listableKeys))
+    let walk = KeysWalk(database: call.session.database, pattern: pattern, listable: call.listableKeys)
+    for reply in call.session.strong.gathered ?? [] { reply.withView(walk.found.append(array:)) }
+    call.effect = .walk(walk)
 }
 
 private final class KeysWalk: Walk {
@@ -72,7 +74,7 @@ private final class KeysWalk: Walk {
     private let pattern: [UInt8]
     private let listable: ListableKeys?
     private var position: UInt64 = 0
-    private let found = BulkList()
+    let found = BulkList()
 
     init(database: Int, pattern: [UInt8], listable: ListableKeys?) {
         self.listable = listable
@@ -192,12 +194,17 @@ private final class RandomKeyWalk: Walk {
 
 @Sendable
 private func databaseSize(_ call: inout Invocation) throws(CommandError) {
-    call.effect = .walk(CountWalk(database: call.session.database))
+    let walk = CountWalk(database: call.session.database)
+    for report in call.partitions.isSingle ? [] : KeyspaceReport.all(on: call.node)
+    where report.keyspace.definition.database == call.session.database {
+        walk.count += report.summary.keys
+    }
+    call.effect = .walk(walk)
 }
 
 private final class CountWalk: Walk {
     private let database: Int
-    private var count = 0
+    var count = 0
 
     init(database: Int) { self.database = database }
 

@@ -19,12 +19,12 @@ let infoCommands: [Command] = [
 
 /// In output order, which does not depend on the order of the arguments.
 enum InfoSection: String, CaseIterable {
-    case server, clients, memory, persistence, stats, replication, a2, crdt, quotas, cpu, modules, commandstats,
+    case server, clients, memory, persistence, stats, replication, a2, crdt, quotas, strong, cpu, modules, commandstats,
         errorstats
     case latencystats, cluster, keyspace
 
     /// Included in INFO without arguments.
-    var isDefault: Bool { self != .crdt && self != .quotas && self != .commandstats && self != .latencystats }
+    var isDefault: Bool { ![.crdt, .quotas, .strong, .commandstats, .latencystats].contains(self) }
 
     var title: String {
         switch self {
@@ -49,6 +49,7 @@ private func info(_ call: inout Invocation) throws(CommandError) {
         default: if let section = InfoSection(rawValue: name) { wanted.append(section) }
         }
     }
+    if call.arguments.count == 1, call.node.cluster.keyspaces.isInUse { wanted.append(.strong) }
     call.effect = .walk(
         SurveyWalk(call.node) { call, survey in
             let report = InfoReport(call, survey)
@@ -98,6 +99,7 @@ struct InfoReport {
         case .replication: replication
         case .a2: ours
         case .quotas: quotas
+        case .strong: strong
         case .crdt: enterprise
         case .cpu: processor
         case .modules: []

@@ -34,6 +34,11 @@ private func ready(_ call: inout Invocation) throws(CommandError) {
     if let waiting = call.node.waitingText { throw .built(waiting) }
     if call.node.isLoading { throw .loading }
     if let gate = call.node.writeGate { throw .built(gate.text) }
+    let strong = call.node.cluster.keyspaces.contents
+    for declared in strong.declared
+    where !strong.map.keyspaces.contains(where: { $0.isOpen && $0.definition.covers(declared) }) {
+        throw .built("TRYAGAIN The strong keyspace \(declared.name) is not created yet")
+    }
     let limit = Int64(call.node.settings.integer(.readyLagSeconds)) * 1000
     for peer in call.node.cluster.withLock({ $0.peers }) where limit > 0 && peer.isPresent {
         if peer.behindMilliseconds ?? .max > limit {
@@ -96,6 +101,11 @@ private struct Metrics {
         for (field, value) in report.quotas {
             let isLevel = ["keys", "off", "owners", "joining", "isolated"].contains { field.hasSuffix($0) }
             add(isLevel ? field : field + "_total", "\(field) of INFO quotas.", value)
+        }
+        for family in StrongMetrics(report.node).families {
+            add(
+                family.name, family.help,
+                each: family.samples.map { ($0.labels.isEmpty ? "" : Self.labels($0.labels), $0.value) })
         }
         addDisk(report.node.persistence.withLock { $0 })
     }

@@ -160,7 +160,7 @@ private func help(_ call: inout Invocation) throws(CommandError) {
 
 extension Invocation {
     /// The caller holds `StoredCode.partition`.
-    func key(_ code: StoredCode) -> KeyHandle { key(named: code.key).inDatabase(StoredCode.database) }
+    func key(_ code: StoredCode) -> KeyHandle { systemKey(named: code.key, database: StoredCode.database) }
 
     /// The text stored by SCRIPT LOAD on any node.
     public func loadedScript(_ hash: ScriptHash) -> ByteView? {

@@ -4,6 +4,7 @@
 /// other way to run a command is `Executor.admitsPlainly`, which caches the answer `run` for the common case.
 import Base
 import Commands
+import Consensus
 import Engine
 import NodeState
 import RESP
@@ -16,6 +17,10 @@ public enum Route {
     case wait(WaitReason)
     /// It runs elsewhere and its reply arrives later. The client's later commands may start meanwhile.
     case forward
+    /// Append it to the client's request for the owner of this strong keyspace.
+    case propose(Keyspace)
+    /// Run it in each of these keyspaces, and then ask again.
+    case gather([Keyspace])
     case reject(CommandError)
     /// The client speaks HTTP to the RESP port, as a browser does in a cross-protocol attack.
     case disconnect
@@ -26,7 +31,7 @@ public enum WaitReason {
     case node
     /// The client's host has sent too many wrong passwords.
     case passwordBrake
-    /// It must not overtake the client's forwarded commands.
+    /// It must not overtake the client's forwarded commands, or its open request to a strong keyspace.
     case earlierReplies
 }
 
@@ -75,7 +80,7 @@ struct Admission {
     @inline(__always)
     static func route(
         _ command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
-        from caller: Caller, on node: Node, nowMilliseconds: Int64, isOutOfMemory: () -> Bool,
+        from caller: Caller, on node: Node, keyspaces: KeyspaceMap?, nowMilliseconds: Int64, isOutOfMemory: () -> Bool,
         declaredRules: (ScriptCall, Arguments) -> ScriptRules?
     ) -> Route {
         guard let command else { return routeUnknown(arguments, from: caller) }
@@ -85,6 +90,12 @@ struct Admission {
             switch caller {
             case .client(let protocolVersion, let loop):
                 if let loop, let reason = try call.reasonToWait(loop, declaredRules) { return .wait(reason) }
+                if let keyspaces, let route = try call.route(in: keyspaces, protocolVersion, canWait: loop != nil) {
+                    guard case .queue = route else { return route }
+                    // A queued command takes memory on this node, wherever it will run.
+                    if isOutOfMemory() { throw .outOfMemory }
+                    return route
+                }
                 try call.checkClient(protocolVersion)
                 try call.checkNode(isOutOfMemory)
                 if try call.joinsTransaction() { return .queue }
@@ -167,8 +178,40 @@ struct Admission {
             throw .stringTooLong
         }
         guard flags.contains(.write), !node.admitsPlainly(flags) else { return }
-        if let gate = node.shutGate { throw .built(gate.text) }
+        if !session.pointee.strong.isHosted, let gate = node.shutGate { throw .built(gate.text) }
         if isShortOfMemory, flags.contains(.denyOutOfMemory) { throw .outOfMemory }
+    }
+
+    // MARK: Strong keyspaces
+
+    /// Nil for a command that runs here. The reasons to reject CRDT writes do not apply to the others, and the owner
+    /// checks its own memory.
+    @inline(never)
+    private func route(in keyspaces: KeyspaceMap, _ protocolVersion: UInt8, canWait: Bool) throws(CommandError)
+        -> Route?
+    {
+        let placement = hasValidArity ? KeyPlacement.of(command, arguments, session.pointee, in: keyspaces) : .local
+        if let open = session.pointee.strong.openKeyspace, !joinsRequest(for: open, placement) {
+            return .wait(.earlierReplies)
+        }
+        if case .local = placement { return nil }
+        if case .spanning = placement, isQueued || !canWait && !flags.mayWrite { return nil }
+        try checkClient(protocolVersion)
+        if node.isLoading { throw .loading }
+        if try joinsTransaction() { return .queue }
+        switch placement {
+        case .refused(let error): throw error
+        case .keyspace(let keyspace) where canWait: return .propose(keyspace)
+        case .spanning(let all) where canWait: return .gather(all)
+        default: throw .keyspaceNotOpen
+        }
+    }
+
+    /// MULTI and queued commands change only the session, so they may run ahead of the request.
+    private func joinsRequest(for open: KeyspaceID, _ placement: Placement) -> Bool {
+        if isQueued || CommandReach(command) == .multi { return true }
+        guard case .keyspace(let keyspace) = placement else { return false }
+        return keyspace.id == open && !CommandReach.mayBlock(command, arguments)
     }
 
     // MARK: Waiting

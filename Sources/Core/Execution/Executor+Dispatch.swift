@@ -13,9 +13,10 @@ extension Executor {
         _ command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
         from caller: Caller
     ) -> Route {
-        let node = node
+        let (node, map) = (node, keyspaces.map(of: node))
         return Admission.route(
-            command, arguments, session, from: caller, on: node, nowMilliseconds: context.pointee.nowMilliseconds,
+            command, arguments, session, from: caller, on: node, keyspaces: map,
+            nowMilliseconds: context.pointee.nowMilliseconds,
             isOutOfMemory: { isOutOfMemory() }, declaredRules: { declaredRules(of: $0, $1) })
     }
 
@@ -42,7 +43,7 @@ extension Executor {
             reply.pointee.queued()
         case (.reject(let error), _): reject(error, command, reply, session)
         case (.disconnect, _): return .close
-        case (.run, nil), (.queue, nil), (.wait, _), (.forward, _): break
+        case (.run, nil), (.queue, nil), (.wait, _), (.forward, _), (.propose, _), (.gather, _): break
         }
         return .none
     }
@@ -102,11 +103,12 @@ extension Executor {
     /// The fast path for a valid command with one key: true only where `route` would return `run`. Sessions and the node
     /// keep a flag each that is set while any other check could apply.
     @inline(__always)
-    public func admitsPlainly(
+    public mutating func admitsPlainly(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>
     ) -> Bool {
         !session.pointee.needsSlowPath && node.admitsPlainly(command.pointee.flags)
             && session.pointee.access?.denial(command, arguments) == nil
+            && !keyspaces.isStrong(command, arguments, session, on: node)
     }
 }
 

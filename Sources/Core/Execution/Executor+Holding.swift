@@ -11,6 +11,8 @@ enum Interruption {
     case missing(PartitionSet)
     case takesLong
     case failed(CommandError)
+    /// A script without KEYS belongs to a strong keyspace; see `StrongSession.Redirect`.
+    case redirected
 }
 
 /// Work deferred until a partition is no longer reserved.
@@ -29,7 +31,7 @@ extension Executor {
         let (mark, database, version) = (reply.pointee.mark, session.pointee.database, reply.pointee.protocolVersion)
         // EXEC may have run an AUTH.
         let user = session.pointee.user
-        held = named
+        held = partitions.holding(named)
         for round in 1... {
             if held.intersects(reserved) { return held }
             held.forEach { locking.acquire($0) }
@@ -44,6 +46,7 @@ extension Executor {
             switch interruption {
             case .missing(let missing): held = round < Self.roundsMax ? held.union(missing) : .all
             case .takesLong: return held
+            case .redirected: return nil
             case .failed(let error):
                 refuse(error, reply)
                 return nil
@@ -68,7 +71,7 @@ extension Executor {
     /// Tries to lock several partitions, and interrupts the run if one is busy.
     mutating func take(_ named: PartitionSet) -> Bool {
         var holdsAll = true
-        named.forEach { holdsAll = holdsAll && tryToHold($0) }
+        partitions.holding(named).forEach { holdsAll = holdsAll && tryToHold($0) }
         if !holdsAll { interruption = .missing(named) }
         return holdsAll
     }
@@ -94,7 +97,7 @@ extension Executor {
         locking.acquire(partition)
         switch errand {
         case .unwatch(let client): partitions[partition].pointee.unwatch(client: client)
-        case .removeWaiter(let key): node.listeners[partition].removeWaiter(from: key)
+        case .removeWaiter(let key): listeners(partition).removeWaiter(from: key)
         }
         locking.release(partition)
     }

@@ -10,8 +10,9 @@ import Synchronization
 
 extension Executor {
     /// Frees memory until usage is under the limit. Returns true if nothing can be freed.
-    mutating func isOutOfMemory() -> Bool {
+    public mutating func isOutOfMemory() -> Bool {
         guard node.memory.isOverLimit else { return false }
+        if keyspaces.scope != nil { return node.memory.isFullForStrongKeys }
         let policy = node.memory.evictionPolicy
         // Do not attribute an eviction to the current client.
         let client = writer.take()

@@ -81,6 +81,7 @@ extension Executor {
         case .walk(let walk):
             // A script's time limit also applies inside KEYS. Only a read-only scan can be aborted.
             let start = command.pointee.flags.contains(.readOnly) ? scriptTicksAtStart : nil
+            walk.partitionCount = partitions.count
             while let at = walk.partition {
                 var visit = PartitionVisit(
                     partition: partitions[at], context: context, bucketsMax: start == nil ? .max : Self.walkBucketsMax)
@@ -93,6 +94,9 @@ extension Executor {
             walk.finish(&call)
             return nil
         case .host(let request): return request
+        case .rollBack(let error) where scriptTicksAtStart == nil:
+            interruption = .failed(error)
+            return nil
         default: return nil
         }
     }
@@ -120,7 +124,7 @@ extension Executor {
     ) -> Effect {
         for index in 1..<arguments.count {
             let key = arguments[index]
-            let partition = Slots.partition(of: key)
+            let partition = partitions.index(of: key)
             locking.acquire(partition)
             partitions[partition].pointee.watch(
                 client: session.pointee.id, database: session.pointee.database, key: key, &context.pointee)
@@ -133,6 +137,7 @@ extension Executor {
 
     /// UNWATCH; also used by DISCARD, EXEC, RESET and when a connection closes.
     public mutating func unwatch(_ session: UnsafeMutablePointer<Session>) {
+        session.pointee.strong.watch = nil
         guard session.pointee.isWatching else { return }
         session.pointee.watchedPartitions.forEach { run(.unwatch(client: session.pointee.id), in: $0) }
         session.pointee.watchedPartitions = PartitionSet()

@@ -1,4 +1,4 @@
-/// Reads the stored ACL users when they change.
+/// Reads the stored ACL users, and the catalog of strong keyspaces beside them, when they change.
 import Commands
 import Engine
 import NodeState
@@ -20,11 +20,13 @@ extension Executor {
     /// The partition must be locked.
     func readUsers() {
         Transaction.placeholder.forEach { command, arguments in
-            Invocation(
+            let call = Invocation(
                 arguments: arguments, command: command, reply: scratch.reply, session: scratch.session,
                 context: context,
                 partitions: partitions, node: node
-            ).readUsers()
+            )
+            call.readUsers()
+            call.readKeyspaces()
         }
     }
 }

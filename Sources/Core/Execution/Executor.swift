@@ -15,7 +15,9 @@ import Synchronization
 public struct Executor<Locking: PartitionLocking>: ~Copyable {
     public let node: Node
     public let locking: Locking
-    let partitions: PartitionArray
+    /// The node's, or on the runner those of `KeyspaceRouter.scope`.
+    var partitions: PartitionArray
+    var keyspaces = KeyspaceRouter()
     public let context: UnsafeMutablePointer<ExecutionContext>
     public let statistics: LoopStatistics
     private var frames: FrameWriter
@@ -49,16 +51,20 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// Commands that scripts have called, while a client runs MONITOR; nil otherwise.
     public var monitoredCalls: [(database: Int, words: [[UInt8]])]?
 
-    public init(node: Node, locking: Locking, statistics: LoopStatistics, random: SeededRandom) {
+    /// With `batch` it runs on strong keyspaces, and nothing that it writes reaches the node's backlog or listeners.
+    public init(
+        node: Node, locking: Locking, statistics: LoopStatistics, random: SeededRandom, batch: FrameBatch? = nil
+    ) {
         self.node = node
         self.locking = locking
         self.statistics = statistics
         partitions = node.partitions
         scratch = ScratchClient(limitedBy: node)
         context = .allocate(capacity: 1)
-        context.initialize(to: ExecutionContext(random: random, audience: node.listeners.audience))
-        context.pointee.keepsLargeRecords = node.backlog.log != nil
-        frames = FrameWriter(backlog: node.backlog)
+        context.initialize(
+            to: ExecutionContext(random: random, audience: batch == nil ? node.listeners.audience : Audience()))
+        context.pointee.keepsLargeRecords = node.backlog.log != nil || batch != nil
+        frames = FrameWriter(backlog: node.backlog, batch: batch)
     }
 
     deinit {
@@ -127,8 +133,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// The partitions of the keys a call names.
     func partitions(of command: Command.Reference, _ arguments: Arguments) -> PartitionSet {
         command.pointee.hasSingleKey
-            ? PartitionSet(Slots.partition(of: arguments[command.pointee.firstKey]))
-            : command.pointee.partitions(of: arguments)
+            ? PartitionSet(partitions.index(of: arguments[command.pointee.firstKey]))
+            : partitions.holding(command.pointee.partitions(of: arguments))
     }
 
     /// Writes the frames of all held partitions that were written, ends the draft, and releases the partitions.
@@ -158,7 +164,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             written.forEach { partitions[$0].pointee.closeEmptyDraft() }
         }
         if context.pointee.drafts { context.pointee.endDraft() }
-        if !served.isEmpty { postServed() }
+        if !served.isEmpty, keyspaces.scope == nil { postServed() }
         tellListeners(hasServed: serves)
         written.forEach { locking.release($0) }
     }

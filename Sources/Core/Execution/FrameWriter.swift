@@ -5,7 +5,14 @@ import Commands
 import Engine
 import Replication
 
+/// The frames of a strong keyspace's next entry.
+public final class FrameBatch {
+    var bytes = ByteBuffer(capacity: 4096)
+}
+
 struct FrameWriter: ~Copyable {
+    /// Takes the place of the backlog.
+    private let batch: FrameBatch?
     private let backlog: Backlog
     private var header = ByteBuffer(capacity: 256)
     /// The frames of a group: one entry of the backlog, so that the log has all of them or none.
@@ -15,9 +22,10 @@ struct FrameWriter: ~Copyable {
 
     private let recordBytesMax: Int
 
-    init(backlog: Backlog) {
-        self.backlog = backlog
-        recordBytesMax = min(backlog.frameBytesMax - 4096, Limits.backlogFrameBytesMax)
+    init(backlog: Backlog, batch: FrameBatch?) {
+        (self.backlog, self.batch) = (backlog, batch)
+        // All frames of a batch count as large: they need no checksum of their own, and CRDT writes no further test.
+        recordBytesMax = batch != nil ? -1 : min(backlog.frameBytesMax - 4096, Limits.backlogFrameBytesMax)
     }
 
     @inline(__always)
@@ -67,6 +75,12 @@ struct FrameWriter: ~Copyable {
     ) {
         assert(!context.pointee.hasOmittedRecord || !isForPeers && backlog.log == nil, "a needed record was omitted")
         context.pointee.hasOmittedRecord = false
+        if let batch {
+            batch.bytes.append(header.view)
+            batch.bytes.append(context.pointee.records.view)
+            context.pointee.records.removeAll()
+            return context.pointee.records.shrink(to: 1 << 20)
+        }
         if isGrouped {
             beginLargeGroup()
             // The frames of a group keep their order: see `commitHeld`.

@@ -16,6 +16,7 @@ extension Executor {
 
     @inline(never)
     private mutating func handOutAnnouncements(_ hasServed: Bool) {
+        if let scope = keyspaces.scope { return scope.collect(context, hasServed: hasServed) }
         // Invalidate caches first, so that a subscriber reading on a message does not find the old value cached.
         for announcement in context.pointee.announcements {
             switch announcement {
@@ -70,14 +71,10 @@ extension Executor {
 
     /// Notifies only local subscribers: each peer notifies its own when it applies the frame.
     private func notify(_ name: StaticString, _ database: Int, _ key: [UInt8]) {
-        // Some events are named after their command, whose name is in upper case.
-        let event = ByteView(name).raw.map(asciiLowercased)
-        func publish(_ space: String, _ subject: [UInt8], _ payload: [UInt8]) {
-            let channel = Topic(.channel, Array("__\(space)@\(database)__:".utf8) + subject)
-            node.listeners.channels.deliver(Publication(channel, payload, position: node.backlog.end))
+        Publication.forEachNotification(name, database, key, node.listeners.audience.events, position: node.backlog.end)
+        {
+            node.listeners.channels.deliver($0)
         }
-        if node.listeners.audience.events.contains(.onKeyChannel) { publish("keyspace", key, event) }
-        if node.listeners.audience.events.contains(.onEventChannel) { publish("keyevent", event, key) }
     }
 
     // MARK: command observers

@@ -11,19 +11,21 @@ import NodeState
 import RESP
 
 extension Executor {
+    func listeners(_ partition: Int) -> PartitionListeners { keyspaces.scope?.listeners ?? node.listeners[partition] }
+
     /// The partitions of its keys must have stayed locked since the command found nothing.
     func enqueue(_ waiter: Waiter) {
-        for key in waiter.keys { node.listeners[key.partition].add(waiter, to: key) }
+        for key in waiter.keys { listeners(partitions.index(of: key)).add(waiter, to: key) }
     }
 
     /// Called by the waiter's loop, once the waiter is claimed.
     public mutating func dequeue(_ waiter: Waiter) {
-        for key in waiter.keys { run(.removeWaiter(key), in: key.partition) }
+        for key in waiter.keys { run(.removeWaiter(key), in: partitions.index(of: key)) }
     }
 
     /// `ClientEvent.look`. The caller has checked that clients may write.
     public mutating func look(at key: WaitedKey, with others: PartitionSet) {
-        held = others.union(PartitionSet(key.partition))
+        held = others.union(PartitionSet(partitions.index(of: key)))
         if held.intersects(reserved) { return }
         held.forEach { locking.acquire($0) }
         context.pointee.drafts = true
@@ -47,7 +49,7 @@ extension Executor {
     func isAwaited(_ call: borrowing Invocation, in partition: Int) -> Bool {
         guard call.command.pointee.flags.contains(.write) else { return false }
         let name = call.arguments[call.command.pointee.firstKey].array
-        return node.listeners[partition].queues[WaitedKey(database: call.session.database, name: name)] != nil
+        return listeners(partition).queues[WaitedKey(database: call.session.database, name: name)] != nil
     }
 
     /// Call before committing a draft.
@@ -64,7 +66,7 @@ extension Executor {
     private mutating func serve(_ keys: ArraySlice<WaitedKey>) {
         var ready = keys
         while let key = ready.popFirst() {
-            let listeners = node.listeners[key.partition]
+            let listeners = listeners(partitions.index(of: key))
             guard let queue = listeners.queues[key] else { continue }
             queue.isLookPending = false
             listeners.stalled.remove(key)
@@ -73,7 +75,7 @@ extension Executor {
                 let type = type(of: key)
                 if type == nil, !queue.hasReaders { break }
                 if waiter.type != type, waiter.type != .stream { continue }
-                if let destination = waiter.destination, !tryToHold(destination.partition) {
+                if let destination = waiter.destination, !tryToHold(partitions.index(of: destination)) {
                     listeners.askToLook(at: key, node.clientEvents)
                     break
                 }
@@ -85,7 +87,7 @@ extension Executor {
     }
 
     private func type(of key: WaitedKey) -> ValueType? {
-        let partition = partitions[key.partition]
+        let partition = partitions[partitions.index(of: key)]
         return key.name.withView {
             KeyHandle(
                 partition: partition, context: context, database: key.database, hash: partition.pointee.hash(of: $0),

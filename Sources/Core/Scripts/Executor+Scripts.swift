@@ -54,6 +54,12 @@ extension Executor {
         conclude(&call, failure)
     }
 
+    /// Lets EVALSHA on this node find a script that EVAL sends to a strong keyspace.
+    mutating func rememberIfValid(_ text: ByteView, _ hash: ScriptHash) {
+        guard let lua = openLua()?.lua, let script = try? Script(text, hash) else { return }
+        if (try? lua.compile(script, generation: node.scripts.generation)) != nil { node.scripts.remember(script) }
+    }
+
     /// Nil if scripts are turned off.
     private mutating func openLua() -> (host: ScriptRun, lua: ScriptState)? {
         guard let memoryBytesMax = node.scripts.memoryBytesMax else { return nil }
@@ -66,7 +72,8 @@ extension Executor {
         return (host, lua)
     }
 
-    private func beginLua(_ kind: ScriptKind, _ call: borrowing Invocation, _ host: ScriptRun) {
+    private mutating func beginLua(_ kind: ScriptKind, _ call: borrowing Invocation, _ host: ScriptRun) {
+        if case .inKeyspace = longScripts { longScripts = .inKeyspace(kind) }
         host.beginCommand(ticksAtStart: ticksAtStart, longScripts)
         guard longScripts == .runHere else { return }
         let long = LongScript(kind, call.arguments, by: call.session.user, startMilliseconds: call.nowMilliseconds)
@@ -76,12 +83,13 @@ extension Executor {
     private mutating func endLua(_ host: ScriptRun) {
         if let reason = host.endCommand() { interruption = reason }
         if longScripts == .runHere { node.scripts.long.withLock { $0 = nil } }
+        if case .inKeyspace = longScripts { node.scripts.strong.withLock { $0 = nil } }
     }
 
     /// A command that will be rerun is not counted, and an interrupted one reports the interruption as its error.
     private mutating func conclude(_ call: inout Invocation, _ failure: CommandError?) {
         switch interruption {
-        case .missing, .takesLong: return
+        case .missing, .takesLong, .redirected: return
         case .failed: statistics.countFailure(call.command.pointee.index)
         case nil: if let failure { fail(&call, failure) }
         }
@@ -132,9 +140,12 @@ extension Executor {
         _ code: CompiledCode, _ script: ScriptCall, _ call: borrowing Invocation, _ host: ScriptRun,
         _ lua: ScriptState
     ) throws(CommandError) {
-        let isShort = node.memory.isOverLimit && !code.rules.contains(.allowOutOfMemory)
+        let isHosted = call.session.strong.isHosted
+        let isShort =
+            (isHosted ? node.memory.isFullForStrongKeys : node.memory.isOverLimit)
+            && !code.rules.contains(.allowOutOfMemory)
         if code.rules.contains(.isDeclared), !code.rules.contains(.noWrites) {
-            if !node.admitsPlainly(.write), let gate = node.shutGate { throw .built(gate.text) }
+            if !isHosted, !node.admitsPlainly(.write), let gate = node.shutGate { throw .built(gate.text) }
             if script.isReadOnly { throw .fixed("ERR Can not execute a script with write flag using *_ro command.") }
             if isShort { throw .outOfMemory }
         }
@@ -176,7 +187,7 @@ extension Executor {
     }
 
     /// Calls `read` with an invocation that can read the stored sources. The caller must hold their partition.
-    private func withStoredCode(_ read: (borrowing Invocation) -> Void) {
+    func withStoredCode(_ read: (borrowing Invocation) -> Void) {
         Transaction.placeholder.forEach { command, arguments in
             read(
                 Invocation(

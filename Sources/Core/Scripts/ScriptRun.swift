@@ -8,11 +8,13 @@ import RESP
 import Synchronization
 
 /// How a long-running script is handled.
-public enum LongScriptPolicy {
+public enum LongScriptPolicy: Equatable {
     /// A loop rolls it back and hands it to the script thread.
     case handOver
     /// It runs until it ends, is killed or reaches `script-time-limit`.
     case runHere
+    /// The same on the runner, beside the script thread's script.
+    case inKeyspace(ScriptKind)
 
     /// Nil while a script that has run for `ticks` may continue.
     @inline(__always)
@@ -21,8 +23,18 @@ public enum LongScriptPolicy {
             return .failed(.fixed("ERR The script took longer than script-time-limit allows, and was rolled back"))
         }
         if self == .handOver { return ticks > node.scripts.loopTicksMax.load(ordering: .relaxed) ? .takesLong : nil }
-        let isKilled = node.scripts.isKilled.load(ordering: .relaxed) || node.scripts.isClosed.load(ordering: .relaxed)
-        return isKilled ? .failed(.fixed("ERR Script killed by user with SCRIPT KILL...")) : nil
+        return isKilled(afterTicks: ticks, node.scripts)
+            ? .failed(.fixed("ERR Script killed by user with SCRIPT KILL...")) : nil
+    }
+
+    private func isKilled(afterTicks ticks: UInt64, _ scripts: ScriptStore) -> Bool {
+        let isClosed = scripts.isClosed.load(ordering: .relaxed)
+        guard case .inKeyspace(let kind) = self else { return isClosed || scripts.isKilled.load(ordering: .relaxed) }
+        guard ticks > scripts.loopTicksMax.load(ordering: .relaxed) else { return false }
+        return scripts.strong.withLock { script in
+            script = script ?? (kind, false)
+            return isClosed || script?.isKilled == true
+        }
     }
 }
 
@@ -164,6 +176,8 @@ extension Executor {
             return true
         }
         guard let command else { preconditionFailure("an unknown command was admitted") }
+        interruption = keyspaces.interruption(command, arguments, caller.session, hasKeys: !held.isEmpty, on: node)
+        if interruption != nil { return false }
         // Once a script has written, it runs to its end however full memory is.
         if caller.isShortOfMemory, command.pointee.flags.contains(.write), !node.admitsPlainly(.write) {
             caller.isShortOfMemory = false

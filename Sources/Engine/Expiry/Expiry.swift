@@ -19,6 +19,7 @@ extension Partition {
         table.pointee.insert(entry, hash, &arena, pages)
         let change = table.pointee.bucketBytes - before
         if change != 0 { countBuckets(change, of: table) }
+        if names != nil { noteName(of: entry, in: table) }
         if entry.hasDeadline { countDeadline(table, hash, from: false, to: entry.deadlineMilliseconds) }
     }
 

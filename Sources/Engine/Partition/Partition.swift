@@ -31,6 +31,8 @@ public struct Partition: ~Copyable {
     var draftedKeys = Chain()
     var draftedFlushes = Chain()
     var digestCache = DigestCache()
+    /// Nil until the first range scan.
+    var names: OrderedNames?
 
     /// Bytes of shared blocks and histories, which entries own outside the arena.
     var ownedBytes = 0
@@ -164,6 +166,9 @@ public struct Partition: ~Copyable {
         resurrectedKeys.settle(settleCut)
     }
 
+    /// For a partition that never has peers: its next export keeps the stamp of every key; see `ResurrectedKeys`.
+    public mutating func exportOwnStamps() { resurrectedKeys = ResurrectedKeys() }
+
     // MARK: Drafting a frame
 
     /// The stamp of the frame being drafted, zero while nothing has been written.
@@ -284,6 +289,13 @@ public struct PartitionArray: @unchecked Sendable {
         assert(index >= 0 && index < Slots.partitionCount, "partition \(index)")
         return (first + index * strideBytes).assumingMemoryBound(to: Partition.self)
     }
+
+    /// One partition, with the index 0, holds all keys, as in a strong keyspace.
+    @inline(__always) public var isSingle: Bool { strideBytes == 0 }
+    public var count: Int { isSingle ? 1 : Slots.partitionCount }
+
+    @inline(__always)
+    public func index(of key: ByteView) -> Int { isSingle ? 0 : Slots.partition(of: key) }
 }
 
 /// Prefetch hints, also usable without the lock. They take pointers because a borrowing call copies the partition.

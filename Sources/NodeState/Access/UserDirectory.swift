@@ -84,6 +84,21 @@ public final class UserDirectory: Sendable {
         return rules
     }
 
+    /// A user's name and permissions without passwords, for another node to check a script's commands against. That
+    /// node's own user of this name may be older, or come from its `aclfile`.
+    public func portableRules(of user: User) -> [UInt8] {
+        ([user.name, user.rules.root.text] + user.rules.selectorRules).spaced
+    }
+
+    public func user(portableRules: [UInt8]) -> User? {
+        let words = portableRules.words
+        var rules = UserRules(table, allChannels: false)
+        guard let name = words.first, (try? rules.apply(all: Array(words[1...]), allChannels: false)) != nil else {
+            return nil
+        }
+        return User(name, rules)
+    }
+
     // MARK: changes
 
     public func adopt(_ settings: Settings) {

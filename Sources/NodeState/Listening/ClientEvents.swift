@@ -32,6 +32,22 @@ public struct Publication: Sendable {
     }
 
     public var footprintBytes: Int { channel.name.count + payload.count + 128 }
+
+    /// Visits the messages of one keyspace notification.
+    public static func forEachNotification(
+        _ name: StaticString, _ database: Int, _ key: [UInt8], _ events: KeyEvents, position: UInt64,
+        _ body: (Publication) -> Void
+    ) {
+        // Some events are named after their command, whose name is in upper case.
+        let event = ByteView(name).raw.map(asciiLowercased)
+        func publish(_ space: String, _ subject: [UInt8], _ payload: [UInt8]) {
+            body(
+                Publication(
+                    Topic(.channel, Array("__\(space)@\(database)__:".utf8) + subject), payload, position: position))
+        }
+        if events.contains(.onKeyChannel) { publish("keyspace", key, event) }
+        if events.contains(.onEventChannel) { publish("keyevent", event, key) }
+    }
 }
 
 public enum ClientEvent: Sendable {

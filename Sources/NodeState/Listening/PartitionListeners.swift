@@ -34,7 +34,7 @@ public final class PartitionListeners: @unchecked Sendable {
     /// How long a node keeps its turns after its last blocking pop, since its workers may only be busy.
     private static let lingerMilliseconds: Int64 = 10_000
 
-    init(_ partition: UnsafeMutablePointer<Partition>) { self.partition = partition }
+    public init(_ partition: UnsafeMutablePointer<Partition>) { self.partition = partition }
 
     public func add(_ waiter: Waiter, to key: WaitedKey) {
         let queue = queues[key] ?? WaitQueue()

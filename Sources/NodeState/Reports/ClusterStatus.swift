@@ -4,6 +4,7 @@ import Base
 public struct ClusterStatus: ~Copyable, Sendable {
     private let report = Guarded(ClusterReport())
     public let acknowledgements = PeerAcknowledgements()
+    public let keyspaces = KeyspaceDirectory()
 
     public func withLock<Result: Sendable>(_ body: (inout ClusterReport) -> Result) -> Result {
         report.withLock { body(&$0) }

@@ -1,5 +1,6 @@
 /// Per-client state that persists between commands.
 import Base
+import Consensus
 import Engine
 
 public struct Session: ~Copyable {
@@ -36,6 +37,7 @@ public struct Session: ~Copyable {
     public var tracking: Tracking?
     public var isNoEvict = false
     public var isNoTouch = false
+    public var strong = StrongSession()
     /// Commands must take the slow path, for example because of MULTI, a reply mode, a missing AUTH or MONITOR.
     public var needsSlowPath: Bool
 
@@ -77,7 +79,7 @@ public struct Session: ~Copyable {
     public mutating func refreshNeedsSlowPath() {
         needsSlowPath =
             !isAuthenticated || transaction != nil || replyMode != .on || isMonitor || isNoTouch || isNoEvict
-            || isSubscribed || tracking != nil
+            || isSubscribed || tracking != nil || strong.openKeyspace != nil
     }
 
     public mutating func beginTransaction() {
@@ -185,4 +187,12 @@ public struct PartitionSet: Sendable, Equatable {
             rest &= rest &- 1
         }
     }
+}
+
+extension PartitionArray {
+    /// The partitions that hold the keys which a node keeps in `named`.
+    @inline(__always)
+    public func holding(_ named: PartitionSet) -> PartitionSet { isSingle ? PartitionSet(0) : named }
+
+    public func index(of key: WaitedKey) -> Int { isSingle ? 0 : key.partition }
 }

@@ -59,6 +59,8 @@ public final class ScriptStore: Sendable {
     public let long = Guarded<LongScript?>(nil)
     /// SCRIPT KILL sets it, and the script thread clears it before its next script.
     public let isKilled = Atomic<Bool>(false)
+    /// The script on a strong keyspace, once it has run for as long as a loop would allow.
+    public let strong = Guarded<(kind: ScriptKind, isKilled: Bool)?>(nil)
     /// The process is shutting down, and no script may delay it.
     public let isClosed = Atomic<Bool>(false)
     /// The keys that the script thread copies in parts. A loop reads them when that thread reserves partitions.
@@ -118,6 +120,11 @@ public final class ScriptStore: Sendable {
 
     /// SCRIPT KILL and FUNCTION KILL.
     public func kill(_ kind: ScriptKind) throws(CommandError) {
+        let hasKilledStrong = strong.withLock { script in
+            if script?.kind == kind { script?.isKilled = true }
+            return script?.kind == kind
+        }
+        if hasKilledStrong { return }
         try long.withLock { (long) throws(CommandError) in
             guard let running = long?.kind else { throw .fixed("NOTBUSY No scripts in execution right now.") }
             guard running == kind else { throw running.busy }

@@ -121,7 +121,9 @@ public struct OptionRow: Sendable {
             guard let number = memoryBytes(text) else { throw ValueError("argument must be a memory value") }
             return .integer(try within(range, number))
         case .choice(let words): return .text(try parseChoice(text, words))
-        case .list: return .list(splitWords(text))
+        case .list:
+            for word in splitWords(text) where option == .strong { _ = try StrongDeclaration(word) }
+            return .list(splitWords(text))
         case .outputLimits:
             return .text(try OutputLimits(changing: text, from: OutputLimits.standard).description)
         case .percentiles:

@@ -19,7 +19,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case logSegmentBytes, repairFromPeers
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
-    case quotaWait, quotaIsolation
+    case quotaWait, quotaIsolation, strong, strongTimeout
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
     case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
@@ -47,7 +47,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "snapshot-keep-disk-percent", "log-segment-bytes", "repair-from-peers",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
-        "quota-wait", "quota-isolation",
+        "quota-wait", "quota-isolation", "strong", "strong-timeout",
         "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
         "stream-node-max-entries", "stream-read", "stream-ordered-wait", "stream-idmp-duration", "stream-idmp-maxsize",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",
@@ -346,6 +346,14 @@ public enum OptionTable {
             "Seconds without a majority after which a node denies requests to strict rate limits. The "
                 + "majority waits this long to take over an expelled node's share."
         ),
+        OptionRow(
+            .strong, section: "server", .list, "",
+            "A strong keyspace, as DB:PREFIX; with an empty prefix it is the whole database. May be repeated. The "
+                + "node creates it if it is missing, and its keys get TRYAGAIN until then."),
+        OptionRow(
+            .strongTimeout, section: "server", .integer(10...3_600_000), "5000", changeable: true,
+            "Milliseconds that a command on strong keys waits for an owner with a quorum, before it fails with "
+                + "NOQUORUM or UNCERTAIN."),
         OptionRow(
             .popTurnMilliseconds, section: "server", .integer(0...3_600_000), "1000", changeable: true,
             "Length of each node's turn to deliver an element when clients on several nodes wait on one "

@@ -92,6 +92,10 @@ extension EventLoop {
         case .blocked(let waiter):
             guard withdraw(waiter) else { return false }
             if !withError { connection.reply.pointee.nullArray() }
+        case .strong(isBlocked: true):
+            strong.unblock(
+                connection, with: withError ? .fixed("UNBLOCKED client unblocked via CLIENT UNBLOCK") : nil, self)
+            return true
         default: return false
         }
         if withError {

@@ -102,6 +102,8 @@ struct Connection: ~Copyable {
         case peers(PeerWait)
         /// BLPOP and the other blocking commands.
         case blocked(Waiter)
+        /// A request to a strong keyspace is under way.
+        case strong(isBlocked: Bool)
         /// A peer has been asked for tokens of a quota.
         case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
 
@@ -117,7 +119,7 @@ struct Connection: ~Copyable {
             switch self {
             case .timer(let until), .tokens(_, _, let until): until
             case .peers(let wait): wait.untilMilliseconds
-            case .none, .paused, .walk, .replies, .script, .blocked: nil
+            case .none, .paused, .walk, .replies, .script, .blocked, .strong: nil
             }
         }
     }
@@ -222,13 +224,14 @@ struct Connection: ~Copyable {
         switch hold {
         case .none, .walk, .replies, .script: false
         case .paused, .timer, .peers, .blocked, .tokens: true
+        case .strong(let isBlocked): isBlocked
         }
     }
 
     /// To clients this looks like an ordinary command that takes a while.
     var awaitsAnotherThread: Bool {
         switch hold {
-        case .replies, .script: true
+        case .replies, .script, .strong(isBlocked: false): true
         default: false
         }
     }
@@ -239,6 +242,7 @@ struct Connection: ~Copyable {
         switch hold {
         case .none, .paused, .blocked, .peers, .tokens: return false
         case .walk, .replies, .script, .timer: return true
+        case .strong(let isBlocked): return !isBlocked
         }
     }
 

@@ -31,6 +31,7 @@ extension EventLoop {
             warnings.notePassword(from: connection)
         }
         let route = route(command, arguments, connection)
+        if strong.defers(route, command, arguments, slot, connection, self) { return false }
         if case .wait(let reason) = route {
             // Clients that have given up must not fill maxclients.
             if reason == .passwordBrake, connection.pointee.peerHasClosed { connection.pointee.closesAfterReply = true }
@@ -46,9 +47,9 @@ extension EventLoop {
         let (transaction, mark, modeBefore) = (
             session.pointee.transaction, reply.pointee.mark, session.pointee.replyMode
         )
-        let effect = executor.follow(route, command, arguments, reply: reply, session: session)
+        let effect = strong.follow(route, command, arguments, connection, self)
         switch (route, found) {
-        case (.run, let found?), (.forward, let found?):
+        case (.run, let found?), (.forward, let found?), (.propose, let found?):
             if monitors.isWanted {
                 monitors.publish(found, arguments, after: transaction, connection, &executor.monitoredCalls)
             }
@@ -63,6 +64,7 @@ extension EventLoop {
         if modeBefore != .on || session.pointee.replyMode != .on {
             suppressReply(since: flags.contains(.subscribes) ? reply.pointee.mark : mark, modeBefore, connection)
         }
+        if strong.isRequestComplete { strong.send(slot, connection, self) }
         if listens { deliverClientEvents() } else { followUsers() }
         return true
     }
@@ -110,7 +112,7 @@ extension EventLoop {
         _ connection: UnsafeMutablePointer<Connection>
     ) {
         switch effect {
-        case .none, .exec, .watch, .unwatch: break
+        case .none, .exec, .watch, .unwatch, .rollBack: break
         case .close: connection.pointee.closesAfterReply = true
         case .walk(let walk): start(walk, command, arguments, slot, connection)
         case .host(let request): serve(request, slot, connection)
@@ -130,6 +132,7 @@ extension EventLoop {
         if connection.pointee.countsAsBlocked { counters.blockedClients.add(1, ordering: .relaxed) }
         // Blocked clients are not listed, because there may be ten thousand of them.
         if case .blocked = hold { return }
+        if case .strong = hold { return }
         if hold.awaitsPeers { counters.clientsWaiting.add(1, ordering: .sequentiallyConsistent) }
         if let deadline = hold.deadlineMilliseconds {
             nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)

@@ -44,6 +44,7 @@ extension EventLoop {
         case .invite(let invitation): shared.invite(invitation, from: connection, nowMilliseconds: steadyMilliseconds)
         case .redeem(let digest):
             shared.redeem(secretDigest: digest, from: connection, nowMilliseconds: steadyMilliseconds)
+        case .keyspaces(let request): shared.mailboxes[0].post(.keyspaces(request, reserveReply(slot, connection)))
         case .save(.background): shared.log?.snapshots.ask()
         case .save(.andWait):
             let pending = reserveReply(slot, connection)
@@ -83,6 +84,8 @@ extension EventLoop {
             case .logDurable: break  // Checked at the end of every loop iteration.
             case .reserve(let partitions, let reserver): reserver.deliver(partitions, to: self)
             case .scriptEnded(let job): conclude(job)
+            case .strong(let events): strong.receive(events, self)
+            case .keyspaces(let request, let reply): strong.submit(request, reply, self)
             case .drain: drain()
             }
         }

@@ -123,6 +123,7 @@ extension EventLoop {
 
     /// Whether a connection that is ending, and has sent its output, is owed nothing more.
     private func isFinished(_ connection: UnsafeMutablePointer<Connection>) -> Bool {
+        if case .strong(isBlocked: false) = connection.pointee.hold { return false }
         let hasForwarded = !connection.pointee.pendingReplies.isEmpty && !connection.pointee.isHeld && !isStopping
         if hasForwarded || connection.pointee.closesAfterReply { return !hasForwarded }
         return !connection.pointee.isHeld && !connection.pointee.isResting && !connection.pointee.runsOnceSent

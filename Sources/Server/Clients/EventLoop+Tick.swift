@@ -40,6 +40,8 @@ extension EventLoop {
         if index == 0, executor.lookAfterLibraries(steadyMilliseconds: now) { shared.scripts.askToExamineLibraries() }
         executor.tellOfFlush()
         giveBackUnreached()
+        // Strong writes evict nothing themselves.
+        if index == 0, node.cluster.keyspaces.isInUse, takesWrites { _ = executor.isOutOfMemory() }
         if index == 0 { warnings.checkMemory(of: node) }
     }
 

@@ -6,6 +6,7 @@
 /// waiting for; see `LogPump`.
 import Base
 import Commands
+import Consensus
 import Core
 import Engine
 import NodeState
@@ -33,6 +34,7 @@ final class EventLoop {
     /// Only the first loop has listeners.
     var acceptor: Acceptor
     let forwarder: Forwarder?
+    let strong: StrongClients
     /// Slots with input to execute, and slots with output to send, in this turn.
     var ready: [Int] = []
     var scheduled: [Int] = []
@@ -89,6 +91,7 @@ final class EventLoop {
         self.forwarder = forwarder
         acceptor = Acceptor(shared, loopIndex: index, listeners: listeners)
         monitors = MonitorFeed(shared)
+        strong = StrongClients(shared, loopIndex: index)
         subscribers = Subscribers(shared.node.listeners.channels, loopIndex: index)
         upkeep = Upkeep(loopIndex: index, loopCount: shared.mailboxes.count)
         warnings = ClientWarnings(shared.logger)
@@ -128,6 +131,7 @@ final class EventLoop {
             deliverClientEvents()
             executeReady()
             if !walking.isEmpty { stepWalks() }
+            strong.step(self)
             if node.clientEvents.hasEvents(for: index) {
                 deliverClientEvents()
                 executeReady()
@@ -142,7 +146,9 @@ final class EventLoop {
             if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
             if upkeep.isBehind { upkeep.runSlice(&executor) }
             ringForListeners()
-            if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty { return }
+            if isStopping, connections.count == 0, blocked.count == 0, blocked.unreached.isEmpty, strong.isIdle {
+                return
+            }
         }
     }
 
@@ -179,7 +185,7 @@ final class EventLoop {
             || upkeep.isBehind || !pushed.isEmpty || !handshakes.due.isEmpty || node.clientEvents.hasEvents(for: index)
         if hasWork { return 0 }
         let next = min(upkeep.nextTickMilliseconds, nextDeadlineMilliseconds, blocked.nextDeadlineMilliseconds)
-        return max(Int(next - steadyMilliseconds), 0)
+        return max(Int(min(next, strong.nextDeadlineMilliseconds) - steadyMilliseconds), 0)
     }
 
     @inline(__always)
@@ -243,6 +249,7 @@ final class EventLoop {
         let framesBefore = executor.context.pointee.framesWritten
         if connection.pointee.clientProtocol == nil {
             batch.execute(slot, connection, self)
+            if connection.session.pointee.strong.openKeyspace != nil { strong.send(slot, connection, self) }
         } else {
             connection.pointee.clientProtocol?.serve(slot, connection, on: self)
         }
@@ -311,6 +318,7 @@ final class EventLoop {
         connection.pointee.clientProtocol?.close()
         stopListening(slot, connection)
         if case .blocked(let waiter) = connection.pointee.hold { withdraw(waiter) }
+        strong.forget(connection, self)
         let client = connection.session.pointee.id
         node.listeners.tracking.addresses.withLock { $0[client] = nil }
         node.memory.clientBytes.subtract(connection.pointee.countedBytes, ordering: .relaxed)

@@ -1,4 +1,6 @@
 /// The messages that other threads send to an event loop.
+import Commands
+import Consensus
 import NodeState
 
 enum LoopMessage: Sendable {
@@ -21,6 +23,10 @@ enum LoopMessage: Sendable {
     /// Avoid these partitions while another thread holds them; nil ends the reservation.
     case reserve(PartitionSet?, PartitionReserver)
     case scriptEnded(ScriptJob)
+    /// Replies, routes and answers of the strong keyspaces.
+    case strong([ConsensusEvent])
+    /// For the first loop, which keeps their catalog.
+    case keyspaces(KeyspaceRequest, PendingReply)
     /// Serve what has arrived, send the pending replies, then stop.
     case drain
 }

@@ -69,8 +69,11 @@ extension EventLoop {
 
     /// The client has disconnected, and must not be served any more.
     func abandonWait(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>) {
-        guard case .blocked(let waiter) = connection.pointee.hold else { return }
-        withdraw(waiter)
+        switch connection.pointee.hold {
+        case .blocked(let waiter): withdraw(waiter)
+        case .strong(isBlocked: true): strong.forget(connection, self)
+        default: return
+        }
         connection.pointee.closesAfterReply = true
         schedule(slot, connection)
     }

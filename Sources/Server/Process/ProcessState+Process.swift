@@ -51,6 +51,7 @@ extension ProcessInterface {
             }
             return sum
         }
+        keyspaceStatuses = { box.shared?.voting.statuses ?? [] }
         wallMicroseconds = { SystemClock.wallMicroseconds }
         steadyMilliseconds = { SystemClock.monotonicMilliseconds }
         reserveForJoin = { partition in

@@ -45,6 +45,7 @@ final class ProcessState: Sendable {
     let loopsRunning: Atomic<Int>
     let peers: PeerControl
     let voting: VotingControl
+    let runner: RunnerControl
     let scripts: ScriptQueue
     let joins: PartitionReserver
     let certificates: CertificateWatch
@@ -68,6 +69,7 @@ final class ProcessState: Sendable {
                 identity: { (node.replica.node, node.settings.text(.region)) }, directory: directory, peers: peers,
                 logger: logger))
         scripts = try ScriptQueue()
+        runner = try RunnerControl()
         joins = try PartitionReserver(.peerThread)
         certificates = CertificateWatch(logger)
         certificates.look(node.settings)
@@ -151,6 +153,8 @@ final class LoopCounters: Sendable {
     let systemCPUMicroseconds = Atomic<Int64>(0)
     let clientBytes = Atomic<Int>(0)
     let turns = Atomic<UInt64>(0)
+    /// The loop runs no command that it admitted under an earlier `KeyspaceDirectory.generation`.
+    let keyspaceGeneration = Atomic<UInt64>(0)
     /// The monotonic time of the last tick.
     let tickMilliseconds = Atomic<Int64>(.max)
     let inputBufferBytesMax = Atomic<Int>(0)

@@ -139,8 +139,8 @@ final class Runtime {
         let node = Node(
             replica: replica, commands: .shared, databaseCount: Limits.storedDatabases, partitions: locks.array,
             backlog: backlog,
-            // The last is the script thread's.
-            statistics: (0...settings.threads).map { _ in
+            // After the loops': the script thread's and the runner's.
+            statistics: (0..<settings.threads + 2).map { _ in
                 LoopStatistics(rowCount: CommandTable.shared.rowCount)
             }, settings: settings.options,
             identity: NodeIdentity(
@@ -188,6 +188,7 @@ final class Runtime {
         shared.log?.hasAllOwnWrites.store(!hasPeers || recovered.isWhole, ordering: .releasing)
         shared.node.quotas.roster = QuotaRoster(
             alone: shared.node.replica.node, isAdmitted: !hasPeers && recovered.meters == .known)
+        shared.voting.setListener { [shared] in shared.runner.distribute($0, shared) }
         try startLog()
         try startLoops()
         threads.append(

@@ -44,6 +44,7 @@ extension EventLoop {
             }
         }
         if session.pointee.isMonitor, !access.mayMonitor { return expel(slot, connection) }
+        if case .strong = connection.pointee.hold { return strong.checkPermissions(of: connection, self) }
         guard case .blocked(let waiter) = connection.pointee.hold else { return }
         waiter.command.forEach { command, arguments in
             let route = executor.route(command, arguments, session, from: .blockedClient)

@@ -1,0 +1,228 @@
+/// Decides whether a command, transaction or script call belongs to the CRDT keys or to a strong keyspace.
+import Base
+import Consensus
+import Engine
+import NodeState
+
+/// What a command needs beyond the keys that it names.
+public enum CommandReach: Sendable {
+    case keys
+    /// It has keys, and depends on CRDT state that a strong partition lacks.
+    case crdtKeys
+    case watch, script, move, copy, sort
+    /// It has the same effect on any node.
+    case anyNode
+    /// It concerns this node or this connection.
+    case thisNode
+    case multi, select
+    case keysMatching, scan, range
+    /// It reads the whole database, and is content with the CRDT keys unless all keys are strong.
+    case database
+    case flushDatabase, flushAll, digest, export, drop
+
+    private static let named: [String: CommandReach] = [
+        "watch": .watch, "move": .move, "copy": .copy, "sort": .sort, "sort_ro": .sort, "multi": .multi,
+        "select": .select, "ping": .anyNode, "echo": .anyNode, "time": .anyNode, "publish": .anyNode,
+        "spublish": .anyNode, "unwatch": .anyNode, "keys": .keysMatching, "scan": .scan, "a2.scan": .range,
+        "dbsize": .database, "randomkey": .database, "flushdb": .flushDatabase, "flushall": .flushAll,
+        "a2.digest": .digest, "a2.export": .export, "migrate": .crdtKeys,
+        "a2.keyspace|drop": .drop, "a2.restore": .crdtKeys, "a2.debug|corrupt": .crdtKeys,
+    ]
+
+    /// By `CommandSpec.index`.
+    private static let all: [CommandReach] = CommandTable.shared.allRows.map { row in
+        if let reach = named[row.pointee.fullName] { return reach }
+        if row.pointee.flags.contains(.runsScript) { return .script }
+        guard row.pointee.hasKeys else { return .thisNode }
+        return row.pointee.group.description == "quota" ? .crdtKeys : .keys
+    }
+
+    public init(_ command: Command.Reference) { self = Self.all[command.pointee.index] }
+
+    public static func mayBlock(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+        guard command.pointee.flags.contains(.blocking) else { return false }
+        return !command.pointee.flags.contains(.blocksByOption) || hasStreamOption("block", arguments)
+    }
+
+    /// Whether a blocked client can become ready without a write, as pending entries grow idle.
+    public static func waitsForTime(_ command: Command.Reference, _ arguments: Arguments) -> Bool {
+        command.pointee.flags.contains(.blocksByOption) && hasStreamOption("claim", arguments)
+    }
+
+    private static func hasStreamOption(_ word: StaticString, _ arguments: Arguments) -> Bool {
+        (0..<arguments.streamKeys.lowerBound).contains { arguments.isWord($0, word) }
+    }
+}
+
+public enum Placement {
+    case local
+    case keyspace(Keyspace)
+    /// It runs in each of these keyspaces, and then on the CRDT keys.
+    case spanning([Keyspace])
+    case refused(CommandError)
+}
+
+/// Collects the places that one or more commands touch.
+public struct KeyPlacement {
+    private let map: KeyspaceMap
+    private var database: Int
+    private var keyspace: Keyspace?
+    private var spanned: [Keyspace] = []
+    private var refusal: CommandError?
+    private var needsThisNode = false
+    public private(set) var touchesCRDTKeys = false
+
+    public init(_ map: KeyspaceMap, database: Int) { (self.map, self.database) = (map, database) }
+
+    /// For a client's command, which has a valid arity.
+    public static func of(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, in map: KeyspaceMap
+    ) -> Placement {
+        if let replies = session.strong.gathered {
+            let failure = replies.first { $0.first == UInt8(ascii: "-") }
+            return failure.map { .refused(.bytes(Array($0.dropFirst().dropLast(2)))) } ?? .local
+        }
+        var placement = KeyPlacement(map, database: session.database)
+        guard command.pointee.flags.contains(.runsTransaction) else {
+            placement.add(command, arguments)
+            guard CommandReach(command) == .watch else { return placement.result }
+            placement.addWatches(of: session)
+            // The handler rejects a WATCH inside MULTI.
+            return session.transaction == nil ? placement.result : .local
+        }
+        guard let transaction = session.transaction, !transaction.isBroken else { return .local }
+        placement.addWatches(of: session)
+        transaction.forEach { placement.add($0, $1) }
+        if placement.needsThisNode, placement.keyspace != nil {
+            return .refused(
+                .fixed("CROSSKEYSPACE A transaction on strong keys cannot select another database or manage the node"))
+        }
+        return placement.atomicResult
+    }
+
+    public var result: Placement {
+        if let refusal { return .refused(refusal) }
+        guard let keyspace else { return spanned.isEmpty ? .local : .spanning(spanned) }
+        guard keyspace.isOpen else { return .refused(.keyspaceNotOpen) }
+        return touchesCRDTKeys ? .refused(.crossKeyspace) : .keyspace(keyspace)
+    }
+
+    /// For a transaction or a script, which cannot run in several places.
+    public var atomicResult: Placement { spanned.isEmpty ? result : .refused(.crossKeyspace) }
+
+    private mutating func addWatches(of session: borrowing Session) {
+        if session.isWatching { touchesCRDTKeys = true }
+        guard let id = session.strong.watch?.keyspace else { return }
+        if let watched = map[id] { note(watched) } else { refusal = .keyspaceNotOpen }
+    }
+
+    public mutating func add(_ command: Command.Reference, _ arguments: Arguments) {
+        let reach = CommandReach(command)
+        switch reach {
+        case .anyNode, .multi: break
+        case .thisNode: needsThisNode = true
+        case .select:
+            guard let selected = Self.database(arguments[1]), selected != database else { return }
+            (database, needsThisNode) = (selected, true)
+        case .keys, .watch, .crdtKeys, .script, .move, .copy, .sort: addKeys(command, arguments, reach)
+        case .range: note(map.keyspace(of: arguments[1], database: database))
+        case .database: note(map.keyspace(of: .empty, database: database))
+        case .keysMatching: addAll(under: arguments[1].literalPrefix)
+        case .flushDatabase: addAll(under: .empty)
+        case .flushAll: span(map.keyspaces)
+        case .scan: addScan(arguments)
+        case .digest where arguments.count == 1: span(map.keyspaces)
+        case .digest where arguments.count == 3 && arguments.isWord(1, "keyspace"): spanNamed(arguments[2])
+        case .drop where arguments.count == 3: spanNamed(arguments[2])
+        case .export where arguments.count == 3 && arguments.isWord(1, "keyspace"):
+            note(map.keyspace(named: arguments[2].string))
+        case .digest, .export, .drop: needsThisNode = true
+        }
+    }
+
+    private mutating func addKeys(_ command: Command.Reference, _ arguments: Arguments, _ reach: CommandReach) {
+        let target = otherDatabase(arguments, reach)
+        var hasStrongKey = false
+        command.pointee.forEachKey(arguments) { index, _ in
+            let found = map.keyspace(of: arguments[index], database: reach == .copy && index == 2 ? target : database)
+            hasStrongKey = hasStrongKey || found != nil
+            note(found)
+        }
+        switch reach {
+        case .move: note(map.keyspace(of: arguments[1], database: target))
+        case .script: if let whole = map.keyspace(of: .empty, database: database) { note(whole) }
+        case .crdtKeys where hasStrongKey:
+            refusal = .built("ERR '\(command.pointee.fullName)' does not work on the keys of a strong keyspace")
+        case .sort:
+            for index in 2..<max(arguments.count - 1, 2)
+            where arguments.isWord(index, "by") || arguments.isWord(index, "get") {
+                let pattern = arguments[index + 1]
+                if let star = pattern.firstIndex(of: UInt8(ascii: "*")) { addAll(under: pattern.slice(0, star)) }
+            }
+            if !spanned.isEmpty { refusal = .crossKeyspace }
+        default: break
+        }
+    }
+
+    /// The destination of MOVE or COPY. The handler rejects an invalid one.
+    private func otherDatabase(_ arguments: Arguments, _ reach: CommandReach) -> Int {
+        if reach == .move { return Self.database(arguments[2]) ?? database }
+        guard reach == .copy, let option = (3..<max(arguments.count - 1, 3)).last(where: { arguments.isWord($0, "db") })
+        else { return database }
+        return Self.database(arguments[option + 1]) ?? database
+    }
+
+    private static func database(_ argument: ByteView) -> Int? {
+        argument.canonicalInteger.flatMap { 0..<Int64(Limits.databasesMax) ~= $0 ? Int($0) : nil }
+    }
+
+    private mutating func addScan(_ arguments: Arguments) {
+        let pattern = (try? ScanOptions(arguments, from: 2, of: nil))?.pattern ?? []
+        if let whole = pattern.withView({ map.keyspace(of: $0.literalPrefix, database: database) }) {
+            return note(whole)
+        }
+        let tag = arguments[1].scanCursor.flatMap(KeyspaceCursor.init)?.tag
+        span(map.keyspaces(inDatabase: database).filter { $0.id.scanTag == tag })
+    }
+
+    private mutating func addAll(under prefix: ByteView) {
+        if let whole = map.keyspace(of: prefix, database: database) { return note(whole) }
+        span(map.keyspaces(overlapping: prefix, database: database))
+    }
+
+    private mutating func spanNamed(_ name: ByteView) { span(map.keyspace(named: name.string).map { [$0] } ?? []) }
+
+    private mutating func span(_ keyspaces: [Keyspace]) {
+        spanned += keyspaces.filter(\.isOpen)
+        touchesCRDTKeys = true
+    }
+
+    /// Nil stands for the CRDT keys.
+    private mutating func note(_ found: Keyspace?) {
+        guard let found else { return touchesCRDTKeys = true }
+        if let keyspace, keyspace !== found { refusal = .crossKeyspace }
+        keyspace = found
+    }
+}
+
+extension ByteView {
+    /// The bytes with which every match of this glob pattern begins.
+    var literalPrefix: ByteView { slice(0, raw.firstIndex { "*?[\\".utf8.contains($0) } ?? count) }
+}
+
+/// A SCAN cursor that has passed the CRDT keys. The keyspace takes the place of the partition, after the last one.
+struct KeyspaceCursor {
+    let tag: Int
+    /// The cursor within the keyspace.
+    var inner: UInt64 = 0
+
+    init(tag: Int) { self.tag = tag }
+
+    init?(_ number: UInt64) {
+        tag = Int(number >> Partition.positionBits) - Slots.partitionCount
+        inner = number & (1 << Partition.positionBits - 1)
+        guard 0...255 ~= tag else { return nil }
+    }
+
+    var number: UInt64 { UInt64(Slots.partitionCount + tag) << Partition.positionBits | inner }
+}

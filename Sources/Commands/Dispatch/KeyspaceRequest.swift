@@ -1,0 +1,58 @@
+/// The operator's changes to strong keyspaces, and the reading of their catalog.
+import Base
+import Consensus
+import Engine
+import NodeState
+
+public enum KeyspaceRequest: Sendable {
+    case create(KeyspaceDefinition)
+    case change(KeyspaceID, KeyspaceChange)
+    case recover(KeyspaceID)
+    case drop(name: String)
+}
+
+extension Invocation {
+    /// Publishes the stored catalog to the node's threads. The caller holds `StoredUsers.partition`.
+    public func readKeyspaces() {
+        guard partitions[StoredUsers.partition].pointee.databaseCount > StoredUsers.database else { return }
+        var catalog = KeyspaceCatalog()
+        key(named: KeyspaceCatalog.key).inDatabase(StoredUsers.database).peekCollection()?.forEach { field in
+            field.withBytes { catalog.add(field: field.name, value: $0) }
+        }
+        node.cluster.keyspaces.adopt(catalog)
+    }
+}
+
+extension Transaction {
+    /// Sets fields of the catalog. Like `removeCatalogFields`, it has to run in the users' database.
+    public static func setCatalogFields(_ fields: [(name: [UInt8], value: [UInt8])]) -> Transaction {
+        Transaction(words: [Array("HSET".utf8), KeyspaceCatalog.key.array] + fields.flatMap { [$0.name, $0.value] })
+    }
+
+    public static func removeCatalogFields(_ names: [[UInt8]]) -> Transaction {
+        Transaction(words: [Array("HDEL".utf8), KeyspaceCatalog.key.array] + names)
+    }
+
+    /// The command that runs a transaction which has arrived from another node.
+    public static var exec: Transaction { Transaction(words: [Array("EXEC".utf8)]) }
+}
+
+/// Looks for a CRDT key that a new keyspace would hide.
+public final class PrefixSearch: Walk {
+    private let definition: KeyspaceDefinition
+    private var position: UInt64 = 0
+    public private(set) var hasFoundKey = false
+
+    public init(_ definition: KeyspaceDefinition) { self.definition = definition }
+
+    public override func visit(_ visit: inout PartitionVisit) {
+        for _ in 0..<visit.bucketsMax {
+            let next = visit.visitKeys(definition.database, from: position) {
+                if definition.contains($0.name) { hasFoundKey = true }
+            }
+            if hasFoundKey { return partition = nil }
+            position = next ?? 0
+            if next == nil { return advance() }
+        }
+    }
+}

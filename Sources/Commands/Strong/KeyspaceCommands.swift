@@ -1,0 +1,253 @@
+/// A2.KEYSPACE and A2.READ: creating, inspecting and operating strong keyspaces.
+import Base
+import Consensus
+import NodeState
+import RESP
+
+private let changing: CommandFlags = [.admin, .noScript, .noMulti]
+private let showing: CommandFlags = [.loading, .stale, .informative]
+
+let keyspaceCommands: [Command] = [
+    Command(
+        name: "A2.KEYSPACE", arity: -2,
+        summary: "Groups the subcommands for strong keyspaces, whose keys are linearizable through every node.",
+        since: "0.1.0", group: "a2", complexity: "See each subcommand.",
+        subcommands: [
+            Command(
+                name: "CREATE", arity: -3, flags: changing,
+                arguments: "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node-id [node-id ...]]",
+                summary:
+                    "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet, and all members must be up.",
+                since: "0.1.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
+                conflict: "of two overlapping keyspaces at most one is created", handler: create),
+            Command(
+                name: "DROP", arity: -3, flags: changing.union(.mayReplicate), arguments: "name [FORCE]",
+                summary:
+                    "Deletes a keyspace and its keys. With FORCE it needs no quorum, and nodes that have not heard of the drop may still acknowledge writes.",
+                since: "0.1.0", group: "a2", handler: drop),
+            Command(
+                name: "HELP", arity: 2, flags: [.loading, .stale],
+                summary: "Lists the subcommands with their arguments.", since: "0.1.0", group: "a2"
+            ) { $0.replyHelpFromRows() },
+            Command(
+                name: "INFO", arity: 3, flags: showing, arguments: "name",
+                summary: "Shows a keyspace's owner, its voters with their lag, and the failures that they survive.",
+                since: "0.1.0", group: "a2", conflict: "shows the keyspace as this node sees it",
+                categories: "@dangerous", tips: "nondeterministic_output", handler: info),
+            Command(
+                name: "LIST", arity: 2, flags: showing, summary: "Shows every keyspace, as A2.KEYSPACE INFO does.",
+                since: "0.1.0", group: "a2", complexity: "O(N) for N keyspaces.",
+                conflict: "shows the keyspaces as this node sees them", categories: "@dangerous",
+                tips: "nondeterministic_output", handler: list),
+            Command(
+                name: "OF", arity: 3, flags: [.stale, .fast, .informative], arguments: "key",
+                summary: "Names the strong keyspace of a key in the selected database, or replies null for a CRDT key.",
+                since: "0.1.0", group: "a2", handler: keyspaceOfKey),
+            Command(
+                name: "OWNER", arity: 4, flags: changing, arguments: "name <node-id | AUTO>",
+                summary:
+                    "Hands a keyspace over to a voter and keeps it there. With AUTO the owner follows the traffic.",
+                since: "0.1.0", group: "a2", handler: owner),
+            Command(
+                name: "RECOVER", arity: 4, flags: changing, arguments: "name FORCE",
+                summary:
+                    "Continues a keyspace from this node's log after its quorum is lost for good. Acknowledged writes that this node lacks are lost.",
+                since: "0.1.0", group: "a2", complexity: "O(N) for N bytes of snapshot and log.",
+                conflict: "run it on one node only", handler: recover),
+            Command(
+                name: "VOTERS", arity: -4, flags: changing, arguments: "name <node-id [node-id ...] | AUTO>",
+                summary: "Replaces the voters of a keyspace. With AUTO they follow the members of the cluster.",
+                since: "0.1.0", group: "a2", complexity: "O(N) for N bytes that new voters have to copy.",
+                handler: voters),
+        ]),
+    Command(
+        name: "A2.READ", arity: 2, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
+        arguments: "<CONSISTENT | LOCAL | NEAREST>",
+        summary:
+            "Chooses who answers this connection's reads of strong keys: the owner with a quorum, a voter of this region, or the nearest voter. The last two may lag, but never behind what the connection has seen.",
+        since: "0.1.0", group: "a2", categories: "@connection", handler: chooseReadMode),
+]
+
+@Sendable
+private func chooseReadMode(_ call: inout Invocation) throws(CommandError) {
+    let modes: [(word: StaticString, mode: ReadMode)] = [
+        ("consistent", .consistent), ("local", .local), ("nearest", .nearest),
+    ]
+    let arguments = call.arguments
+    guard let chosen = modes.first(where: { arguments.isWord(1, $0.word) }) else { throw .syntax }
+    call.session.strong.readMode = chosen.mode
+    call.reply.ok()
+}
+
+// MARK: Changes
+
+extension Invocation {
+    fileprivate func namedKeyspace() throws(CommandError) -> Keyspace {
+        guard let keyspace = node.cluster.keyspaces.map.keyspace(named: arguments[2].string) else {
+            throw .noSuchKeyspace
+        }
+        return keyspace
+    }
+
+    fileprivate func openKeyspace() throws(CommandError) -> KeyspaceID {
+        let keyspace = try namedKeyspace()
+        guard keyspace.isOpen else { throw .keyspaceNotOpen }
+        return keyspace.id
+    }
+
+    /// The node ids in these arguments, sorted. Each must be a member.
+    fileprivate func members(_ places: Range<Int>) throws(CommandError) -> [UInt8] {
+        let members = node.memberNodes
+        var named: Set<UInt8> = []
+        for index in places {
+            let number = try arguments.integer(index)
+            guard let member = members.first(where: { Int64($0) == number }) else {
+                throw .built("ERR node \(number) is not a member of the cluster")
+            }
+            named.insert(member)
+        }
+        if named.isEmpty { throw .syntax }
+        return named.sorted()
+    }
+
+    /// Nil for AUTO.
+    fileprivate func membersOrAuto() throws(CommandError) -> [UInt8]? {
+        arguments.count == 4 && arguments.isWord(3, "auto") ? nil : try members(3..<arguments.count)
+    }
+}
+
+@Sendable
+private func create(_ call: inout Invocation) throws(CommandError) {
+    let arguments = call.arguments
+    guard KeyspaceDefinition.isName(arguments[2]) else {
+        throw .fixed("ERR the name of a keyspace has 1 to 64 letters, digits and characters of _.:-")
+    }
+    var definition = KeyspaceDefinition(name: arguments[2].string, database: call.session.database, prefix: [])
+    var index = 3
+    while index < arguments.count {
+        guard index + 1 < arguments.count else { throw .syntax }
+        var end = index + 2
+        if arguments.isWord(index, "db") {
+            definition.database = try call.database(at: index + 1)
+        } else if arguments.isWord(index, "prefix") {
+            guard arguments[index + 1].count <= KeyspaceDefinition.prefixBytesMax else {
+                throw .built("ERR a prefix has at most \(KeyspaceDefinition.prefixBytesMax) bytes")
+            }
+            definition.prefix = arguments[index + 1].array
+        } else if arguments.isWord(index, "commit") {
+            guard arguments.isWord(index + 1, "global") || arguments.isWord(index + 1, "local") else { throw .syntax }
+            definition.scope = arguments.isWord(index + 1, "local") ? .local : .global
+        } else if arguments.isWord(index, "voters") {
+            end = (index + 1..<arguments.count).first { arguments[$0].canonicalInteger == nil } ?? arguments.count
+            definition.namedNodes = try call.members(index + 1..<end)
+        } else {
+            throw .syntax
+        }
+        index = end
+    }
+    call.effect = .host(.keyspaces(.create(definition)))
+}
+
+/// Without FORCE, the keyspace has committed its last entry before this runs; see `CommandReach.drop`.
+@Sendable
+private func drop(_ call: inout Invocation) throws(CommandError) {
+    let isForced = call.arguments.count == 4 && call.arguments.isWord(3, "force")
+    guard isForced || call.arguments.count == 3 else { throw .syntax }
+    let keyspace = try call.namedKeyspace()
+    guard isForced || call.session.strong.gathered != nil else { throw .keyspaceNotOpen }
+    call.effect = .host(.keyspaces(.drop(name: keyspace.definition.name)))
+}
+
+@Sendable
+private func owner(_ call: inout Invocation) throws(CommandError) {
+    call.effect = .host(.keyspaces(.change(try call.openKeyspace(), .owner(try call.membersOrAuto()?.first))))
+}
+
+@Sendable
+private func voters(_ call: inout Invocation) throws(CommandError) {
+    call.effect = .host(.keyspaces(.change(try call.openKeyspace(), .voters(try call.membersOrAuto()))))
+}
+
+@Sendable
+private func recover(_ call: inout Invocation) throws(CommandError) {
+    guard call.arguments.isWord(3, "force") else { throw .syntax }
+    call.effect = .host(.keyspaces(.recover(try call.openKeyspace())))
+}
+
+// MARK: Reports
+
+@Sendable
+private func keyspaceOfKey(_ call: inout Invocation) throws(CommandError) {
+    let keyspace = call.node.cluster.keyspaces.map.keyspace(of: call.arguments[2], database: call.session.database)
+    call.reply.bulk(bytes: keyspace.map { Array($0.definition.name.utf8) })
+}
+
+@Sendable
+private func list(_ call: inout Invocation) throws(CommandError) {
+    let reports = KeyspaceReport.all(on: call.node)
+    call.reply.array(reports.count)
+    for report in reports { report.write(to: &call.reply) }
+}
+
+@Sendable
+private func info(_ call: inout Invocation) throws(CommandError) {
+    let name = call.arguments[2].string
+    guard let report = KeyspaceReport.all(on: call.node).first(where: { $0.keyspace.definition.name == name }) else {
+        throw .noSuchKeyspace
+    }
+    report.write(to: &call.reply)
+}
+
+extension KeyspaceReport {
+    private enum Value {
+        case text(String)
+        case bytes([UInt8])
+        case number(Int?)
+    }
+
+    fileprivate func write(to reply: inout ReplyWriter) {
+        let (definition, configuration) = (keyspace.definition, status?.configuration)
+        let fields: KeyValuePairs<String, Value> = [
+            "name": .text(definition.name), "id": .text(keyspace.id.description), "db": .number(definition.database),
+            "prefix": .bytes(definition.prefix), "state": .text(state),
+            "commit-scope": .text(definition.scope == .local ? "local" : "global"),
+            "owner": .number(status?.owner.map { Int($0) }),
+            "owner-mode": .text(configuration?.pinnedOwner == nil ? "auto" : "pinned"),
+            "voters-mode": .text(configuration?.namedNodes == nil ? "auto" : "named"), "role": .text(role),
+            "ballot": figure(\.ballot.counter), "commit": figure(\.commit), "applied": figure(\.applied),
+            "keys": .number(summary.keys), "expires": .number(summary.volatileKeys),
+            "memory-bytes": .number(summary.memoryBytes), "log-bytes": figure(\.logBytes),
+            "snapshot-index": figure(\.snapshotIndex), "reloads": figure(\.reloads), "takeovers": figure(\.takeovers),
+            "handovers": figure(\.handOvers), "survives": .text(status?.tolerance.description ?? ""),
+            "survives-nodes": figure(\.tolerance.nodes), "survives-regions": figure(\.tolerance.regions),
+            "spare-nodes": .number(spareNodes),
+        ]
+        reply.map(fields.count + 1)
+        Self.write(fields, to: &reply)
+        reply.bulk("voters")
+        reply.array(voters.count)
+        for each in voters {
+            let fields: KeyValuePairs<String, Value> = [
+                "node": .number(Int(each.voter.node)), "region": .text(each.voter.region),
+                "id": .text(each.voter.id.description), "lag": .number(each.lagEntries),
+                "up": .number(each.isResponsive ? 1 : 0),
+            ]
+            reply.map(fields.count)
+            Self.write(fields, to: &reply)
+        }
+    }
+
+    private func figure(_ path: KeyPath<KeyspaceStatus, Int>) -> Value { .number(self[path]) }
+
+    private static func write(_ fields: KeyValuePairs<String, Value>, to reply: inout ReplyWriter) {
+        for (name, value) in fields {
+            reply.bulk(name)
+            switch value {
+            case .text(let text): reply.bulk(text)
+            case .bytes(let bytes): reply.bulk(bytes: bytes)
+            case .number(let number?): reply.integer(number)
+            case .number(nil): reply.null()
+            }
+        }
+    }
+}

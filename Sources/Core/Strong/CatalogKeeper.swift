@@ -1,0 +1,237 @@
+/// A node's part in creating, opening and dropping strong keyspaces. One loop runs it.
+///
+/// There is no meta group: a keyspace opens once every member has voted for it in the replicated catalog. A member
+/// votes after all its loops have stopped CRDT commands under the prefix and it has found no key there. So no node ever
+/// takes a strong key for a CRDT key. All times are monotonic milliseconds.
+import Base
+import Commands
+import Consensus
+import Engine
+import NodeState
+import RESP
+import Replication
+
+public final class CatalogKeeper {
+    /// `reply` is a status or an error, with its `+` or `-`.
+    public typealias Answer = (ticket: UInt64, reply: String)
+
+    /// This node's progress with one entry of the catalog.
+    private final class Progress {
+        enum Stage { case wished, pledged, open, dropped }
+
+        let sinceMilliseconds: Int64
+        /// The directory's generation when the entry was first seen.
+        let generation: UInt64
+        var stage = Stage.wished
+        /// The end of the backlog when it reached that stage.
+        var position: UInt64 = 0
+        var search: PrefixSearch?
+        var applicant: Applicant?
+        /// The protocol has been told of this stage.
+        var isPosted = false
+
+        init(sinceMilliseconds: Int64, generation: UInt64) {
+            (self.sinceMilliseconds, self.generation) = (sinceMilliseconds, generation)
+        }
+    }
+
+    public var faults: StrongFaults = []
+    public var inputs: [ConsensusInput] = []
+    public var answers: [Answer] = []
+    /// The node's log has to be synced.
+    public var wantsSync = false
+    /// When `step` is due although the catalog has not changed.
+    public private(set) var nextStepMilliseconds = Int64.max
+    private let node: Node
+    private var creator: KeyspaceCreator
+    private var progress: [KeyspaceID: Progress] = [:]
+    private var seenGeneration: UInt64 = 0
+    private var drops: [(ticket: UInt64, ids: [KeyspaceID])] = []
+    private var recoveries: [(ticket: UInt64, old: KeyspaceCatalog.Entry, new: KeyspaceID, first: Configuration?)] = []
+    private var edits: [Transaction] = []
+
+    private static let pollMilliseconds: Int64 = 10
+
+    public init(node: Node, random: SeededRandom) {
+        self.node = node
+        creator = KeyspaceCreator(node: node, random: random)
+    }
+
+    public func isDue(now: Int64) -> Bool {
+        now >= nextStepMilliseconds || node.cluster.keyspaces.generation != seenGeneration
+    }
+
+    public func submit(_ request: KeyspaceRequest, ticket: UInt64, now: Int64) {
+        nextStepMilliseconds = now
+        let catalog = node.cluster.keyspaces.contents.catalog
+        if case .change(let id, let change) = request { return inputs.append(.change(id, change, ticket: ticket)) }
+        if let gate = node.shutGate { return answers.append((ticket, "-" + gate.text)) }
+        switch request {
+        case .change: break
+        case .create(let definition): creator.begin(definition, ticket: ticket, now: now)
+        case .drop(let name):
+            let ids = catalog.entries.filter { !$0.isDropped && $0.definition?.name == name }.map(\.id)
+            if !ids.isEmpty {
+                edits.append(.setCatalogFields(ids.map { (KeyspaceCatalog.Field.dropped.name(of: $0), []) }))
+            }
+            drops.append((ticket, ids))
+        case .recover(let id):
+            guard let old = catalog[id], old.isOpen, !recoveries.contains(where: { $0.old.id == id }) else {
+                return answers.append((ticket, "-" + CommandError.keyspaceNotOpen.text.text))
+            }
+            let new = creator.makeID(scanTag: id.scanTag)
+            recoveries.append((ticket, old, new, nil))
+            inputs.append(.recover(id, as: new))
+        }
+    }
+
+    public func handle(_ event: ConsensusEvent, now: Int64) {
+        switch event {
+        case .prepared(let id, let applicant): progress[id]?.applicant = applicant
+        case .changed(let ticket, let failure): answers.append((ticket, failure.map { "-" + $0 } ?? "+OK"))
+        case .recovered(let id, let first):
+            guard let index = recoveries.firstIndex(where: { $0.new == id }) else { return }
+            let recovery = recoveries.remove(at: index)
+            guard let first, let definition = recovery.old.definition else {
+                return answers.append((recovery.ticket, "-ERR this node holds no copy of the keyspace; try a voter"))
+            }
+            edits.append(
+                .setCatalogFields([
+                    (KeyspaceCatalog.Field.wish.name(of: id), [node.replica.node] + definition.encoded),
+                    (KeyspaceCatalog.Field.open.name(of: id), first.encoded),
+                    (KeyspaceCatalog.Field.dropped.name(of: recovery.old.id), []),
+                ]))
+            drops.append((recovery.ticket, [recovery.old.id]))
+        default: return
+        }
+        nextStepMilliseconds = now
+    }
+
+    /// `adoptedGeneration`: no loop runs a command that it admitted under an earlier map. `mayWrite`: the loop may
+    /// write now.
+    public func step(
+        _ executor: inout Executor<some PartitionLocking>, adoptedGeneration: UInt64, mayWrite: Bool, now: Int64
+    ) {
+        let mayWrite = mayWrite && node.shutGate == nil && !executor.reserved.contains(StoredUsers.partition)
+        if mayWrite, !node.isLoading { writeEdits(&executor) }
+        let contents = node.cluster.keyspaces.contents
+        (seenGeneration, nextStepMilliseconds) = (contents.generation, node.isLoading ? now + 100 : .max)
+        if node.isLoading { return }
+        // Decisions are made only while they can be written at once, so that none rests on an outdated catalog.
+        for entry in contents.catalog.entries {
+            let progress = progress[entry.id] ?? Progress(sinceMilliseconds: now, generation: contents.generation)
+            self.progress[entry.id] = progress
+            if entry.isDropped || entry.isOpen {
+                settle(entry, progress, mayWrite: mayWrite, now: now)
+            } else if entry.definition != nil {
+                nextStepMilliseconds = min(nextStepMilliseconds, now + Self.pollMilliseconds)
+                guard mayWrite, adoptedGeneration >= progress.generation else { continue }
+                if entry.isLive { vote(on: entry, progress, &executor, now: now) }
+                edits += creator.decide(entry, ageMilliseconds: now - progress.sinceMilliseconds)
+                writeEdits(&executor)
+            }
+        }
+        edits += creator.step(contents, mayWrite: mayWrite, answers: &answers, now: now)
+        for drop in drops where drop.ids.allSatisfy({ isForgotten($0) }) { answers.append((drop.ticket, "+OK")) }
+        drops.removeAll { $0.ids.allSatisfy { isForgotten($0) } }
+        if mayWrite { writeEdits(&executor) }
+        let isBusy = !edits.isEmpty || !drops.isEmpty
+        nextStepMilliseconds = min(
+            nextStepMilliseconds, isBusy ? now + Self.pollMilliseconds : creator.nextStepMilliseconds)
+    }
+
+    private func isForgotten(_ id: KeyspaceID) -> Bool {
+        progress[id].map { $0.stage == .dropped && $0.isPosted } == true
+    }
+
+    private func writeEdits(_ executor: inout Executor<some PartitionLocking>) {
+        if edits.isEmpty { return }
+        let client = ScratchClient()
+        client.session.pointee.database = StoredUsers.database
+        executor.startTiming()
+        for edit in exchange(&edits, with: []) {
+            edit.forEach { _ = executor.runKeyed($0, $1, reply: client.reply, session: client.session) }
+        }
+    }
+
+    /// Whether the catalog is on the disk as it was when the entry reached this stage.
+    private func isDurable(_ progress: Progress, at stage: Progress.Stage) -> Bool {
+        if progress.stage != stage {
+            (progress.stage, progress.position, progress.isPosted) = (stage, node.backlog.end, false)
+        }
+        if node.backlog.log == nil || node.isOnDisk(progress.position) { return true }
+        wantsSync = true
+        return false
+    }
+
+    /// Opens or deletes the keyspace's folder, but only once a crash cannot undo the catalog's decision.
+    private func settle(_ entry: KeyspaceCatalog.Entry, _ progress: Progress, mayWrite: Bool, now: Int64) {
+        let own = node.replica.node
+        let isDurable = isDurable(progress, at: entry.isDropped ? .dropped : .open)
+        let owesEdit =
+            entry.isDropped ? !entry.fieldNames.isEmpty : entry.votes[own] != nil && !entry.heardBy.contains(own)
+        if !isDurable || owesEdit {
+            nextStepMilliseconds = min(nextStepMilliseconds, now + (isDurable ? 100 : Self.pollMilliseconds))
+        }
+        guard isDurable else { return }
+        if !exchange(&progress.isPosted, with: true) {
+            if entry.isOpen, let first = entry.firstVoters, let definition = entry.definition {
+                inputs.append(.open(entry.id, first: first, label: definition.encoded))
+            } else {
+                inputs.append(.drop(entry.id))
+            }
+        }
+        guard owesEdit, mayWrite else { return }
+        let heard = KeyspaceCatalog.Field.heard.name(of: entry.id, node: own)
+        edits.append(entry.isDropped ? .removeCatalogFields(entry.fieldNames) : .setCatalogFields([(heard, [])]))
+    }
+
+    // MARK: Voting
+
+    private func vote(
+        on entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor<some PartitionLocking>,
+        now: Int64
+    ) {
+        let own = node.replica.node
+        var vote: KeyspaceVote?
+        switch entry.votes[own] {
+        case nil: vote = examine(entry, progress, &executor, now: now)
+        case .pledged:
+            let isDurable = isDurable(progress, at: .pledged) || faults.contains(.votesBeforeSync)
+            if !exchange(&progress.isPosted, with: true) { inputs.append(.prepare(entry.id)) }
+            guard isDurable, let applicant = progress.applicant else { return }
+            vote = .yes(applicant: applicant.encoded, members: node.memberNodes)
+        case .yes, .no, .outranked: break
+        }
+        guard let vote else { return }
+        edits.append(.setCatalogFields([(KeyspaceCatalog.Field.vote.name(of: entry.id, node: own), vote.encoded)]))
+    }
+
+    /// Nil while it is undecided. Of two conflicting wishes the lower id waits and the higher is refused, so they cannot
+    /// wait for each other.
+    private func examine(
+        _ entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor<some PartitionLocking>,
+        now: Int64
+    ) -> KeyspaceVote? {
+        guard let definition = entry.definition else { return nil }
+        // Read again, because this step may have pledged for another wish.
+        let rivals = node.cluster.keyspaces.contents.catalog.entries.filter { $0.conflicts(with: entry) }
+        if rivals.contains(where: { $0.isOpen || $0.id < entry.id }) { return .outranked }
+        if rivals.contains(where: { $0.votes[node.replica.node] != nil }) { return nil }
+        let search = progress.search ?? PrefixSearch(definition)
+        progress.search = search
+        for _ in 0..<Slots.partitionCount where executor.stepWalk(search, bucketsMax: 64) {
+            return search.hasFoundKey ? .no(reason: "has CRDT keys under that prefix; delete them first") : .pledged
+        }
+        if let next = search.partition, !executor.reserved.contains(next) { nextStepMilliseconds = now }
+        return nil
+    }
+}
+
+extension KeyspaceCatalog.Entry {
+    fileprivate func conflicts(with other: KeyspaceCatalog.Entry) -> Bool {
+        guard id != other.id, isLive, let own = definition, let theirs = other.definition else { return false }
+        return own.overlaps(theirs) || own.name == theirs.name
+            || own.database == theirs.database && id.scanTag == other.id.scanTag
+    }
+}

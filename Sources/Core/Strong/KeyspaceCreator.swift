@@ -1,0 +1,191 @@
+/// The creator's part in a new keyspace: it writes the wish, counts the votes, and answers A2.KEYSPACE CREATE.
+///
+/// Only the creator opens a wish or drops it for lack of votes. A timeout on another node could drop a keyspace that
+/// has just been opened.
+import Base
+import Commands
+import Consensus
+import NodeState
+
+struct KeyspaceCreator {
+    private struct Creation {
+        let definition: KeyspaceDefinition
+        /// Nil for a keyspace that the configuration declares.
+        let ticket: UInt64?
+        var deadlineMilliseconds: Int64
+        var wish: KeyspaceID?
+        var nextWishMilliseconds: Int64
+    }
+
+    private enum Verdict {
+        case refused(String)
+        /// It lost against a concurrent wish, which may be the same.
+        case outranked
+    }
+
+    private(set) var nextStepMilliseconds = Int64.max
+    private let node: Node
+    private var random: SeededRandom
+    private var creations: [Creation] = []
+    private var verdicts: [KeyspaceID: Verdict] = [:]
+    /// For each declared keyspace by name: when to try next, and the pause after that.
+    private var attempts: [String: (nextMilliseconds: Int64, pauseMilliseconds: Int64)] = [:]
+
+    private static let timeoutMilliseconds: Int64 = 10_000
+
+    init(node: Node, random: SeededRandom) { (self.node, self.random) = (node, random) }
+
+    mutating func makeID(scanTag: Int) -> KeyspaceID {
+        KeyspaceID(rawValue: (random.next() | 0x100) & ~0xFF | UInt64(scanTag))
+    }
+
+    mutating func begin(_ definition: KeyspaceDefinition, ticket: UInt64?, now: Int64) {
+        creations.append(
+            Creation(
+                definition: definition, ticket: ticket, deadlineMilliseconds: now + Self.timeoutMilliseconds,
+                nextWishMilliseconds: now))
+    }
+
+    // MARK: Votes
+
+    /// Opens or drops a wish of this node, once its votes allow that.
+    mutating func decide(_ entry: KeyspaceCatalog.Entry, ageMilliseconds: Int64) -> [Transaction] {
+        guard entry.creator == node.replica.node, let definition = entry.definition else { return [] }
+        var (needed, applicants) = (Set(node.memberNodes), [Applicant]())
+        var verdict: Verdict?
+        for (voter, vote) in entry.votes.sorted(by: { $0.key < $1.key }) {
+            switch vote {
+            case .pledged: break
+            case .outranked: verdict = verdict ?? .outranked
+            case .no(let reason): verdict = .refused("node \(voter) \(reason)")
+            case .yes(let applicant, let members):
+                needed.formUnion(members)
+                if let applicant = applicant.withView({ Applicant(decoding: $0) }) { applicants.append(applicant) }
+            }
+        }
+        if verdict == nil, let silent = needed.subtracting(applicants.map(\.voter.node)).min() {
+            guard ageMilliseconds >= Self.timeoutMilliseconds else { return [] }
+            verdict = .refused("node \(silent) has not voted; all members must be up and accept writes")
+        }
+        if verdict == nil {
+            do {
+                let first = try Configuration.first(
+                    applicants: applicants, scope: definition.scope, namedNodes: definition.namedNodes,
+                    founder: entry.creator)
+                return [.setCatalogFields([(KeyspaceCatalog.Field.open.name(of: entry.id), first.encoded)])]
+            } catch { verdict = .refused(error.message) }
+        }
+        if creations.contains(where: { $0.wish == entry.id }) { verdicts[entry.id] = verdict }
+        return [.setCatalogFields([(KeyspaceCatalog.Field.dropped.name(of: entry.id), [])])]
+    }
+
+    // MARK: Creations
+
+    mutating func step(
+        _ contents: KeyspaceDirectory.Contents, mayWrite: Bool, answers: inout [CatalogKeeper.Answer], now: Int64
+    ) -> [Transaction] {
+        nextStepMilliseconds = .max
+        for definition in contents.declared { declare(definition, contents, now: now) }
+        var edits: [Transaction] = []
+        for var creation in exchange(&creations, with: []) {
+            // One wish a step, so that each is checked against the others.
+            guard
+                let reply = advance(&creation, contents.catalog, mayWrite: mayWrite && edits.isEmpty, &edits, now: now)
+            else {
+                creations.append(creation)
+                nextStepMilliseconds = min(nextStepMilliseconds, now + 20)
+                continue
+            }
+            if let wish = creation.wish { verdicts[wish] = nil }
+            if let ticket = creation.ticket {
+                answers.append((ticket, reply))
+            } else if reply.hasPrefix("-") {
+                let name = creation.definition.name
+                node.process.log(
+                    3, "the keys of --strong get TRYAGAIN until keyspace \(name) is created: \(reply.dropFirst(5))")
+            }
+        }
+        return edits
+    }
+
+    private mutating func declare(_ definition: KeyspaceDefinition, _ contents: KeyspaceDirectory.Contents, now: Int64)
+    {
+        if contents.map.keyspaces.contains(where: { $0.isOpen && $0.definition.covers(definition) }) {
+            return attempts[definition.name] = nil
+        }
+        // Nodes with the same configuration take turns, so that their wishes rarely collide.
+        let rank = Int64(node.memberNodes.count { $0 < node.replica.node })
+        var attempt = attempts[definition.name] ?? (now + rank * 500, 1000)
+        if now >= attempt.nextMilliseconds, !creations.contains(where: { $0.definition.name == definition.name }) {
+            begin(definition, ticket: nil, now: now)
+            // Each failed wish leaves a field in the catalog, so the pauses have no limit.
+            attempt = (now + attempt.pauseMilliseconds, attempt.pauseMilliseconds * (unlinkedMember == nil ? 2 : 1))
+        }
+        attempts[definition.name] = attempt
+        nextStepMilliseconds = min(nextStepMilliseconds, max(attempt.nextMilliseconds, now + 20))
+    }
+
+    private var unlinkedMember: UInt8? {
+        node.cluster.withLock { $0.peers.first { $0.isPresent && !$0.isLinked }?.replica.node }
+    }
+
+    /// Returns the reply once there is one.
+    private mutating func advance(
+        _ creation: inout Creation, _ catalog: KeyspaceCatalog, mayWrite: Bool, _ edits: inout [Transaction], now: Int64
+    ) -> String? {
+        let (definition, isLate) = (creation.definition, now >= creation.deadlineMilliseconds)
+        let live = catalog.entries.filter(\.isLive)
+        let same = live.filter { $0.definition?.isRepeated(by: definition) == true }
+        if let open = same.first(where: \.isOpen) {
+            // Wait a moment for the others, so that the client's next command works through any node.
+            creation.deadlineMilliseconds = min(creation.deadlineMilliseconds, now + 2000)
+            guard isLate || open.heardBy.isSuperset(of: open.votes.keys) else { return nil }
+            return open.firstVoters?.voters.count == 2
+                ? "+OK two voters: the keyspace stops if either fails, so add a third node" : "+OK"
+        }
+        if let wish = creation.wish {
+            guard catalog[wish]?.isDropped == true else {
+                return now < creation.deadlineMilliseconds + 2 * Self.timeoutMilliseconds
+                    ? nil : "-ERR this node accepts no writes; the keyspace may still be created"
+            }
+            switch verdicts.removeValue(forKey: wish) {
+            case .outranked: (creation.wish, creation.nextWishMilliseconds) = (nil, now + 300)
+            case .refused(let reason): return "-ERR " + reason
+            case nil: return "-ERR the keyspace was dropped while it was being created"
+            }
+        }
+        if let obstacle = obstacle(to: definition, live.filter(\.isOpen)) { return "-ERR " + obstacle }
+        if let delay = delay(of: definition, live) ?? (mayWrite ? nil : "this node accepts no writes") {
+            return isLate ? "-ERR " + delay : nil
+        }
+        if isLate { return "-ERR other keyspaces were being created at the same time; try again" }
+        guard now >= creation.nextWishMilliseconds else { return nil }
+        let usedTags = Set(live.map(\.id.scanTag))
+        let id = makeID(scanTag: (0..<256).shuffled(using: &random).first { !usedTags.contains($0) } ?? 0)
+        var wished = definition
+        (wished.hashSeed, creation.wish) = (random.next(), id)
+        edits.append(
+            .setCatalogFields([(KeyspaceCatalog.Field.wish.name(of: id), [node.replica.node] + wished.encoded)]))
+        return nil
+    }
+
+    private func obstacle(to definition: KeyspaceDefinition, _ open: [KeyspaceCatalog.Entry]) -> String? {
+        for other in open.compactMap(\.definition) {
+            if other.name == definition.name { return "keyspace \(other.name) exists with another definition" }
+            if other.overlaps(definition) { return "the keys overlap those of keyspace \(other.name)" }
+        }
+        return open.count < KeyspaceDefinition.countMax
+            ? nil : "a cluster has at most \(KeyspaceDefinition.countMax) keyspaces"
+    }
+
+    /// An obstacle that may pass. A wish freezes its prefix on all nodes, so none is written that is bound to fail.
+    private func delay(of definition: KeyspaceDefinition, _ live: [KeyspaceCatalog.Entry]) -> String? {
+        for entry in live {
+            guard let other = entry.definition, other.name == definition.name || other.overlaps(definition) else {
+                continue
+            }
+            return "node \(entry.creator) is creating keyspace \(other.name); if it is gone, DROP that with FORCE"
+        }
+        return unlinkedMember.map { "node \($0) is unreachable, and all members must be up" }
+    }
+}

@@ -1,0 +1,245 @@
+/// The owner's side of a keyspace under one ballot: it runs requests in batches, each of which becomes one proposal.
+///
+/// Waiters and watches live only here. A new owner learns of a waiter from the origin's retry, and fails the EXEC of a
+/// watch that it does not know.
+import Base
+import Commands
+import Consensus
+import Engine
+import NodeState
+
+/// A request that waits for its turn at a voter.
+struct QueuedRequest {
+    let request: StrongRequest
+    let sender: LinkEnd
+    let arrivalMilliseconds: Int64
+
+    var id: RequestID { RequestID(node: sender.node, lane: request.lane, number: request.number) }
+}
+
+final class KeyspaceOwner {
+    /// A lane that has a waiter or a watch.
+    private struct Client {
+        var id: RequestID
+        var sender: LinkEnd
+        var watch: WatchToken?
+        var waiter: Waiter?
+    }
+
+    let ballot: Ballot
+    var isPaused = false
+    private let state: KeyspaceState
+    private let scope: KeyspaceScope
+    private let runner: RequestExecutor
+    /// By lane key.
+    private var clients: [UInt64: Client] = [:]
+    /// Waiters that the passing of time can make ready.
+    private var timedWaiters: [Waiter] = []
+    private var eventsByNode: [UInt8: KeyEvents] = [:]
+    private var originEvents: KeyEvents = []
+    private var hasEntry = false
+    private var rows = ByteBuffer()
+    private var answers: [(id: RequestID, outcome: [UInt8])] = []
+
+    /// A batch that only reads needs no entry while the last one is younger than this.
+    private static let readTimeMillisecondsMax: Int64 = 10
+    private static let batchBytesMax = 4 << 20
+
+    init(_ ballot: Ballot, _ state: KeyspaceState, _ scope: KeyspaceScope, _ runner: RequestExecutor) {
+        (self.ballot, self.state, self.scope, self.runner) = (ballot, state, scope, runner)
+    }
+
+    private var faults: StrongFaults { runner.faults }
+
+    var isBatchFull: Bool { runner.frames.bytes.count + rows.count >= Self.batchBytesMax }
+
+    // MARK: Batches
+
+    /// Whether an idle owner has to advance the log's time: for the sweep, or for the TTLs that stale reads show.
+    func isTimeDue(wallMilliseconds now: Int64) -> Bool {
+        let (age, deadline) = (now - state.timeMilliseconds, state.partition.pointee.earliestDeadlineMilliseconds)
+        timedWaiters.removeAll(where: \.isClaimed)
+        if state.isClosed { return false }
+        return age >= 90 && (deadline <= now || !timedWaiters.isEmpty) || age >= 1000 && deadline < .max
+    }
+
+    /// Without an entry a batch runs at the last entry's time: no later owner may see a key that it found expired.
+    func beginBatch(mayWrite: Bool, wallMilliseconds now: Int64) {
+        hasEntry = mayWrite || now - state.timeMilliseconds >= Self.readTimeMillisecondsMax
+        if hasEntry {
+            state.timeMilliseconds = faults.contains(.timeRunsBackwards) ? now : max(state.timeMilliseconds, now)
+        }
+        continueAtLogTime()
+        if faults.contains(.readsAtWallClock), !hasEntry { runner.context.pointee.nowMilliseconds = now }
+    }
+
+    /// Prepares for work that needs no new time.
+    func continueAtLogTime() {
+        runner.enter(state, scope)
+        runner.context.pointee.audience.events = runner.node.listeners.audience.events.union(originEvents)
+    }
+
+    /// Ends the batch. Nil if it has produced nothing.
+    func takeProposal(needsRound: Bool) -> Proposal? {
+        collectServed()
+        var payload: [UInt8] = []
+        if exchange(&hasEntry, with: false) || !runner.frames.bytes.isEmpty || !rows.isEmpty {
+            payload = state.makeEntry(frames: runner.frames.bytes.view, rows: rows.view)
+            runner.frames.bytes.removeAll()
+            rows.removeAll()
+            rows.shrink(to: 1 << 20)
+        }
+        if payload.isEmpty, answers.isEmpty, scope.publications.isEmpty { return nil }
+        let keyCount = state.keyCount
+        let replies = answers.map {
+            StrongReply.parcel($0.id, index: state.index, keyCount: keyCount, outcome: $0.outcome)
+        }
+        answers.removeAll(keepingCapacity: true)
+        var proposal = Proposal(ballot: ballot, payload: payload, needsRound: needsRound, replies: replies)
+        if !scope.publications.isEmpty {
+            let bytes = HeldPublications.encoded(exchange(&scope.publications, with: []))
+            proposal.notices = [Parcel(node: runner.node.replica.node, bytes: bytes)]
+        }
+        return proposal
+    }
+
+    /// The owner's share of background work, within a batch. Returns whether more is ready.
+    func maintain(sweeps: Bool) -> Bool {
+        if state.isClosed { return false }
+        if state.partition.pointee.hasAmendments {
+            state.partition.pointee.writeAmendments(&runner.context.pointee)
+            runner.executor.commitOne(0)
+        }
+        let hasMore = state.maintain(runner.context, sweeps: sweeps)
+        runner.executor.tellListeners()
+        if hasEntry { scope.changedKeys += timedWaiters.flatMap(\.keys) }
+        runner.serveChangedKeys()
+        return hasMore
+    }
+
+    // MARK: Requests
+
+    /// `failure`: answer with this error, unless the request has an outcome already.
+    func handle(_ queued: QueuedRequest, failure: CommandError? = nil) {
+        let (request, id) = (queued.request, queued.id)
+        if let outcome = earlierOutcome(of: queued) { return answers.append((id, outcome)) }
+        var client = clients.removeValue(forKey: id.laneKey) ?? Client(id: id, sender: queued.sender)
+        if let waiter = client.waiter.take(), waiter.claim() { runner.executor.dequeue(waiter) }
+        if client.watch != request.watch || request.intent == .release { runner.unwatch(id.laneKey, &client.watch) }
+        (client.id, client.sender) = (id, queued.sender)
+        let frameBytes = runner.frames.bytes.count
+        if let outcome = outcome(of: request, &client, failure: failure) {
+            let isOmitted = faults.contains(.omitsRowWithoutWrite) && runner.frames.bytes.count == frameBytes
+            if case .needsScripts = outcome {
+                answers.append((id, outcome.encoded))
+            } else {
+                answer(id, outcome, leavesRow: request.mayWrite && !isOmitted)
+            }
+        }
+        if client.watch != nil || client.waiter != nil { clients[id.laneKey] = client }
+        collectServed()
+        if state.isClosed { failWaiters() }
+    }
+
+    /// The answer to a retry, or to a request that a later one of its lane has overtaken.
+    private func earlierOutcome(of queued: QueuedRequest) -> [UInt8]? {
+        let (id, row) = (queued.id, state.rows[queued.id.laneKey])
+        if let row, row.number == id.number { return row.outcome.isEmpty ? Outcome.forgotten.encoded : row.outcome }
+        let client = clients[id.laneKey]
+        let latest = max(row?.number ?? 0, client?.id.number ?? 0)
+        if id.number < latest, !faults.contains(.runsOlderRequests) { return Outcome.outdated(latest).encoded }
+        guard let waiter = client?.waiter, client?.id.number == id.number, queued.request.intent == .run else {
+            return nil
+        }
+        clients[id.laneKey]?.sender = queued.sender
+        return notice(of: waiter)
+    }
+
+    /// Nil if the client is blocked.
+    private func outcome(of request: StrongRequest, _ client: inout Client, failure: CommandError?) -> Outcome? {
+        switch request.intent {
+        case .cancel, .release: return .cancelled
+        case .close:
+            state.isClosed = true
+            return .done(replies: [5] + "+OK\r\n".utf8)
+        case .run: break
+        }
+        if let failure = state.isClosed ? .keyspaceNotOpen : failure { return .refused(failure.text) }
+        guard runner.hasScripts(for: request) else { return .needsScripts }
+        noteEvents(request.events, of: client.id.node)
+        switch runner.run(request, client.id, watch: &client.watch, ballot: ballot) {
+        case .finished(let outcome): return outcome
+        case .blocked(let waiter):
+            client.waiter = waiter
+            waiter.command.forEach { if CommandReach.waitsForTime($0, $1) { timedWaiters.append(waiter) } }
+            answers.append((client.id, notice(of: waiter)))
+            return nil
+        }
+    }
+
+    /// A read that needs no quorum. It is still held until the state that it saw is committed.
+    func answerStaleRead(_ queued: QueuedRequest, _ outcome: Outcome) { answers.append((queued.id, outcome.encoded)) }
+
+    /// Notifications follow the settings of the owner and of all origins, since CONFIG SET changes only one node.
+    private func noteEvents(_ events: KeyEvents, of node: UInt8) {
+        if events.isEmpty, originEvents.isEmpty { return }
+        guard eventsByNode.updateValue(events, forKey: node) != events else { return }
+        originEvents = eventsByNode.values.reduce([]) { $0.union($1) }
+        runner.context.pointee.audience.events = runner.node.listeners.audience.events.union(originEvents)
+    }
+
+    private func answer(_ id: RequestID, _ outcome: Outcome, leavesRow: Bool) {
+        let bytes = outcome.encoded
+        answers.append((id, bytes))
+        guard leavesRow else { return }
+        let row = RequestRows.Row(number: id.number, outcome: bytes, timeMilliseconds: state.timeMilliseconds)
+        state.rows[id.laneKey] = row
+        if !faults.contains(.omitsRows) { row.write(id.laneKey, to: &rows) }
+    }
+
+    // MARK: Waiters and watches
+
+    private func notice(of waiter: Waiter) -> [UInt8] {
+        var body = ByteBuffer()
+        body.append(ItemFlags().rawValue)
+        waiter.command.forEach { body.append(command: $1) }
+        return Outcome.blocked(timeoutMilliseconds: waiter.timeoutMilliseconds, body: body.array).encoded
+    }
+
+    /// A served waiter's row is in the same entry as the frame that served it.
+    private func collectServed() {
+        if runner.executor.served.isEmpty { return }
+        for (waiter, reply) in exchange(&runner.executor.served, with: []) {
+            var replies = ByteBuffer(capacity: reply.count + 10)
+            replies.appendCounted(reply)
+            finish(waiter, reply.isEmpty ? .overflowed : .done(replies: replies.array, restitution: waiter.restitution))
+        }
+    }
+
+    private func finish(_ waiter: Waiter, _ outcome: Outcome) {
+        runner.executor.dequeue(waiter)
+        let laneKey = waiter.client.client
+        guard var client = clients.removeValue(forKey: laneKey), client.waiter.take() === waiter else {
+            preconditionFailure("a waiter without a lane")
+        }
+        if client.watch != nil { clients[laneKey] = client }
+        answer(client.id, outcome, leavesRow: waiter.command.hasWrites)
+    }
+
+    private func failWaiters() {
+        for laneKey in clients.keys.sorted() {
+            guard let waiter = clients[laneKey]?.waiter, waiter.claim() else { continue }
+            finish(waiter, .refused(CommandError.keyspaceNotOpen.text))
+        }
+    }
+
+    /// Drops the waiters and watches of one link, or of all.
+    func dropClients(of sender: LinkEnd? = nil) {
+        runner.enter(state, scope)
+        for laneKey in clients.keys.sorted() where sender == nil || clients[laneKey]?.sender == sender {
+            guard var client = clients.removeValue(forKey: laneKey) else { continue }
+            if let waiter = client.waiter, waiter.claim() { runner.executor.dequeue(waiter) }
+            runner.unwatch(laneKey, &client.watch)
+        }
+    }
+}

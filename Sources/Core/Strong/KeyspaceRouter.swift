@@ -1,0 +1,134 @@
+/// An executor's knowledge of strong keyspaces: a copy of the node's map, or on the runner the one keyspace in use.
+import Base
+import Commands
+import Engine
+import NodeState
+import Replication
+
+struct KeyspaceRouter: ~Copyable {
+    /// Set while the runner works on a keyspace.
+    var scope: KeyspaceScope?
+    private var generation: UInt64 = 0
+    private var copy = KeyspaceMap([])
+    /// For each database, the first bytes of its strong keys: the only test that most CRDT commands pay for.
+    private let firstBytes = UnsafeMutablePointer<UInt64>.allocate(capacity: Limits.storedDatabases * 4)
+
+    init() { firstBytes.initialize(repeating: 0, count: Limits.storedDatabases * 4) }
+
+    deinit { firstBytes.deallocate() }
+
+    /// Nil on a node that has never had a keyspace.
+    @inline(__always)
+    mutating func map(of node: Node) -> KeyspaceMap? {
+        let latest = node.cluster.keyspaces.generation
+        if latest == 0 { return nil }
+        if latest != generation { refresh(node) }
+        return copy
+    }
+
+    /// For a command with one key.
+    @inline(__always)
+    mutating func isStrong(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
+    ) -> Bool {
+        let latest = node.cluster.keyspaces.generation
+        if latest == 0 { return false }
+        if latest != generation { refresh(node) }
+        let (key, database) = (arguments[command.pointee.firstKey], session.pointee.database)
+        let first = key.isEmpty ? 0 : Int(key.start[0])
+        return firstBytes[database &* 4 &+ first >> 6] >> UInt64(truncatingIfNeeded: first & 63) & 1 == 1
+            && hasKeyspace(key, database)
+    }
+
+    @inline(never)
+    private func hasKeyspace(_ key: ByteView, _ database: Int) -> Bool {
+        copy.keyspace(of: key, database: database) != nil
+    }
+
+    @inline(never)
+    private mutating func refresh(_ node: Node) {
+        let contents = node.cluster.keyspaces.contents
+        (generation, copy) = (contents.generation, contents.map)
+        firstBytes.update(repeating: 0, count: Limits.storedDatabases * 4)
+        for keyspace in copy.keyspaces {
+            let words = firstBytes + keyspace.definition.database * 4
+            if let first = keyspace.definition.prefix.first {
+                words[Int(first >> 6)] |= 1 << UInt64(first & 63)
+            } else {
+                words.update(repeating: .max, count: 4)
+            }
+        }
+    }
+
+    /// The reason why a script must not call this command, whose arity is valid. `hasKeys`: it has named or used a key.
+    @inline(__always)
+    mutating func interruption(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, hasKeys: Bool,
+        on node: Node
+    ) -> Interruption? {
+        guard let map = scope?.map ?? map(of: node) else { return nil }
+        var placement = KeyPlacement(map, database: session.pointee.database)
+        placement.add(command, arguments)
+        switch placement.atomicResult {
+        case .refused(let error): return .failed(error)
+        case .local, .spanning: return scope != nil && placement.touchesCRDTKeys ? .failed(.crossKeyspace) : nil
+        case .keyspace(let keyspace):
+            if scope != nil { return nil }
+            guard !hasKeys, case .allowed = session.pointee.strong.redirect else { return .failed(.crossKeyspace) }
+            session.pointee.strong.redirect = .to(keyspace)
+            return .redirected
+        }
+    }
+}
+
+/// Takes the place of the node's listeners while an executor runs on a keyspace. Nothing that it collects may leave
+/// before the commit.
+final class KeyspaceScope {
+    /// Has only this keyspace.
+    let map: KeyspaceMap
+    let listeners: PartitionListeners
+    var publications: [Publication] = []
+    /// Keys that may have become ready for their waiters, other than by a push that has served them.
+    var changedKeys: [WaitedKey] = []
+
+    init(_ keyspace: Keyspace, _ partition: UnsafeMutablePointer<Partition>) {
+        map = KeyspaceMap([keyspace])
+        listeners = PartitionListeners(partition)
+    }
+
+    func collect(_ context: UnsafeMutablePointer<ExecutionContext>, hasServed: Bool) {
+        for announcement in context.pointee.announcements {
+            switch announcement {
+            case .written(let database, let name):
+                let key = WaitedKey(database: database, name: name)
+                if !hasServed, listeners.queues[key] != nil { changedKeys.append(key) }
+            case .flushed: changedKeys += listeners.queues.keys.sorted { $0.name.lexicographicallyPrecedes($1.name) }
+            case .event(let name, _, let database, let key):
+                let events = context.pointee.audience.events
+                Publication.forEachNotification(name, database, key, events, position: 0) { publications.append($0) }
+            case .message(let channel, let payload, let isSharded):
+                publications.append(
+                    Publication(Topic(isSharded ? .shardChannel : .channel, channel), payload, position: 0))
+            }
+        }
+        context.pointee.announcements.removeAll(keepingCapacity: context.pointee.announcements.count < 1024)
+    }
+}
+
+/// The runner owns its partitions and locks none of them. It shares only the partition of the stored scripts.
+public struct KeyspaceLocking: PartitionLocking {
+    private let acquireCode: @Sendable () -> Void
+    private let releaseCode: @Sendable () -> Void
+    private let readTicks: @Sendable () -> UInt64
+
+    public init(_ shared: some PartitionLocking) {
+        precondition(StoredCode.partition != 0, "the stored scripts are in the place of a keyspace")
+        acquireCode = { shared.acquire(StoredCode.partition) }
+        releaseCode = { shared.release(StoredCode.partition) }
+        readTicks = { shared.ticks() }
+    }
+
+    public func acquire(_ partition: Int) { if partition != 0 { acquireCode() } }
+    public func release(_ partition: Int) { if partition != 0 { releaseCode() } }
+    public func ticks() -> UInt64 { readTicks() }
+}

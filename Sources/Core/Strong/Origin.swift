@@ -1,0 +1,350 @@
+/// One loop's side of strong keyspaces: it turns its clients' commands into requests, and outcomes into replies.
+///
+/// A client has one request under way, so a retry cannot reorder its pipeline. All times are monotonic milliseconds.
+import Base
+import Commands
+import Consensus
+import Engine
+import NodeState
+import RESP
+import Synchronization
+
+public enum OriginEvent {
+    /// The client's command waits at the owner.
+    case blocked(ClientAddress)
+    case completed(ClientAddress, Completion)
+}
+
+/// The end of a client's request.
+public struct Completion {
+    /// The bytes for the client; nil if they need too much memory.
+    public fileprivate(set) var output: [UInt8]? = []
+    /// Keys whose cached values the client has to drop: no write to a strong key will invalidate them later.
+    public fileprivate(set) var trackedKeys: [[UInt8]] = []
+    fileprivate var watch: (keyspace: KeyspaceID, token: WatchToken)?
+    fileprivate var gathered: [[UInt8]]?
+
+    public func update(_ session: inout Session) {
+        if let watch { session.strong.watch = watch }
+        session.strong.gathered = gathered
+    }
+}
+
+public final class Origin {
+    private final class Client {
+        /// Nil once it has disconnected.
+        var address: ClientAddress?
+        var lane: Int
+        var task = Task.none
+        /// For each keyspace, the entries in the latest state that it has seen.
+        var seenIndexes: [KeyspaceID: Int] = [:]
+        /// Keyspaces whose owner may have a watch of it.
+        var watched: [KeyspaceID] = []
+        var user: (user: User, rules: [UInt8])?
+        /// For the restitution of a blocked pop.
+        var database = 0
+
+        init(_ address: ClientAddress?, lane: Int) { (self.address, self.lane) = (address, lane) }
+    }
+
+    private enum Task {
+        case none
+        /// `unblocked` is the reply if the wait is cancelled; nil for that of a timeout.
+        case commands(ReplyPlan, protocolVersion: UInt8, unblocked: CommandError? = nil)
+        /// One command, for one keyspace after the other.
+        case gathering(StrongRequest, ReadMode, rest: ArraySlice<KeyspaceID>, replies: [[UInt8]], watch: KeyspaceID?)
+        /// No client waits for it.
+        case cleanup
+    }
+
+    private let node: Node
+    private let loop: Int
+    private let statistics: LoopStatistics
+    private let tracker: RequestTracker
+    private let builder = RequestBuilder()
+    /// By client id, and by lane.
+    private var clients: [UInt64: Client] = [:]
+    private var lanes: [Client?] = []
+    private var freeLanes: [Int] = []
+    private var events: [OriginEvent] = []
+
+    /// `leaseMilliseconds` is later than any time at which an earlier process of this node ran.
+    public init(node: Node, loop: Int, statistics: LoopStatistics, leaseMilliseconds: Int64) {
+        (self.node, self.loop, self.statistics) = (node, loop, statistics)
+        tracker = RequestTracker(node, firstNumber: UInt64(max(leaseMilliseconds, 0)) << 20)
+    }
+
+    public var faults: StrongFaults {
+        get { tracker.faults }
+        set { tracker.faults = newValue }
+    }
+
+    public var isIdle: Bool { tracker.pendingCount == 0 }
+    public var hasOutputs: Bool { !tracker.parcels.isEmpty || !events.isEmpty }
+    public var nextTickMilliseconds: Int64 { tracker.nextTickMilliseconds }
+
+    public func takeParcels() -> [Parcel] { exchange(&tracker.parcels, with: []) }
+    public func takeEvents() -> [OriginEvent] { exchange(&events, with: []) }
+
+    // MARK: Commands
+
+    /// Appends a command that `Admission` has routed to a keyspace. Returns whether `send` has to follow at once.
+    public func append(
+        _ command: Command.Reference, _ arguments: Arguments, for keyspace: Keyspace,
+        session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, isAnswered: Bool = true,
+        _ executor: inout Executor<some PartitionLocking>
+    ) -> Bool {
+        if session.pointee.strong.openKeyspace == nil {
+            builder.begin(makeRequest(for: keyspace.id, session, reply), at: reply)
+            session.pointee.strong.openKeyspace = keyspace.id
+            session.pointee.refreshNeedsSlowPath()
+        }
+        builder.append(command, arguments, session, reply, isAnswered: isAnswered, &executor)
+        return builder.isComplete
+    }
+
+    /// Sends the session's open request. The client runs nothing more until it has completed.
+    public func send(session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, now: Int64) {
+        session.pointee.strong.openKeyspace = nil
+        session.pointee.refreshNeedsSlowPath()
+        guard var request = builder.finish(reply) else { preconditionFailure("no request is open") }
+        let (client, mode) = (client(of: session), session.pointee.strong.readMode)
+        request.allowsStaleState = mode != .consistent && !request.mayWrite && !builder.needsOwner
+        if builder.needsUser { request.user = rules(of: session.pointee.user, client) }
+        if builder.plan.endsWithWatch, !client.watched.contains(request.keyspace) {
+            client.watched.append(request.keyspace)
+        }
+        (client.task, client.database) = (
+            .commands(builder.plan, protocolVersion: request.protocolVersion), request.database
+        )
+        guard request.body.count <= BodyReader.bytesMax else {
+            let error = Array("ERR the request is too large for a strong keyspace".utf8)
+            return complete(client, request.keyspace, .refused(error))
+        }
+        tracker.start(request, mode, scripts: builder.scripts, now: now)
+    }
+
+    /// Runs a command in each keyspace. The completion leaves their replies in the session, for the command's own run.
+    public func gather(
+        _ command: Command.Reference, _ arguments: Arguments, from keyspaces: [Keyspace],
+        session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>, now: Int64
+    ) {
+        let (client, reach) = (client(of: session), CommandReach(command))
+        let watch = session.pointee.strong.watch?.keyspace
+        var request = makeRequest(for: watch ?? keyspaces[0].id, session, reply)
+        var body = ByteBuffer()
+        body.append(ItemFlags().rawValue)
+        body.append(command: arguments)
+        (request.body, request.user) = (body.array, rules(of: session.pointee.user, client))
+        (request.mayWrite, request.intent) = (command.pointee.flags.mayWrite, reach == .drop ? .close : .run)
+        // A digest compares copies, so each node asks for its own.
+        let mode = reach == .digest ? .nearest : session.pointee.strong.readMode
+        request.allowsStaleState = mode != .consistent && !request.mayWrite
+        client.task = .gathering(request, mode, rest: keyspaces.map(\.id)[...], replies: [], watch: watch)
+        continueGathering(client, after: nil, now: now)
+    }
+
+    private func makeRequest(
+        for id: KeyspaceID, _ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>
+    ) -> StrongRequest {
+        let client = client(of: session)
+        var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
+        (request.database, request.protocolVersion) = (session.pointee.database, reply.pointee.protocolVersion)
+        (request.isNoTouch, request.events) = (session.pointee.isNoTouch, node.listeners.audience.events)
+        request.minimumIndex = client.seenIndexes[id] ?? 0
+        if let watch = session.pointee.strong.watch, watch.keyspace == id { request.watch = watch.token }
+        return request
+    }
+
+    private func rules(of user: User, _ client: Client) -> [UInt8] {
+        if user.access == nil { return [] }
+        if client.user?.user !== user { client.user = (user, node.users.portableRules(of: user)) }
+        return client.user?.rules ?? []
+    }
+
+    // MARK: Clients and lanes
+
+    private func client(of session: UnsafeMutablePointer<Session>) -> Client {
+        if let known = clients[session.pointee.id] { return known }
+        let client = Client(session.pointee.place, lane: 0)
+        assignLane(to: client)
+        clients[session.pointee.id] = client
+        return client
+    }
+
+    private func assignLane(to client: Client) {
+        client.lane = freeLanes.popLast() ?? lanes.count
+        if client.lane == lanes.count { lanes.append(client) } else { lanes[client.lane] = client }
+    }
+
+    /// The command that the client is blocked in.
+    public func blockingCommand(of client: UInt64) -> Transaction? {
+        guard case .commands(let plan, _, _) = clients[client]?.task else { return nil }
+        return plan.blockingCommand
+    }
+
+    /// CLIENT UNBLOCK. If the owner has served the client meanwhile, it gets that reply instead.
+    public func unblock(_ id: UInt64, with error: CommandError?, now: Int64) {
+        guard let client = clients[id], case .commands(let plan, let version, _) = client.task else { return }
+        client.task = .commands(plan, protocolVersion: version, unblocked: error)
+        tracker.cancel(lane: client.lane, now: now)
+    }
+
+    /// The client has disconnected. Its request still runs, unless it may block.
+    public func forget(_ id: UInt64, now: Int64) {
+        guard !clients.isEmpty, let client = clients.removeValue(forKey: id) else { return }
+        client.address = nil
+        if case .commands(let plan, _, _) = client.task, plan.blockingCommand != nil {
+            tracker.cancel(lane: client.lane, now: now)
+        }
+        if !tracker.isPending(lane: client.lane) { retire(client, now: now) }
+    }
+
+    /// Releases the watches of a client that has gone, one after the other, and then its lane.
+    private func retire(_ client: Client, now: Int64) {
+        guard let id = client.watched.popLast() else {
+            lanes[client.lane] = nil
+            return freeLanes.append(client.lane)
+        }
+        var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
+        (request.intent, client.task) = (.release, .cleanup)
+        tracker.start(request, now: now)
+    }
+
+    // MARK: Outcomes
+
+    public func handle(_ event: ConsensusEvent, now: Int64) {
+        switch event {
+        case .route(let id, let route): tracker.setRoute(route, of: id, now: now)
+        case .received(let bytes, let sender):
+            bytes.withView { bytes in
+                if bytes.raw.first == ParcelKind.publications.rawValue {
+                    return HeldPublications.publish(bytes, on: node)
+                }
+                if let reply = StrongReply(decoding: bytes) { tracker.receive(reply, from: sender.node, now: now) }
+            }
+        default: return
+        }
+        followProgress(now: now)
+    }
+
+    public func tick(now: Int64) {
+        tracker.tick(now: now)
+        followProgress(now: now)
+    }
+
+    private func followProgress(now: Int64) {
+        while !tracker.progress.isEmpty {
+            let (lane, id, progress) = tracker.progress.removeFirst()
+            guard let client = lanes[lane] else { preconditionFailure("a request without a client") }
+            switch progress {
+            case .blocked: if let address = client.address { events.append(.blocked(address)) }
+            case .answered(let reply):
+                client.seenIndexes[id] = max(client.seenIndexes[id] ?? 0, reply.index)
+                if reply.index > 0 { node.cluster.keyspaces.noteKeyCount(reply.keyCount, of: id, atIndex: reply.index) }
+                follow(reply.outcome, of: client, id, now: now)
+            case .unanswered(let sent): giveUp(client, id, sent: sent, now: now)
+            }
+            if client.address == nil, lanes[client.lane] === client, !tracker.isPending(lane: client.lane) {
+                retire(client, now: now)
+            }
+        }
+    }
+
+    private func follow(_ outcome: Outcome, of client: Client, _ id: KeyspaceID, now: Int64) {
+        if case .gathering = client.task { return continueGathering(client, after: outcome, now: now) }
+        guard client.address == nil, case .done(_, _, let restitution) = outcome, !restitution.isEmpty else {
+            return complete(client, id, outcome)
+        }
+        var request = StrongRequest(keyspace: id, lane: Lane(loop: loop, index: client.lane))
+        var body = ByteBuffer()
+        body.append(ItemFlags().rawValue)
+        body.append(words: restitution)
+        (request.body, request.database, request.mayWrite, client.task) = (body.array, client.database, true, .cleanup)
+        tracker.start(request, now: now)
+    }
+
+    private func giveUp(_ client: Client, _ id: KeyspaceID, sent: StrongRequest?, now: Int64) {
+        if case .cleanup = client.task { return client.task = .none }
+        let isUncertain = sent?.mayWrite == true
+        if isUncertain {
+            node.cluster.keyspaces.uncertainErrors.add(1, ordering: .relaxed)
+        } else {
+            node.cluster.keyspaces.noQuorumErrors.add(1, ordering: .relaxed)
+        }
+        let error = (isUncertain ? CommandError.uncertain : .noQuorum).text
+        if case .gathering = client.task { return continueGathering(client, after: .refused(error), now: now) }
+        if let sent, case .commands(let plan, _, _) = client.task, plan.blockingCommand != nil {
+            let orphan = Client(nil, lane: client.lane)
+            (orphan.task, orphan.database, orphan.watched) = (.cleanup, client.database, client.watched)
+            lanes[client.lane] = orphan
+            assignLane(to: client)
+            tracker.keepCancelling(sent, now: now)
+        }
+        complete(client, id, .refused(error), readError: CommandError.noQuorum.text)
+    }
+
+    /// `readError` replaces the error of a refusal for the items that only read.
+    private func complete(_ client: Client, _ id: KeyspaceID, _ outcome: Outcome, readError: [UInt8]? = nil) {
+        guard case .commands(let plan, let version, let unblocked) = exchange(&client.task, with: .none),
+            let address = client.address
+        else { return }
+        var completion = Completion()
+        var token = WatchToken.unknown
+        func repeating(_ write: [UInt8], _ read: [UInt8]) -> [UInt8] {
+            write.withView { write in read.withView { read in plan.output { $0.mayWrite ? write : read } } }
+        }
+        switch outcome {
+        case .done(let replies, let watch, _):
+            (token, completion.trackedKeys) = (watch ?? .unknown, plan.trackedKeys)
+            completion.output = replies.withView { bytes in
+                var reader = ByteReader(bytes)
+                let output = plan.output { _ in reader.lengthPrefixed() }
+                return reader.isValid ? output : nil
+            }
+        case .cancelled:
+            let reply = unblocked.map { errorReply($0.text) } ?? Array((version == 3 ? "_\r\n" : "*-1\r\n").utf8)
+            completion.output = repeating(reply, reply)
+        case .refused(let error):
+            let reply = errorReply(error)
+            completion.output = repeating(reply, readError.map { Self.line(of: $0) } ?? reply)
+        default: completion.output = nil
+        }
+        if plan.endsWithWatch { completion.watch = (id, token) }
+        events.append(.completed(address, completion))
+    }
+
+    private func errorReply(_ text: [UInt8]) -> [UInt8] {
+        text.withView(statistics.countError)
+        return Self.line(of: text)
+    }
+
+    private static func line(of error: [UInt8]) -> [UInt8] { [UInt8(ascii: "-")] + error + [13, 10] }
+
+    private func continueGathering(_ client: Client, after outcome: Outcome?, now: Int64) {
+        guard case .gathering(let template, let mode, var rest, var replies, let watch) = client.task else { return }
+        client.task = .none
+        switch outcome {
+        case nil: break
+        case .done(let counted, _, _):
+            replies.append(
+                counted.withView { bytes in
+                    var reader = ByteReader(bytes)
+                    return reader.lengthPrefixed().array
+                })
+        case .refused(let error): replies.append(Self.line(of: error))
+        default: replies.append(Self.line(of: RequestMemory(node).refusal.text))
+        }
+        guard let address = client.address else { return }
+        guard replies.last?.first != UInt8(ascii: "-"), let id = rest.popFirst() else {
+            var completion = Completion()
+            completion.gathered = replies
+            return events.append(.completed(address, completion))
+        }
+        var request = template
+        (request.keyspace, request.minimumIndex) = (id, client.seenIndexes[id] ?? 0)
+        if id != watch { request.watch = nil }
+        client.task = .gathering(template, mode, rest: rest, replies: replies, watch: watch)
+        tracker.start(request, mode, now: now)
+    }
+}

@@ -1,0 +1,177 @@
+/// Collects a connection's consecutive commands for one keyspace into a request, and plans the client's replies.
+import Base
+import Commands
+import Consensus
+import Engine
+import NodeState
+import RESP
+
+/// How the replies of a request reach its client.
+struct ReplyPlan {
+    struct Item {
+        /// The end of the local replies that precede it, such as those of MULTI and of queued commands.
+        let localEnd: Int
+        let mayWrite: Bool
+        /// False under CLIENT REPLY OFF and SKIP.
+        let isAnswered: Bool
+    }
+
+    var items: [Item] = []
+    var localReplies: [UInt8] = []
+    var endsWithWatch = false
+    /// Kept for a command that may block, whose permissions are checked again while it waits.
+    var blockingCommand: Transaction?
+    /// The keys that a tracking client has read.
+    var trackedKeys: [[UInt8]] = []
+
+    /// Merges the replies of the items, which `next` yields in order, with the local ones.
+    func output(_ next: (Item) -> ByteView) -> [UInt8] {
+        var (output, localStart) = ([UInt8](), 0)
+        for item in items {
+            output += localReplies[localStart..<item.localEnd]
+            localStart = item.localEnd
+            let reply = next(item)
+            if item.isAnswered { output += reply.raw }
+        }
+        output += localReplies[localStart...]
+        return output
+    }
+}
+
+final class RequestBuilder {
+    private(set) var request: StrongRequest?
+    private(set) var scripts: [Script] = []
+    private(set) var plan = ReplyPlan()
+    /// Whether some command needs the owner, or the user's permissions, although it only reads.
+    private(set) var needsOwner = false
+    private(set) var needsUser = false
+    private var body = ByteBuffer(capacity: 4096)
+    /// The place in the client's output where the request began.
+    private var start: (mark: ReplyWriter.Mark, outputBytes: Int)?
+    private var code = CodeLookup()
+
+    private static let itemsMax = 1024
+    private static let bytesMax = 1 << 20
+
+    func begin(_ request: StrongRequest, at reply: UnsafeMutablePointer<ReplyWriter>) {
+        precondition(self.request == nil, "two requests are open")
+        (self.request, scripts, plan, needsOwner, needsUser) = (request, [], ReplyPlan(), false, false)
+        start = (reply.pointee.mark, reply.pointee.outputBytes)
+    }
+
+    /// Whether no further command may join.
+    var isComplete: Bool {
+        plan.endsWithWatch || plan.blockingCommand != nil || plan.items.count >= Self.itemsMax
+            || body.count >= Self.bytesMax
+    }
+
+    /// Appends a command. For EXEC it ends the session's transaction and its watch.
+    func append(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
+        _ reply: UnsafeMutablePointer<ReplyWriter>, isAnswered: Bool, _ executor: inout Executor<some PartitionLocking>
+    ) {
+        let watchFlag: ItemFlags = session.pointee.strong.watch == nil ? [] : .usesWatch
+        var mayWrite = command.pointee.flags.mayWrite
+        if command.pointee.flags.contains(.runsTransaction), let transaction = session.pointee.endTransaction() {
+            body.append(watchFlag.union(.isTransaction).rawValue)
+            body.append(varint: transaction.queue.count)
+            transaction.forEach { appendCommand($0, $1, session, &executor) }
+            // The owner checks the permissions again, which may have changed since the commands were queued.
+            (mayWrite, needsUser) = (transaction.hasWrites, true)
+            if session.pointee.strong.watch.take() != nil { needsOwner = true }
+        } else {
+            plan.endsWithWatch = CommandReach(command) == .watch
+            if CommandReach.mayBlock(command, arguments) {
+                plan.blockingCommand = Transaction(keeping: command, arguments)
+            }
+            if plan.endsWithWatch || plan.blockingCommand != nil { needsOwner = true }
+            body.append(plan.endsWithWatch ? watchFlag.rawValue : 0)
+            appendCommand(command, arguments, session, &executor)
+        }
+        if mayWrite { request?.mayWrite = true }
+        let localEnd = reply.pointee.outputBytes - (start?.outputBytes ?? 0)
+        plan.items.append(ReplyPlan.Item(localEnd: localEnd, mayWrite: mayWrite, isAnswered: isAnswered))
+    }
+
+    private func appendCommand(
+        _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
+        _ executor: inout Executor<some PartitionLocking>
+    ) {
+        let flags = command.pointee.flags
+        if !command.pointee.hasKeys || flags.contains(.runsScript) { needsUser = true }
+        if session.pointee.tracking != nil, flags.contains(.readOnly) || flags.contains(.runsScript) {
+            command.pointee.forEachKey(arguments) { index, _ in plan.trackedKeys.append(arguments[index].array) }
+        }
+        guard flags.contains(.runsScript), let call = try? ScriptCall(command, arguments) else {
+            return body.append(command: arguments)
+        }
+        switch code.need(of: call, arguments, &executor) {
+        case .nothing: break
+        case .libraries(let versions): request?.codeVersions = versions
+        case .script(let script):
+            if scripts.contains(where: { $0 === script }) { break }
+            scripts.append(script)
+            request?.scriptHashes.append(script.hash.withDigits { $0.array })
+        case .unknownScript:
+            // The owner may have it from another node's EVAL. A hash that no text has makes it reply NOSCRIPT.
+            var words = arguments.words
+            words[1] = Array(repeating: UInt8(ascii: "0"), count: 40)
+            return body.append(words: words)
+        }
+        body.append(command: arguments)
+    }
+
+    /// Takes the local replies out of the client's output, where they would overtake the request's.
+    func finish(_ reply: UnsafeMutablePointer<ReplyWriter>) -> StrongRequest? {
+        guard var request = request.take(), let mark = start.take()?.mark else { return nil }
+        request.body = body.array
+        body.removeAll()
+        body.shrink(to: 1 << 16)
+        if !reply.pointee.hasOverflowed { plan.localReplies = reply.pointee.take(from: mark) }
+        // The client is being disconnected, and its output is gone.
+        if reply.pointee.hasOverflowed { (plan.items, plan.localReplies) = ([], []) }
+        return request
+    }
+}
+
+/// Finds the code that a call of a script needs at the owner.
+private struct CodeLookup {
+    enum Need {
+        case nothing
+        case script(Script)
+        case unknownScript
+        case libraries(VersionVector)
+    }
+
+    /// Both are valid for one `ScriptStore.generation`.
+    private var loaded: [ScriptHash: Script] = [:]
+    private var versions: VersionVector?
+    private var generation: UInt64 = 0
+
+    private static let loadedMax = 1000
+
+    mutating func need(
+        of call: ScriptCall, _ arguments: Arguments, _ executor: inout Executor<some PartitionLocking>
+    ) -> Need {
+        let node = executor.node
+        if generation != node.scripts.generation || loaded.count > Self.loadedMax {
+            (loaded, versions, generation) = ([:], nil, node.scripts.generation)
+        }
+        let isReserved = executor.reserved.contains(StoredCode.partition)
+        switch call.source {
+        case .text(let hash):
+            if node.scripts.find(hash) == nil { executor.rememberIfValid(arguments[1], hash) }
+            return .nothing
+        case .hash(let hash):
+            if let script = loaded[hash] ?? node.scripts.find(hash) { return .script(script) }
+            if isReserved { return .nothing }
+            executor.locking.acquire(StoredCode.partition)
+            executor.withStoredCode { loaded[hash] = $0.loadedScript(hash).flatMap { try? Script($0, hash) } }
+            executor.locking.release(StoredCode.partition)
+            return loaded[hash].map(Need.script) ?? .unknownScript
+        case .function:
+            if versions == nil, !isReserved { versions = executor.versions(StoredCode.partition) }
+            return versions.map(Need.libraries) ?? .nothing
+        }
+    }
+}

@@ -1,0 +1,228 @@
+/// Runs the commands of a request on a keyspace's partition, with the same `Executor` that serves CRDT keys.
+import Base
+import Commands
+import Consensus
+import Engine
+import NodeState
+import RESP
+
+final class RequestExecutor {
+    enum Result {
+        case finished(Outcome)
+        case blocked(Waiter)
+    }
+
+    let node: Node
+    var executor: Executor<KeyspaceLocking>
+    /// The frames written since the last entry.
+    let frames = FrameBatch()
+    var faults: StrongFaults = []
+    private let client: ScratchClient
+    private var body = BodyReader()
+    private var replies = ByteBuffer()
+    private let exec = Transaction.exec
+    private var users: [[UInt8]: User] = [:]
+    /// The version vector of the stored libraries, as last read.
+    private var codeVersions = VersionVector()
+    /// Rises through the life of the process, because a keyspace may be served twice under one ballot.
+    private var watchCount = 0
+
+    private static let usersMax = 256
+
+    init(node: Node, locking: KeyspaceLocking, statistics: LoopStatistics, random: SeededRandom) {
+        self.node = node
+        executor = Executor(node: node, locking: locking, statistics: statistics, random: random, batch: frames)
+        executor.longScripts = .inKeyspace(.script)
+        client = ScratchClient(limitedBy: node)
+    }
+
+    var context: UnsafeMutablePointer<ExecutionContext> { executor.context }
+
+    func enter(_ state: KeyspaceState, _ scope: KeyspaceScope) {
+        executor.partitions = PartitionArray(first: state.partition, strideBytes: 0)
+        executor.keyspaces.scope = scope
+        state.setClock(of: context)
+    }
+
+    // MARK: Code
+
+    /// Remembers the texts that the request has brought. Returns whether all its scripts are known now.
+    func hasScripts(for request: StrongRequest) -> Bool {
+        for text in request.scriptTexts {
+            if let script = text.withView({ try? Script($0, ScriptHash(of: $0)) }) { node.scripts.remember(script) }
+        }
+        return !request.scriptTexts.isEmpty
+            || request.scriptHashes.allSatisfy {
+                $0.withView { ScriptHash(digits: $0) }.flatMap(node.scripts.find) != nil
+            }
+    }
+
+    func hasLibraries(for request: StrongRequest) -> Bool {
+        if codeVersions.covers(request.codeVersions) { return true }
+        executor.locking.acquire(StoredCode.partition)
+        codeVersions = node.partitions[StoredCode.partition].pointee.versions
+        executor.locking.release(StoredCode.partition)
+        return codeVersions.covers(request.codeVersions)
+    }
+
+    private func user(_ rules: [UInt8]) -> User? {
+        if let known = users[rules] { return known }
+        if users.count >= Self.usersMax { users.removeAll() }
+        users[rules] = node.users.user(portableRules: rules)
+        return users[rules]
+    }
+
+    // MARK: Running
+
+    /// `watch` is the token under which the lane watches keys here. `ballot` is nil for a read of a committed state.
+    func run(_ request: StrongRequest, _ id: RequestID, watch: inout WatchToken?, ballot: Ballot?) -> Result {
+        let (session, reply) = (client.session, client.reply)
+        session.pointee = Session(id: id.laneKey, isAuthenticated: true)
+        session.pointee.database = request.database
+        session.pointee.strong.isHosted = true
+        if !request.user.isEmpty {
+            guard let user = user(request.user) else {
+                return .finished(.refused(Array("NOPERM the keyspace's owner cannot read this user's rules".utf8)))
+            }
+            session.pointee.user = user
+        }
+        reply.pointee.protocolVersion = request.protocolVersion
+        replies.removeAll()
+        defer { reply.pointee.removeAll(release: ReplyWriter.release) }
+        var run = ItemRun(token: request.watch, ballot: ballot, mayWrite: request.mayWrite)
+        run.isNoTouch = request.isNoTouch
+        executor.startTiming()
+        request.body.withView { bytes in
+            body.begin(bytes)
+            while run.waiter == nil, let item = body.nextItem() {
+                if item.flags.contains(.isTransaction) {
+                    runTransaction(item.commandCount, item.flags, &run, &watch)
+                } else {
+                    body.withNextCommand { runCommand($0, $1, item.flags, &run, &watch) }
+                }
+                collectReply()
+            }
+        }
+        if let waiter = run.waiter { return .blocked(waiter) }
+        defer { replies.removeAll() }
+        if reply.pointee.hasOverflowed { return .finished(.overflowed) }
+        return .finished(.done(replies: replies.array, watch: run.token))
+    }
+
+    /// Frees the buffers that a large request has grown.
+    func shrinkBuffers() {
+        replies.shrink(to: 1 << 16)
+        client.reply.pointee.buffer.shrink(to: 1 << 16)
+        frames.bytes.shrink(to: 1 << 20)
+    }
+
+    private struct ItemRun {
+        /// The client's watch as its origin knows it.
+        var token: WatchToken?
+        let ballot: Ballot?
+        let mayWrite: Bool
+        var isNoTouch = false
+        var waiter: Waiter?
+    }
+
+    private func collectReply() {
+        let reply = client.reply
+        if reply.pointee.hasOverflowed { return }
+        if reply.pointee.isContiguous {
+            replies.appendCounted(reply.pointee.buffer.view)
+            reply.pointee.buffer.removeAll()
+        } else {
+            replies.appendCounted(reply.pointee.takeAll())
+        }
+        if replies.count > RequestMemory.bytesMin,
+            replies.count > min(RequestMemory(node).temporaryBytesMax, BodyReader.bytesMax / 2)
+        {
+            reply.pointee.markOverflowed()
+        }
+    }
+
+    /// The origin has checked all this, unless it runs another version.
+    private func refusal(_ command: Command.Reference?, _ run: ItemRun) -> CommandError? {
+        guard let command, CommandReach(command) != .thisNode, CommandReach(command) != .crdtKeys,
+            run.mayWrite || !command.pointee.flags.mayWrite
+        else { return .fixed("ERR the keyspace's owner does not support this command") }
+        guard command.pointee.flags.contains(.denyOutOfMemory), node.memory.isFullForStrongKeys else { return nil }
+        node.memory.countRefusedWrite()
+        return .outOfMemory
+    }
+
+    private func runCommand(
+        _ command: Command.Reference?, _ arguments: Arguments, _ flags: ItemFlags, _ run: inout ItemRun,
+        _ watch: inout WatchToken?
+    ) {
+        let (session, reply) = (client.session, client.reply)
+        if let refusal = refusal(command, run) { return executor.refuse(refusal, reply) }
+        guard let command else { return }
+        if CommandReach(command) == .watch {
+            guard let ballot = run.ballot else { return executor.refuse(.noQuorum, reply) }
+            if !flags.contains(.usesWatch) {
+                unwatch(session.pointee.id, &watch)
+                watchCount += 1
+                watch = WatchToken(ballot: ballot, counter: watchCount)
+                run.token = watch
+            }
+            // The client's earlier keys are not watched here, so its EXEC will fail whatever happens to these.
+            guard watch == run.token else { return reply.pointee.ok() }
+        }
+        context.pointee.leavesAccessAlone = run.isNoTouch && !command.pointee.flags.contains(.touches)
+        defer { context.pointee.leavesAccessAlone = false }
+        switch executor.run(command, arguments, reply: reply, session: session) {
+        case .walk(let walk):
+            walk.partitionCount = 1
+            executor.partitions[0].pointee.exportOwnStamps()
+            while !executor.stepWalk(walk, bucketsMax: .max) {}
+            executor.finishWalk(walk, command, arguments, reply: reply, session: session)
+        case .block(let waiter): run.waiter = waiter
+        default: break
+        }
+        session.pointee.watchedPartitions = PartitionSet()
+        serveChangedKeys()
+    }
+
+    private func runTransaction(_ count: Int, _ flags: ItemFlags, _ run: inout ItemRun, _ watch: inout WatchToken?) {
+        let (session, reply) = (client.session, client.reply)
+        session.pointee.beginTransaction()
+        var failure: CommandError?
+        for _ in 0..<count {
+            body.withNextCommand { command, arguments in
+                failure = failure ?? refusal(command, run)
+                if let command { session.pointee.transaction?.append(command, arguments) }
+            }
+        }
+        let isWatched = flags.contains(.usesWatch)
+        let hasLostWatch = isWatched && (watch == nil || watch != run.token) && !faults.contains(.passesUnknownWatch)
+        if isWatched { session.pointee.watchedPartitions = PartitionSet(0) }
+        exec.forEach { command, arguments in
+            if let failure {
+                _ = executor.follow(.reject(failure), command, arguments, reply: reply, session: session)
+            } else if hasLostWatch {
+                _ = session.pointee.endTransaction()
+                reply.pointee.nullArray()
+            } else {
+                _ = executor.run(command, arguments, reply: reply, session: session)
+            }
+        }
+        session.pointee.watchedPartitions = PartitionSet()
+        if isWatched {
+            unwatch(session.pointee.id, &watch)
+            run.token = nil
+        }
+        serveChangedKeys()
+    }
+
+    func unwatch(_ laneKey: UInt64, _ watch: inout WatchToken?) {
+        if watch.take() != nil { executor.partitions[0].pointee.unwatch(client: laneKey) }
+    }
+
+    /// Runs the blocked commands of keys that have changed without a push, as by a flush or an expiry.
+    func serveChangedKeys() {
+        while let scope = executor.keyspaces.scope, !scope.changedKeys.isEmpty {
+            for key in exchange(&scope.changedKeys, with: []) { executor.look(at: key, with: PartitionSet()) }
+        }
+    }
+}

@@ -1,0 +1,57 @@
+/// The last request of each lane that may have written, and its outcome. Rows are part of the replicated state, so
+/// that a retry finds its outcome on any owner and never runs twice.
+///
+///     row = laneKey(8) number(8) outcome      the outcome is counted, and empty once it is forgotten
+import Base
+import NodeState
+
+struct RequestRows {
+    struct Row {
+        let number: UInt64
+        var outcome: [UInt8]
+        let timeMilliseconds: Int64
+
+        func write(_ laneKey: UInt64, to bytes: inout ByteBuffer) {
+            bytes.append(littleEndian: laneKey)
+            bytes.append(littleEndian: number)
+            bytes.appendCounted(outcome)
+        }
+    }
+
+    private var rows: [UInt64: Row] = [:]
+    private var agedMilliseconds: Int64 = 0
+
+    /// Longer than an origin retries.
+    static let keptMilliseconds: Int64 = 60_000
+
+    subscript(laneKey: UInt64) -> Row? {
+        get { rows[laneKey] }
+        set { rows[laneKey] = newValue }
+    }
+
+    /// Reads rows up to the end.
+    mutating func read(_ bytes: ByteView, timeMilliseconds: Int64) -> Bool {
+        var reader = ByteReader(bytes)
+        while !reader.isAtEnd {
+            let (laneKey, number) = (reader.littleEndian(UInt64.self), reader.littleEndian(UInt64.self))
+            rows[laneKey] = Row(
+                number: number, outcome: reader.lengthPrefixed().array, timeMilliseconds: timeMilliseconds)
+        }
+        return reader.isValid
+    }
+
+    var encoded: [UInt8] {
+        var bytes = ByteBuffer()
+        for (laneKey, row) in rows.sorted(by: { $0.key < $1.key }) { row.write(laneKey, to: &bytes) }
+        return bytes.array
+    }
+
+    /// Frees the outcomes of old rows. Their numbers stay, so that a delayed duplicate is still recognized.
+    mutating func age(timeMilliseconds now: Int64) {
+        guard now - agedMilliseconds >= Self.keptMilliseconds / 4 else { return }
+        agedMilliseconds = now
+        for index in rows.values.indices where now - rows.values[index].timeMilliseconds > Self.keptMilliseconds {
+            rows.values[index].outcome = []
+        }
+    }
+}

@@ -1,0 +1,193 @@
+/// The requests that one loop has under way: it numbers them, sends them, repeats them and gives them up.
+///
+/// It does not look into their bodies. A request is sent again, under the same number, whenever its route changes.
+import Base
+import Consensus
+import NodeState
+import Synchronization
+
+final class RequestTracker {
+    enum Progress {
+        case blocked
+        case answered(StrongReply)
+        /// No outcome came in time. The request is nil if it never left this node.
+        case unanswered(sent: StrongRequest?)
+    }
+
+    private final class Pending {
+        var request: StrongRequest
+        let readMode: ReadMode
+        let scripts: [Script]
+        let startMilliseconds: Int64
+        var sendCount = 0
+        /// Nil while the owner has a waiter for it.
+        var giveUpMilliseconds: Int64?
+        /// The end of a blocking command's own timeout, or the next repetition of a stale read.
+        var timerMilliseconds = Int64.max
+
+        init(_ request: StrongRequest, _ readMode: ReadMode, _ scripts: [Script], startMilliseconds: Int64) {
+            (self.request, self.readMode, self.scripts) = (request, readMode, scripts)
+            self.startMilliseconds = startMilliseconds
+        }
+    }
+
+    var faults: StrongFaults = []
+    var parcels: [Parcel] = []
+    var progress: [(lane: Int, keyspace: KeyspaceID, progress: Progress)] = []
+    /// A lower bound on the monotonic time at which `tick` has work.
+    private(set) var nextTickMilliseconds = Int64.max
+    private(set) var pendingCount = 0
+    private let node: Node
+    private var routes: [KeyspaceID: KeyspaceRoute] = [:]
+    /// By lane index.
+    private var pending: [Pending?] = []
+    private var nextNumber: UInt64
+
+    /// A voter that is not the owner announces no change of route when it drops a read.
+    private static let staleReadRepeatMilliseconds: Int64 = 500
+    /// Bounds the work of `tick`, which visits all requests.
+    private static let tickMillisecondsMin: Int64 = 5
+
+    init(_ node: Node, firstNumber: UInt64) { (self.node, nextNumber) = (node, firstNumber) }
+
+    func isPending(lane: Int) -> Bool { lane < pending.count && pending[lane] != nil }
+
+    /// `scripts` are those that the request names, in case the voter asks for their texts.
+    func start(
+        _ request: consuming StrongRequest, _ readMode: ReadMode = .consistent, scripts: [Script] = [], now: Int64
+    ) {
+        let lane = request.lane.index
+        request.number = takeNumber()
+        while pending.count <= lane { pending.append(nil) }
+        precondition(pending[lane] == nil, "a lane has two requests under way")
+        let started = Pending(request, readMode, scripts, startMilliseconds: now)
+        pending[lane] = started
+        pendingCount += 1
+        awaitOutcome(of: started, now: now)
+        send(started, now: now)
+    }
+
+    private func takeNumber() -> UInt64 {
+        nextNumber &+= 1
+        return nextNumber
+    }
+
+    private func awaitOutcome(of pending: Pending, now: Int64) {
+        guard pending.giveUpMilliseconds == nil else { return }
+        let deadline = now + node.cluster.keyspaces.timeoutMilliseconds
+        pending.giveUpMilliseconds = deadline
+        nextTickMilliseconds = min(nextTickMilliseconds, deadline)
+    }
+
+    private func destination(of pending: Pending, _ route: KeyspaceRoute?) -> UInt8? {
+        guard pending.request.allowsStaleState else { return route?.owner }
+        return pending.readMode == .local ? route?.local : route?.nearest
+    }
+
+    private func send(_ pending: Pending, now: Int64) {
+        if pending.request.allowsStaleState { setTimer(of: pending, to: now + Self.staleReadRepeatMilliseconds) }
+        guard let destination = destination(of: pending, routes[pending.request.keyspace]) else { return }
+        if pending.sendCount > 0, pending.request.intent != .cancel {
+            node.cluster.keyspaces.retries.add(1, ordering: .relaxed)
+        }
+        pending.sendCount += 1
+        parcels.append(Parcel(node: destination, bytes: pending.request.encoded))
+    }
+
+    private func setTimer(of pending: Pending, to milliseconds: Int64) {
+        pending.timerMilliseconds = milliseconds
+        nextTickMilliseconds = min(nextTickMilliseconds, milliseconds)
+    }
+
+    /// Ends the wait of a blocking command. Only the owner can say whether it has been served meanwhile.
+    func cancel(lane: Int, now: Int64) {
+        guard let pending = pending[lane], pending.request.intent == .run else { return }
+        (pending.request.intent, pending.request.body, pending.timerMilliseconds) = (.cancel, [], .max)
+        awaitOutcome(of: pending, now: now)
+        send(pending, now: now)
+    }
+
+    func setRoute(_ route: KeyspaceRoute, of id: KeyspaceID, now: Int64) {
+        let former = routes.updateValue(route, forKey: id)
+        // In the order in which they began, so that blocked clients keep their places at the new owner.
+        let affected = pending.compactMap { $0 }.filter { pending in
+            pending.request.keyspace == id
+                && (route.epoch != former?.epoch || destination(of: pending, route) != destination(of: pending, former))
+        }
+        for pending in affected.sorted(by: { $0.request.number < $1.request.number }) {
+            awaitOutcome(of: pending, now: now)
+            send(pending, now: now)
+        }
+    }
+
+    func receive(_ reply: StrongReply, from sender: UInt8, now: Int64) {
+        let lane = reply.lane.index
+        guard lane < pending.count, let pending = pending[lane], pending.request.number == reply.number else { return }
+        switch reply.outcome {
+        case .blocked(let timeoutMilliseconds, let body):
+            guard pending.request.intent == .run, sender == routes[pending.request.keyspace]?.owner else { return }
+            (pending.request.body, pending.giveUpMilliseconds) = (body, nil)
+            // Add one, because the first millisecond was partly over.
+            if timeoutMilliseconds > 0 {
+                setTimer(of: pending, to: pending.startMilliseconds + timeoutMilliseconds + 1)
+            }
+            progress.append((lane, pending.request.keyspace, .blocked))
+        case .needsScripts:
+            guard pending.request.scriptTexts.isEmpty else { return }
+            pending.request.scriptTexts = pending.scripts.map(\.text)
+            send(pending, now: now)
+        case .outdated(let latest):
+            // An earlier process on this node has used higher numbers, as after its clock was set back.
+            nextNumber = max(nextNumber, min(latest, .max / 2))
+            guard pending.sendCount == 1 || !pending.request.mayWrite else {
+                return finish(pending, .unanswered(sent: pending.request))
+            }
+            pending.request.number = takeNumber()
+            send(pending, now: now)
+        case .forgotten: finish(pending, .unanswered(sent: pending.request))
+        case .done, .cancelled, .refused, .overflowed: finish(pending, .answered(reply))
+        }
+    }
+
+    private func finish(_ finished: Pending, _ result: Progress) {
+        pending[finished.request.lane.index] = nil
+        pendingCount -= 1
+        progress.append((finished.request.lane.index, finished.request.keyspace, result))
+    }
+
+    /// Keeps trying to cancel a blocking command that was given up, for as long as a row keeps its outcome: the owner
+    /// may still have the waiter, or have popped an element for it.
+    func keepCancelling(_ request: consuming StrongRequest, now: Int64) {
+        let lane = request.lane.index
+        (request.intent, request.body) = (.cancel, [])
+        let orphan = Pending(request, .consistent, [], startMilliseconds: now)
+        orphan.giveUpMilliseconds = now + RequestRows.keptMilliseconds / 2
+        orphan.sendCount = 1
+        nextTickMilliseconds = min(nextTickMilliseconds, now + RequestRows.keptMilliseconds / 2)
+        pending[lane] = orphan
+        pendingCount += 1
+        send(orphan, now: now)
+    }
+
+    func tick(now: Int64) {
+        guard now >= nextTickMilliseconds else { return }
+        var next = Int64.max
+        for case let pending? in pending {
+            if now >= pending.giveUpMilliseconds ?? .max {
+                finish(pending, .unanswered(sent: pending.sendCount > 0 ? pending.request : nil))
+                continue
+            }
+            if now >= pending.timerMilliseconds { fireTimer(of: pending, now: now) }
+            next = min(next, pending.giveUpMilliseconds ?? .max, pending.timerMilliseconds)
+        }
+        nextTickMilliseconds = max(next, now + Self.tickMillisecondsMin)
+    }
+
+    private func fireTimer(of pending: Pending, now: Int64) {
+        let request = pending.request
+        if request.allowsStaleState { return send(pending, now: now) }
+        guard faults.contains(.timesOutAtOrigin) else { return cancel(lane: request.lane.index, now: now) }
+        let reply = StrongReply(lane: request.lane, number: request.number, index: 0, keyCount: 0, outcome: .cancelled)
+        finish(pending, .answered(reply))
+    }
+}

@@ -1,0 +1,28 @@
+/// Fault injection: each flag disables one rule of the origin, the runner or the catalog, so that a test can show
+/// that the rule is needed.
+
+public struct StrongFaults: OptionSet, Sendable {
+    public let rawValue: UInt32
+    public init(rawValue: UInt32) { self.rawValue = rawValue }
+
+    /// Only the owner remembers replies; entries do not carry them.
+    public static let omitsRows = StrongFaults(rawValue: 1 << 0)
+    /// A request with a lower number than its row runs.
+    public static let runsOlderRequests = StrongFaults(rawValue: 1 << 1)
+    /// A write command that changed nothing leaves no row.
+    public static let omitsRowWithoutWrite = StrongFaults(rawValue: 1 << 2)
+    /// The origin answers the timeout of a blocked command by itself.
+    public static let timesOutAtOrigin = StrongFaults(rawValue: 1 << 3)
+    /// An EXEC passes whose watch the owner does not know.
+    public static let passesUnknownWatch = StrongFaults(rawValue: 1 << 4)
+    /// An entry's time is the wall clock, even if that is before the last entry's.
+    public static let timeRunsBackwards = StrongFaults(rawValue: 1 << 5)
+    /// A follower frees expired keys by its own clock.
+    public static let sweepsByOwnClock = StrongFaults(rawValue: 1 << 6)
+    /// A batch without an entry runs at the wall clock.
+    public static let readsAtWallClock = StrongFaults(rawValue: 1 << 7)
+    /// Messages and notifications are published before their batch is committed.
+    public static let publishesEarly = StrongFaults(rawValue: 1 << 8)
+    /// A node votes for a new keyspace before its pledge is on its disk.
+    public static let votesBeforeSync = StrongFaults(rawValue: 1 << 9)
+}

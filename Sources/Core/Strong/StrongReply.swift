@@ -1,0 +1,158 @@
+/// What a keyspace's voter sends back to origins, and the messages that it publishes.
+///
+///     reply        = 2 lane number(8) index keyCount outcome
+///     publications = 3 (isSharded(1) channel payload) …
+import Base
+import Consensus
+import NodeState
+import Replication
+
+enum ParcelKind: UInt8 {
+    case request = 1
+    case reply, publications
+}
+
+/// The thread that handles a parcel.
+public enum ParcelReceiver: Equatable {
+    case runner
+    case loop(Int)
+
+    /// Nil for a parcel of a later version.
+    public init?(_ bytes: [UInt8]) {
+        switch bytes.first.flatMap(ParcelKind.init) {
+        case .request: self = .runner
+        case .publications: self = .loop(0)
+        case .reply:
+            self = bytes.withView {
+                var reader = ByteReader($0.dropFirst(1))
+                return .loop(Lane(reading: &reader).loop)
+            }
+        case nil: return nil
+        }
+    }
+}
+
+/// The result of a request. Rows store its encoding.
+enum Outcome {
+    /// `replies` has one counted RESP reply for each item. `restitution` undoes a pop for a client that has gone.
+    case done(replies: [UInt8], watch: WatchToken? = nil, restitution: [[UInt8]] = [])
+    /// Not final: the command waits. A retry has to use `body`, in which XREAD's `$` is resolved.
+    case blocked(timeoutMilliseconds: Int64, body: [UInt8])
+    case cancelled
+    /// Nothing has run; this is the error for every item.
+    case refused([UInt8])
+    /// It has run, and its replies need too much memory.
+    case overflowed
+    case needsScripts
+    /// Dropped, because the lane has a row with this higher number.
+    case outdated(UInt64)
+    /// It has run, so long ago that its row has no reply any more.
+    case forgotten
+
+    var encoded: [UInt8] {
+        var bytes = ByteBuffer(capacity: 64)
+        switch self {
+        case .done(let replies, let watch, let restitution):
+            bytes.append(UInt8(0))
+            bytes.append(watch: watch)
+            bytes.append(words: restitution)
+            bytes.append(replies)
+        case .blocked(let timeoutMilliseconds, let body):
+            bytes.append(UInt8(1))
+            bytes.append(varint: UInt64(min(timeoutMilliseconds, 1 << 50)))
+            bytes.append(body)
+        case .cancelled: bytes.append(UInt8(2))
+        case .refused(let error): bytes.append([3] + error)
+        case .overflowed: bytes.append(UInt8(4))
+        case .needsScripts: bytes.append(UInt8(5))
+        case .outdated(let number):
+            bytes.append(UInt8(6))
+            bytes.append(littleEndian: number)
+        case .forgotten: bytes.append(UInt8(7))
+        }
+        return bytes.array
+    }
+
+    fileprivate init?(reading reader: inout ByteReader) {
+        switch reader.byte() {
+        case 0:
+            let (watch, restitution) = (reader.watch(), reader.words())
+            self = .done(replies: reader.view(reader.remaining).array, watch: watch, restitution: restitution)
+        case 1: self = .blocked(timeoutMilliseconds: Int64(reader.figure()), body: reader.view(reader.remaining).array)
+        case 2: self = .cancelled
+        case 3: self = .refused(reader.view(reader.remaining).array)
+        case 4: self = .overflowed
+        case 5: self = .needsScripts
+        case 6: self = .outdated(reader.littleEndian(UInt64.self))
+        case 7: self = .forgotten
+        default: return nil
+        }
+    }
+}
+
+/// Identifies a request in the cluster.
+struct RequestID {
+    let node: UInt8
+    let lane: Lane
+    let number: UInt64
+
+    var laneKey: UInt64 { lane.key(onNode: node) }
+}
+
+struct StrongReply {
+    let lane: Lane
+    let number: UInt64
+    /// The entries and the keys in the state that the request left.
+    let index: Int
+    let keyCount: Int
+    let outcome: Outcome
+
+    static func parcel(_ id: RequestID, index: Int, keyCount: Int, outcome: [UInt8]) -> Parcel {
+        var bytes = ByteBuffer(capacity: 48 + outcome.count)
+        bytes.append(ParcelKind.reply.rawValue)
+        id.lane.write(to: &bytes)
+        bytes.append(littleEndian: id.number)
+        bytes.append(varint: index)
+        bytes.append(varint: keyCount)
+        bytes.append(outcome)
+        return Parcel(node: id.node, bytes: bytes.array)
+    }
+}
+
+extension StrongReply {
+    init?(decoding bytes: ByteView) {
+        var reader = ByteReader(bytes)
+        guard reader.byte() == ParcelKind.reply.rawValue else { return nil }
+        lane = Lane(reading: &reader)
+        number = reader.littleEndian(UInt64.self)
+        (index, keyCount) = (reader.figure(), reader.figure())
+        guard let outcome = Outcome(reading: &reader), reader.isValid else { return nil }
+        self.outcome = outcome
+    }
+}
+
+/// A batch's messages and notifications. The owner sends them to itself, so that they wait for the commit.
+enum HeldPublications {
+    static func encoded(_ publications: [Publication]) -> [UInt8] {
+        var bytes = ByteBuffer()
+        bytes.append(ParcelKind.publications.rawValue)
+        for publication in publications {
+            bytes.append(UInt8(publication.channel.kind == .shardChannel ? 1 : 0))
+            bytes.appendCounted(publication.channel.name)
+            bytes.appendCounted(publication.payload)
+        }
+        return bytes.array
+    }
+
+    /// Publishes them on all nodes.
+    static func publish(_ bytes: ByteView, on node: Node) {
+        var reader = ByteReader(bytes.dropFirst(1))
+        while !reader.isAtEnd {
+            let channel = Topic(reader.byte() == 1 ? .shardChannel : .channel, reader.lengthPrefixed().array)
+            let publication = Publication(channel, reader.lengthPrefixed().array, position: node.backlog.end)
+            guard reader.isValid else { return }
+            node.listeners.channels.deliver(publication)
+            node.listeners.interest.send(publication)
+        }
+    }
+}

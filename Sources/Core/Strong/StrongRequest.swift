@@ -1,0 +1,198 @@
+/// The request from an origin to a keyspace's voter.
+///
+///     request = 1 keyspace(8) lane number(8) intent(1) flags(1) database(1) protocol(1) events(2) minimumIndex
+///               watch user hashes texts codeVersions body
+///     body    = item …                item = flags(1) [count] command …          command = count (length bytes) …
+import Base
+import Commands
+import Consensus
+import Engine
+import NodeState
+import RESP
+
+/// A sequence of requests of which one is under way at a time. A connection keeps its lane, and lanes are reused, so
+/// the rows that voters keep for them are bounded by the number of simultaneous connections.
+struct Lane: Hashable {
+    let loop: Int
+    let index: Int
+
+    init(loop: Int, index: Int) { (self.loop, self.index) = (loop, index) }
+
+    init(reading reader: inout ByteReader) {
+        (loop, index) = (reader.figure(), reader.figure())
+        if loop >= 1 << 16 || index >= 1 << 32 { reader.fail() }
+    }
+
+    func write(to bytes: inout ByteBuffer) {
+        bytes.append(varint: loop)
+        bytes.append(varint: index)
+    }
+
+    /// Identifies the lane in the whole cluster.
+    func key(onNode node: UInt8) -> UInt64 { UInt64(node) << 48 | UInt64(loop) << 32 | UInt64(index) }
+}
+
+struct StrongRequest {
+    enum Intent: UInt8 {
+        case run
+        /// End the wait of the request with this number, or report its result if it has one.
+        case cancel
+        /// The client has disconnected: forget its watch.
+        case release
+        /// Commit the keyspace's last entry.
+        case close
+    }
+
+    var keyspace: KeyspaceID
+    var lane: Lane
+    /// Rises within a lane, also across restarts. A retry has the same.
+    var number: UInt64 = 0
+    var intent = Intent.run
+    var mayWrite = false
+    /// Any voter may answer from a committed state with at least `minimumIndex` entries.
+    var allowsStaleState = false
+    var isNoTouch = false
+    var minimumIndex = 0
+    var database = 0
+    var protocolVersion: UInt8 = 2
+    /// The keyspace notifications that the origin is configured for.
+    var events: KeyEvents = []
+    var watch: WatchToken?
+    /// See `UserDirectory.portableRules`. Empty where the origin's checks suffice.
+    var user: [UInt8] = []
+    /// The digits of the scripts that EVALSHA names, and their texts once the voter has asked for them.
+    var scriptHashes: [[UInt8]] = []
+    var scriptTexts: [[UInt8]] = []
+    /// For FCALL: the writes to the stored libraries that the voter must have applied.
+    var codeVersions = VersionVector()
+    var body: [UInt8] = []
+
+    init(keyspace: KeyspaceID, lane: Lane) { (self.keyspace, self.lane) = (keyspace, lane) }
+
+    var encoded: [UInt8] {
+        var bytes = ByteBuffer(capacity: 64 + body.count)
+        bytes.append(ParcelKind.request.rawValue)
+        bytes.append(littleEndian: keyspace.rawValue)
+        lane.write(to: &bytes)
+        bytes.append(littleEndian: number)
+        bytes.append(intent.rawValue)
+        bytes.append(UInt8(mayWrite ? 1 : 0) | (allowsStaleState ? 2 : 0) | (isNoTouch ? 4 : 0))
+        bytes.append(UInt8(database))
+        bytes.append(protocolVersion)
+        bytes.append(littleEndian: events.rawValue)
+        bytes.append(varint: minimumIndex)
+        bytes.append(watch: watch)
+        bytes.appendCounted(user)
+        bytes.append(words: scriptHashes)
+        bytes.append(words: scriptTexts)
+        bytes.append(varint: codeVersions.stamps.count)
+        for stamp in codeVersions.stamps { bytes.append(littleEndian: stamp.rawValue) }
+        bytes.append(body)
+        return bytes.array
+    }
+
+    init?(decoding bytes: ByteView) {
+        var reader = ByteReader(bytes)
+        guard reader.byte() == ParcelKind.request.rawValue else { return nil }
+        keyspace = KeyspaceID(rawValue: reader.littleEndian(UInt64.self))
+        lane = Lane(reading: &reader)
+        number = reader.littleEndian(UInt64.self)
+        guard let intent = Intent(rawValue: reader.byte()) else { return nil }
+        self.intent = intent
+        let flags = reader.byte()
+        (mayWrite, allowsStaleState, isNoTouch) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+        (database, protocolVersion) = (Int(reader.byte()), reader.byte())
+        events = KeyEvents(rawValue: reader.littleEndian(UInt16.self))
+        minimumIndex = reader.figure()
+        watch = reader.watch()
+        user = reader.lengthPrefixed().array
+        (scriptHashes, scriptTexts) = (reader.words(), reader.words())
+        for _ in 0..<min(reader.count(), Replica.countMax) { codeVersions.advance(to: reader.stamp()) }
+        body = reader.view(reader.remaining).array
+        guard reader.isValid, database < Limits.databasesMax, 2...3 ~= protocolVersion,
+            !allowsStaleState || !mayWrite && intent == .run
+        else { return nil }
+    }
+}
+
+/// One command, or one transaction, of a request. It has one reply.
+struct ItemFlags: OptionSet {
+    let rawValue: UInt8
+
+    static let isTransaction = ItemFlags(rawValue: 1)
+    /// A WATCH that extends the request's watch, or an EXEC that depends on it.
+    static let usesWatch = ItemFlags(rawValue: 2)
+}
+
+/// Reads the commands of a request's body in place.
+struct BodyReader: ~Copyable {
+    private(set) var bytes = ByteReader(.empty)
+    private var ranges: [ArgumentRange] = []
+    private let noBlocks = UnsafeMutablePointer<CountedBlock>.allocate(capacity: 1)
+
+    /// Offsets of arguments have 32 bits.
+    static let bytesMax = Int(Int32.max) - (16 << 20)
+
+    deinit { noBlocks.deallocate() }
+
+    mutating func begin(_ body: ByteView) {
+        bytes = ByteReader(body)
+        if body.count > Self.bytesMax { bytes.fail() }
+    }
+
+    /// Nil at the end.
+    mutating func nextItem() -> (flags: ItemFlags, commandCount: Int)? {
+        if bytes.isAtEnd { return nil }
+        let flags = ItemFlags(rawValue: bytes.byte())
+        return (flags, flags.contains(.isTransaction) ? bytes.count() : 1)
+    }
+
+    /// The row is nil for a command that this build does not know in that form.
+    mutating func withNextCommand(_ body: (Command.Reference?, Arguments) -> Void) {
+        ranges.removeAll(keepingCapacity: ranges.capacity <= 4096)
+        for _ in 0..<bytes.count() {
+            let length = bytes.count()
+            ranges.append(ArgumentRange(offset: Int32(bytes.offset), count: length))
+            _ = bytes.view(length)
+        }
+        let (start, noBlocks, isValid) = (bytes.bytes.start, noBlocks, bytes.isValid && !ranges.isEmpty)
+        if !isValid { ranges = [ArgumentRange(offset: 0, count: 0)] }
+        ranges.withUnsafeBufferPointer { ranges in
+            guard let first = ranges.baseAddress else { return }
+            let arguments = Arguments(ranges: first, count: ranges.count, buffer: start, side: start, blocks: noBlocks)
+            let row = CommandTable.shared.row(of: arguments)
+            body(row?.pointee.accepts(argumentCount: arguments.count) == true ? row : nil, arguments)
+        }
+    }
+}
+
+extension ByteBuffer {
+    mutating func append(command arguments: Arguments) {
+        append(varint: arguments.count)
+        for index in 0..<arguments.count { appendCounted(arguments[index]) }
+    }
+
+    /// The same encoding as for a command.
+    mutating func append(words: [[UInt8]]) {
+        append(varint: words.count)
+        for word in words { appendCounted(word) }
+    }
+
+    mutating func append(watch: WatchToken?) {
+        guard let watch else { return append(UInt8(0)) }
+        append(UInt8(1))
+        append(varint: watch.ballot.counter)
+        append(littleEndian: watch.ballot.voter.rawValue)
+        append(varint: watch.counter)
+    }
+}
+
+extension ByteReader {
+    mutating func words() -> [[UInt8]] { (0..<count()).map { _ in lengthPrefixed().array } }
+
+    mutating func watch() -> WatchToken? {
+        if byte() == 0 { return nil }
+        let ballot = Ballot(counter: figure(), voter: VoterID(rawValue: littleEndian(UInt64.self)))
+        return WatchToken(ballot: ballot, counter: figure())
+    }
+}

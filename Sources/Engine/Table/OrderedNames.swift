@@ -1,0 +1,119 @@
+/// The key names of one database in byte order, for range scans.
+///
+/// It holds every name of the table, and possibly names that have left it: a rollback can bring any of them back.
+/// Readers look each name up, and `prune` removes the absent ones between transactions. It is a B+tree of two levels.
+import Base
+
+public final class OrderedNames {
+    public typealias Name = [UInt8]
+
+    let database: Int
+    /// In ascending order. No leaf is empty.
+    private var leaves: [[Name]] = []
+    private(set) var count = 0
+    private var nextLeafToPrune = 0
+
+    private static let leafNamesMax = 256
+
+    fileprivate init(database: Int, names: [Name]) {
+        self.database = database
+        var sorted: [Name] = []
+        for name in names.sorted(by: Self.precedes) where name != sorted.last { sorted.append(name) }
+        count = sorted.count
+        let step = Self.leafNamesMax / 2
+        leaves = stride(from: 0, to: count, by: step).map { Array(sorted[$0..<min($0 + step, sorted.count)]) }
+    }
+
+    private static func precedes(_ left: Name, _ right: Name) -> Bool {
+        left.withView { left in right.withView { left < $0 } }
+    }
+
+    private static func countBefore(_ count: Int, _ isBefore: (Int) -> Bool) -> Int {
+        var (low, high) = (0, count)
+        while low < high {
+            let middle = (low + high) / 2
+            if isBefore(middle) { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    /// The place of the first name that is not below `name`. The index may be the end of its leaf.
+    private func place(of name: ByteView) -> (leaf: Int, index: Int) {
+        let leaf = max(Self.countBefore(leaves.count) { leaves[$0][0].withView { $0 <= name } } - 1, 0)
+        return (leaf, Self.countBefore(leaves[leaf].count) { leaves[leaf][$0].withView { $0 < name } })
+    }
+
+    func insert(_ name: ByteView) {
+        if leaves.isEmpty {
+            (leaves, count) = ([[name.array]], 1)
+            return
+        }
+        let (leaf, index) = place(of: name)
+        if index < leaves[leaf].count, leaves[leaf][index].withView({ $0 == name }) { return }
+        leaves[leaf].insert(name.array, at: index)
+        count += 1
+        guard leaves[leaf].count > Self.leafNamesMax else { return }
+        leaves.insert(leaves[leaf].suffix(Self.leafNamesMax / 2), at: leaf + 1)
+        leaves[leaf].removeLast(Self.leafNamesMax / 2)
+    }
+
+    /// Visits the names from `start` on, until `body` returns false.
+    public func ascend(from start: ByteView, _ body: (ByteView) -> Bool) {
+        if leaves.isEmpty { return }
+        let first = place(of: start)
+        for leaf in first.leaf..<leaves.count {
+            for name in leaves[leaf][(leaf == first.leaf ? first.index : 0)...] where !name.withView(body) { return }
+        }
+    }
+
+    /// Visits the names below `end`, or all, in descending order, until `body` returns false.
+    public func descend(below end: ByteView?, _ body: (ByteView) -> Bool) {
+        guard let lastLeaf = leaves.last else { return }
+        let last = end.map(place) ?? (leaf: leaves.count - 1, index: lastLeaf.count)
+        for leaf in (0...last.leaf).reversed() {
+            let names = leaves[leaf].prefix(leaf == last.leaf ? last.index : .max)
+            for name in names.reversed() where !name.withView(body) { return }
+        }
+    }
+
+    /// Removes the absent names of the next leaf.
+    fileprivate func prune(keeping isPresent: (ByteView) -> Bool) {
+        if leaves.isEmpty { return }
+        let leaf = nextLeafToPrune % leaves.count
+        count -= leaves[leaf].count
+        leaves[leaf].removeAll { !$0.withView(isPresent) }
+        count += leaves[leaf].count
+        nextLeafToPrune = leaf + 1
+        guard leaves[leaf].isEmpty || leaf > 0 && leaves[leaf - 1].count + leaves[leaf].count < Self.leafNamesMax / 2
+        else { return }
+        let rest = leaves.remove(at: leaf)
+        if leaf > 0 { leaves[leaf - 1] += rest }
+        nextLeafToPrune = leaf
+    }
+}
+
+extension Partition {
+    /// The index is built by the first call, so that only a partition with range scans pays for it.
+    public mutating func orderedNames(database: Int) -> OrderedNames {
+        if let names, names.database == database { return names }
+        var found: [OrderedNames.Name] = []
+        var position: UInt64? = 0
+        while let at = position { position = tables[database].visit(at) { found.append($0.entry.key.array) } }
+        let built = OrderedNames(database: database, names: found)
+        // The rollback of a FLUSHDB would restore keys that this index lacks.
+        if draftedFlushes.first == Chain.end { names = built }
+        return built
+    }
+
+    @inline(never)
+    func noteName(of entry: Entry, in table: UnsafeMutablePointer<Table>) {
+        if let names, table == tables + names.database { names.insert(entry.key) }
+    }
+
+    /// One slice, outside any draft. Returns whether more than a fifth of the index is still stale.
+    public mutating func pruneOrderedNames() -> Bool {
+        guard let names, names.count > tables[names.database].count * 5 / 4 + 64 else { return false }
+        names.prune { name in tables[names.database].find(hash(of: name)) { $0.key == name } != nil }
+        return true
+    }
+}

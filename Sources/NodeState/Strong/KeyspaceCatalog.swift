@@ -1,0 +1,113 @@
+/// The cluster's strong keyspaces, stored as one replicated hash next to the users.
+///
+///     field                     value                                      writer
+///     id(8) wish                creator(1) definition                      the creator
+///     id(8) vote node(1)        see `KeyspaceVote`                         that node
+///     id(8) open                the first voters                           the creator
+///     id(8) heard node(1)       nothing                                    that node
+///     id(8) dropped             nothing                                    any node
+///
+/// No field but `dropped` has two writers, so the merge of the hash decides nothing. `dropped` wins over the others
+/// and is never removed, so that a node which was away deletes its folder too.
+import Base
+import Consensus
+
+public enum KeyspaceVote: Equatable, Sendable {
+    /// The node has no keys under the prefix, and agrees to no overlapping wish. It votes once this is on its disk.
+    case pledged
+    /// `members` are those that the node knew. They have to vote too.
+    case yes(applicant: [UInt8], members: [UInt8])
+    case no(reason: String)
+    /// An overlapping wish with a lower id goes first.
+    case outranked
+
+    public var isRefusal: Bool {
+        switch self {
+        case .pledged, .yes: false
+        case .no, .outranked: true
+        }
+    }
+
+    public var encoded: [UInt8] {
+        switch self {
+        case .pledged: [0]
+        case .yes(let applicant, let members): [1, UInt8(members.count)] + members + applicant
+        case .no(let reason): [2] + reason.utf8
+        case .outranked: [3]
+        }
+    }
+
+    init(decoding bytes: ByteView) {
+        var reader = ByteReader(bytes)
+        switch reader.byte() {
+        case 0: self = .pledged
+        case 1:
+            let members = reader.view(Int(reader.byte())).array
+            self = .yes(applicant: reader.view(reader.remaining).array, members: members)
+        case 3: self = .outranked
+        default: self = .no(reason: reader.view(reader.remaining).string)
+        }
+    }
+}
+
+public struct KeyspaceCatalog: Equatable, Sendable {
+    public enum Field: UInt8 {
+        case wish, vote, open, heard, dropped
+
+        public func name(of id: KeyspaceID, node: UInt8 = 0) -> [UInt8] {
+            var bytes = ByteBuffer(capacity: 16)
+            bytes.append(littleEndian: id.rawValue)
+            bytes.append([rawValue, node])
+            return bytes.array
+        }
+    }
+
+    public struct Entry: Equatable, Sendable {
+        public let id: KeyspaceID
+        /// Nil until the wish has arrived, and after the cleanup that follows a drop.
+        public var definition: KeyspaceDefinition?
+        public var creator: UInt8 = 0
+        public var votes: [UInt8: KeyspaceVote] = [:]
+        public var firstVoters: Configuration?
+        public var heardBy: Set<UInt8> = []
+        public var isDropped = false
+        /// All its fields but `dropped`.
+        public var fieldNames: [[UInt8]] = []
+
+        public var isOpen: Bool { !isDropped && definition != nil && firstVoters != nil }
+
+        /// It is open, or may still open.
+        public var isLive: Bool {
+            isOpen || !isDropped && definition != nil && !votes.values.contains(where: \.isRefusal)
+        }
+    }
+
+    public static var key: ByteView { ByteView("{a2}keyspaces") }
+
+    /// Ascending by id.
+    public private(set) var entries: [Entry] = []
+
+    public init() {}
+
+    public subscript(id: KeyspaceID) -> Entry? { entries.first { $0.id == id } }
+
+    /// Ignores the fields of later versions.
+    public mutating func add(field: ByteView, value: ByteView) {
+        guard field.count == 10, let kind = Field(rawValue: field[8]) else { return }
+        let id = KeyspaceID(rawValue: field.word64(at: 0).littleEndian)
+        let index = entries.firstIndex { $0.id >= id } ?? entries.count
+        if index == entries.count || entries[index].id != id { entries.insert(Entry(id: id), at: index) }
+        switch kind {
+        case .wish where !value.isEmpty:
+            entries[index].creator = value[0]
+            entries[index].definition = KeyspaceDefinition(decoding: value.dropFirst(1))
+        case .wish: break
+        case .vote: entries[index].votes[field[9]] = KeyspaceVote(decoding: value)
+        case .open: entries[index].firstVoters = Configuration(decoding: value)
+        case .heard: entries[index].heardBy.insert(field[9])
+        case .dropped: return entries[index].isDropped = true
+        }
+        entries[index].fieldNames.append(field.array)
+        entries[index].fieldNames.sort { $0.lexicographicallyPrecedes($1) }
+    }
+}

@@ -1,0 +1,135 @@
+/// A strong keyspace: the keys of one database that begin with one prefix.
+import Base
+import Consensus
+import Options
+
+public struct KeyspaceDefinition: Equatable, Sendable {
+    public var name: String
+    public var database: Int
+    public var prefix: [UInt8]
+    public var scope = CommitScope.global
+    /// The first voters, if the operator has named them.
+    public var namedNodes: [UInt8]?
+    /// The same on every voter, so that a SCAN cursor survives a change of owner. Never shown to clients.
+    public var hashSeed: UInt64 = 0
+
+    public static let countMax = 64
+    public static let nameBytesMax = 64
+    public static let prefixBytesMax = 1024
+
+    public init(name: String, database: Int, prefix: [UInt8]) {
+        (self.name, self.database, self.prefix) = (name, database, prefix)
+    }
+
+    public init(_ declaration: StrongDeclaration) {
+        let suffix = declaration.prefix.prefix(48).map { Self.isNameByte($0) ? $0 : UInt8(ascii: "_") }
+        let name = "db\(declaration.database)" + (suffix.isEmpty ? "" : "-" + suffix.text)
+        self.init(name: name, database: declaration.database, prefix: declaration.prefix)
+    }
+
+    /// Names appear in INFO and in the labels of metrics.
+    public static func isName(_ name: ByteView) -> Bool {
+        1...nameBytesMax ~= name.count && name.raw.allSatisfy(isNameByte)
+    }
+
+    private static func isNameByte(_ byte: UInt8) -> Bool {
+        97...122 ~= asciiLowercased(byte) || 48...57 ~= byte || "_.:-".utf8.contains(byte)
+    }
+
+    /// Whether a key of its database belongs to it.
+    public func contains(_ key: ByteView) -> Bool {
+        prefix.count <= key.count && prefix.withView { key.slice(0, $0.count) == $0 }
+    }
+
+    public func covers(_ other: KeyspaceDefinition) -> Bool {
+        database == other.database && other.prefix.starts(with: prefix)
+    }
+
+    public func overlaps(_ other: KeyspaceDefinition) -> Bool { covers(other) || other.covers(self) }
+
+    /// Whether both come from the same A2.KEYSPACE CREATE.
+    public func isRepeated(by other: KeyspaceDefinition) -> Bool {
+        var other = other
+        other.hashSeed = hashSeed
+        return self == other
+    }
+
+    public var encoded: [UInt8] {
+        var bytes = ByteBuffer()
+        bytes.appendCounted(Array(name.utf8))
+        bytes.append([UInt8(database), scope.rawValue])
+        bytes.appendCounted(prefix)
+        bytes.appendCounted(namedNodes ?? [])
+        bytes.append(littleEndian: hashSeed)
+        return bytes.array
+    }
+
+    public init?(decoding bytes: ByteView) {
+        var reader = ByteReader(bytes)
+        let (name, database, scope) = (reader.lengthPrefixed(), Int(reader.byte()), reader.byte())
+        self.init(name: name.string, database: database, prefix: reader.lengthPrefixed().array)
+        let nodes = reader.lengthPrefixed().array
+        namedNodes = nodes.isEmpty ? nil : nodes
+        hashSeed = reader.littleEndian(UInt64.self)
+        guard reader.isValid, Self.isName(name), database < Limits.databasesMax,
+            let scope = CommitScope(rawValue: scope)
+        else { return nil }
+        self.scope = scope
+    }
+}
+
+/// The figures that an owner reports to all nodes.
+public struct KeyspaceSummary: Equatable, Sendable {
+    /// The number of entries in the state that they describe.
+    public var index = 0
+    public var keys = 0
+    public var volatileKeys = 0
+    public var memoryBytes = 0
+
+    public init() {}
+
+    public var encoded: [UInt8] {
+        var bytes = ByteBuffer(capacity: 40)
+        for figure in [index, keys, volatileKeys, memoryBytes] { bytes.append(varint: figure) }
+        return bytes.array
+    }
+
+    /// Missing figures are zero.
+    public init(decoding bytes: ByteView) {
+        var reader = ByteReader(bytes)
+        (index, keys, volatileKeys, memoryBytes) = (reader.figure(), reader.figure(), reader.figure(), reader.figure())
+    }
+}
+
+extension ByteBuffer {
+    /// The counterpart of `ByteReader.lengthPrefixed`.
+    public mutating func appendCounted(_ bytes: ByteView) {
+        append(varint: bytes.count)
+        append(bytes)
+    }
+
+    public mutating func appendCounted(_ bytes: [UInt8]) { bytes.withView { appendCounted($0) } }
+}
+
+extension ByteReader {
+    /// A count or an index, small enough that sums of them cannot overflow.
+    public mutating func figure() -> Int {
+        let value = varint()
+        if value < 1 << 52 { return Int(value) }
+        fail()
+        return 0
+    }
+}
+
+extension CommandError {
+    public static let crossKeyspace = CommandError.fixed(
+        "CROSSKEYSPACE Keys in request don't belong to the same strong keyspace, or mix strong and CRDT keys")
+    public static let keyspaceNotOpen = CommandError.fixed(
+        "TRYAGAIN The strong keyspace is being created or dropped, or this node has not heard of it yet")
+    public static let noQuorum = CommandError.fixed(
+        "NOQUORUM The strong keyspace had no owner with a quorum within strong-timeout; nothing was changed")
+    public static let uncertain = CommandError.fixed(
+        "UNCERTAIN The owner of the strong keyspace did not answer within strong-timeout; the write may or may not take effect"
+    )
+    public static let noSuchKeyspace = CommandError.fixed("ERR no such keyspace")
+}

@@ -1,0 +1,45 @@
+/// The part of a client's session that concerns strong keyspaces.
+import Consensus
+
+public enum ReadMode: Sendable {
+    /// The owner answers, after a quorum has confirmed it.
+    case consistent
+    /// A voter of this region answers from its committed state.
+    case local
+    /// The voter with the lowest round trip does.
+    case nearest
+}
+
+/// Names a client's watched keys at the owner. No other owner, and no later ballot, knows it.
+public struct WatchToken: Equatable, Sendable {
+    public let ballot: Ballot
+    public let counter: Int
+
+    /// Stands for a WATCH without a reply, so that the EXEC fails.
+    public static let unknown = WatchToken(ballot: .zero, counter: 0)
+
+    public init(ballot: Ballot, counter: Int) { (self.ballot, self.counter) = (ballot, counter) }
+}
+
+public struct StrongSession: Sendable {
+    /// What happens to a script without KEYS that calls a command on a strong key.
+    public enum Redirect: Sendable {
+        /// It fails with CROSSKEYSPACE.
+        case refused
+        case allowed
+        /// It was rolled back, and has to run there.
+        case to(Keyspace)
+    }
+
+    public var readMode = ReadMode.consistent
+    public var watch: (keyspace: KeyspaceID, token: WatchToken)?
+    /// The keyspace of the request to which the client's commands are being appended.
+    public var openKeyspace: KeyspaceID?
+    /// The keyspaces' replies to the next command, which spans them and the CRDT keys.
+    public var gathered: [[UInt8]]?
+    public var redirect = Redirect.refused
+    /// The session stands for a client at a keyspace's voter, where the reasons to reject CRDT writes do not apply.
+    public var isHosted = false
+
+    public init() {}
+}

@@ -1,0 +1,216 @@
+/// Connects a loop's clients to its `Origin`, and on the first loop runs the `CatalogKeeper`.
+import Base
+import Commands
+import Consensus
+import Core
+import NodeState
+import OS
+import RESP
+import Replication
+import Synchronization
+
+final class StrongClients {
+    private let shared: ProcessState
+    private let origin: Origin
+    private let keeper: CatalogKeeper?
+    private var tickets: [UInt64: PendingReply] = [:]
+    private var lastTicket: UInt64 = 0
+    private var adoptedGeneration: UInt64 = 0
+    /// No further command may join the open request.
+    private(set) var isRequestComplete = false
+
+    init(_ shared: ProcessState, loopIndex: Int) {
+        self.shared = shared
+        let node = shared.node
+        let lease = node.backlog.log.map(\.leaseMilliseconds).flatMap { $0 < .max ? $0 : nil }
+        origin = Origin(
+            node: node, loop: loopIndex, statistics: node.statistics.loops[loopIndex],
+            leaseMilliseconds: lease ?? SystemClock.wallMilliseconds)
+        keeper = loopIndex == 0 ? CatalogKeeper(node: node, random: SeededRandom(seed: Entropy.seed)) : nil
+    }
+
+    var isIdle: Bool { origin.isIdle }
+
+    var nextDeadlineMilliseconds: Int64 {
+        origin.hasOutputs ? 0 : min(origin.nextTickMilliseconds, keeper?.nextStepMilliseconds ?? .max)
+    }
+
+    // MARK: Commands
+
+    /// Whether the command has to be routed again later, after the client's open request or the keyspaces that it spans.
+    @inline(__always)
+    func defers(
+        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments, _ slot: Int,
+        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+    ) -> Bool {
+        switch (route, command) {
+        case (.wait, _) where connection.session.pointee.strong.openKeyspace != nil: send(slot, connection, loop)
+        case (.gather(let keyspaces), let command?): gather(command, arguments, from: keyspaces, slot, connection, loop)
+        default: return false
+        }
+        return true
+    }
+
+    /// `Executor.follow`, and what strong keyspaces add to it.
+    @inline(__always)
+    func follow(
+        _ route: Route, _ command: Command.Reference?, _ arguments: Arguments,
+        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+    ) -> Effect {
+        guard loop.node.cluster.keyspaces.generation != 0, let command else {
+            return loop.executor.follow(route, command, arguments, reply: connection.reply, session: connection.session)
+        }
+        let (session, reply) = (connection.session, connection.reply)
+        let isAnswered = session.pointee.replyMode == .on
+        if command.pointee.flags.contains(.runsScript) { session.pointee.strong.redirect = .allowed }
+        let effect = loop.executor.follow(route, command, arguments, reply: reply, session: session)
+        session.pointee.strong.gathered = nil
+        switch (route, exchange(&session.pointee.strong.redirect, with: .refused)) {
+        case (.propose(let keyspace), _), (_, .to(let keyspace)):
+            let isFull = origin.append(
+                command, arguments, for: keyspace, session: session, reply: reply, isAnswered: isAnswered,
+                &loop.executor)
+            isRequestComplete = isFull || connection.pointee.clientProtocol != nil
+        default: break
+        }
+        return effect
+    }
+
+    /// Sends the client's open request, and holds the client until it has completed.
+    func send(_ slot: Int, _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+        isRequestComplete = false
+        origin.send(session: connection.session, reply: connection.reply, now: loop.steadyMilliseconds)
+        loop.hold(slot, connection, .strong(isBlocked: false))
+    }
+
+    private func gather(
+        _ command: Command.Reference, _ arguments: Arguments, from keyspaces: [Keyspace], _ slot: Int,
+        _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
+    ) {
+        origin.gather(
+            command, arguments, from: keyspaces, session: connection.session, reply: connection.reply,
+            now: loop.steadyMilliseconds)
+        loop.hold(slot, connection, .strong(isBlocked: false))
+    }
+
+    func unblock(_ connection: UnsafeMutablePointer<Connection>, with error: CommandError?, _ loop: EventLoop) {
+        origin.unblock(connection.session.pointee.id, with: error, now: loop.steadyMilliseconds)
+    }
+
+    /// Ends the wait of a blocked client whose user may no longer run its command.
+    func checkPermissions(of connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+        origin.blockingCommand(of: connection.session.pointee.id)?.forEach { command, arguments in
+            guard case .reject = loop.executor.route(command, arguments, connection.session, from: .blockedClient)
+            else { return }
+            // Disconnect it, so that an element which the owner has popped meanwhile is pushed back.
+            forget(connection, loop)
+            connection.reply.pointee.error("NOPERM No permissions to access a key" as StaticString)
+            loop.forgetWaiting(connection)
+            connection.pointee.hold = .none
+            loop.expel(connection.session.pointee.place.slot, connection)
+        }
+    }
+
+    func forget(_ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop) {
+        origin.forget(connection.session.pointee.id, now: loop.steadyMilliseconds)
+    }
+
+    func submit(_ request: KeyspaceRequest, _ reply: PendingReply, _ loop: EventLoop) {
+        lastTicket += 1
+        tickets[lastTicket] = reply
+        keeper?.submit(request, ticket: lastTicket, now: loop.steadyMilliseconds)
+    }
+
+    // MARK: Turns
+
+    func receive(_ events: [ConsensusEvent], _ loop: EventLoop) {
+        for event in events {
+            origin.handle(event, now: loop.steadyMilliseconds)
+            keeper?.handle(event, now: loop.steadyMilliseconds)
+        }
+        deliverEvents(loop)
+    }
+
+    /// Call once a turn, between two commands.
+    @inline(__always)
+    func step(_ loop: EventLoop) {
+        if loop.node.cluster.keyspaces.generation != 0 || !tickets.isEmpty { stepWithKeyspaces(loop) }
+    }
+
+    private func stepWithKeyspaces(_ loop: EventLoop) {
+        let (generation, now) = (loop.node.cluster.keyspaces.generation, loop.steadyMilliseconds)
+        if generation != adoptedGeneration { adoptMap(generation, loop) }
+        origin.tick(now: now)
+        deliverEvents(loop)
+        var (local, inputs) = ([ConsensusEvent](), [ConsensusInput]())
+        let own = loop.node.replica.node
+        for parcel in origin.takeParcels() {
+            if parcel.node == own {
+                local.append(.received(parcel.bytes, from: LinkEnd(node: own)))
+            } else {
+                inputs.append(.send(parcel))
+            }
+        }
+        if !local.isEmpty { shared.runner.post(local, shared) }
+        if let keeper, keeper.isDue(now: now) { inputs += step(keeper, loop) }
+        if !inputs.isEmpty { shared.voting.post(inputs) }
+    }
+
+    private func step(_ keeper: CatalogKeeper, _ loop: EventLoop) -> [ConsensusInput] {
+        let adopted = shared.counters.map { $0.keyspaceGeneration.load(ordering: .acquiring) }.min() ?? 0
+        keeper.step(
+            &loop.executor, adoptedGeneration: adopted, mayWrite: loop.takesWrites, now: loop.steadyMilliseconds)
+        if exchange(&keeper.wantsSync, with: false), loop.node.diskGate == nil { shared.log?.mailbox.post(.sync) }
+        for (ticket, reply) in exchange(&keeper.answers, with: []) {
+            tickets.removeValue(forKey: ticket)?.complete { writer in
+                let text = String(reply.dropFirst())
+                if reply.hasPrefix("-") { writer.error(text) } else { text.withBytes { writer.simple($0) } }
+            }
+        }
+        return exchange(&keeper.inputs, with: [])
+    }
+
+    /// A client that is blocked on CRDT keys under a new prefix would wait forever, or move an element there.
+    private func adoptMap(_ generation: UInt64, _ loop: EventLoop) {
+        let map = loop.node.cluster.keyspaces.map
+        for case (let slot, let connection?) in loop.connections.slots.enumerated() {
+            guard case .blocked(let waiter) = connection.pointee.hold else { continue }
+            let keys = waiter.keys + (waiter.destination.map { [$0] } ?? [])
+            let isAffected = keys.contains { key in
+                key.name.withView { map.keyspace(of: $0, database: key.database) } != nil
+            }
+            guard isAffected, loop.withdraw(waiter) else { continue }
+            CommandError.keyspaceNotOpen.text.withView { connection.reply.pointee.error($0) }
+            loop.letGo(slot, connection)
+        }
+        adoptedGeneration = generation
+        loop.counters.keyspaceGeneration.store(generation, ordering: .releasing)
+    }
+
+    private func deliverEvents(_ loop: EventLoop) {
+        for event in origin.takeEvents() {
+            switch event {
+            case .blocked(let client):
+                guard let connection = loop.connections[client],
+                    case .strong(isBlocked: false) = connection.pointee.hold
+                else { continue }
+                loop.hold(client.slot, connection, .strong(isBlocked: true))
+                loop.sendDeferredPushes(client.slot, connection)
+                if connection.pointee.peerHasClosed || connection.pointee.hasEnded
+                    || connection.pointee.closesAfterReply
+                {
+                    loop.abandonWait(client.slot, connection)
+                }
+            case .completed(let client, let completion):
+                guard let connection = loop.connections[client] else { continue }
+                completion.update(&connection.session.pointee)
+                loop.deliver(reply: completion.output, to: connection)
+                let prefix: [UInt8]? = connection.session.pointee.tracking?.mode == .broadcast ? [] : nil
+                for key in completion.trackedKeys {
+                    loop.node.clientEvents.post(.invalidate(client, key: key, prefix: prefix), to: client.loop)
+                }
+                loop.letGo(client.slot, connection)
+            }
+        }
+    }
+}
