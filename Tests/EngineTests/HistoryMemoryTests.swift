@@ -21,8 +21,8 @@ extension UnsafeMutablePointer<Partition> {
                 position = pointee.tables[database].visit(at) { slot in
                     let entry = slot.entry
                     if entry.kind == .collection {
-                        owned += Collection.bytes + entry.collection.pointee.storage.bucketBytes
-                        entry.collection.forEachCell { count($1.entry) }
+                        owned += entry.structureBytes
+                        entry.forEachCell(database: database) { count($1) }
                     } else {
                         count(entry)
                     }

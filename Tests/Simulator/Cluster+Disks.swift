@@ -51,7 +51,7 @@ extension Cluster {
             replica: disk.replicaAtStart, counted: [disk.replicaAtStart], seed: random.next(),
             backlogBytes: plan.backlogBytes,
             start: plan.faultsOfDisk.contains(.reusesPositions) ? 0 : sinceEpoch << 22, keepsLog: true,
-            hasQuotas: plan.hasQuotas)
+            hasQuotas: plan.hasQuotas, packing: nil)
         core.node.backlog.log?.isSynchronous.store(disk.sync == .always, ordering: .relaxed)
         core.setClock(wall)
         var past = RecoveredState()

@@ -59,7 +59,7 @@ extension Cluster {
     private func checkAgain(_ name: String, _ node: ClusterNode, _ disk: ClusterDisk, _ lease: Int64) {
         let other = SimNode(
             replica: disk.replicaAtStart, counted: [disk.replicaAtStart], seed: random.next(),
-            backlogBytes: plan.backlogBytes, keepsLog: true, hasQuotas: plan.hasQuotas)
+            backlogBytes: plan.backlogBytes, keepsLog: true, hasQuotas: plan.hasQuotas, packing: nil)
         let wall = node.core.executor.context.pointee.nowMilliseconds
         other.setClock(wall)
         do {

@@ -88,7 +88,7 @@ final class ClusterNode {
     ) {
         let core = SimNode(
             replica: settings.replica, counted: [settings.replica], seed: random.next(), backlogBytes: backlogBytes,
-            hasQuotas: hasQuotas)
+            hasQuotas: hasQuotas, packing: nil)
         self.init(settings: settings, life: life, core: core, recovered: recovered, random: &random)
     }
 

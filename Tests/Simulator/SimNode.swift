@@ -94,9 +94,10 @@ public final class SimNode {
     public static let backlogBytes = 1 << 20
 
     /// A backlog that is small is overrun now and then by whoever does not read it.
+    /// With `packing` nil the seed chooses, so that the nodes of one cluster differ.
     public init(
         replica: Replica, counted: [Replica], seed: UInt64, backlogBytes: Int = SimNode.backlogBytes,
-        start: UInt64 = 0, keepsLog: Bool = false, hasQuotas: Bool = false
+        start: UInt64 = 0, keepsLog: Bool = false, hasQuotas: Bool = false, packing: Packing? = .standard
     ) {
         self.replica = replica
         readPosition = start
@@ -113,6 +114,9 @@ public final class SimNode {
                     databases: StoredCode.partition == index || hasQuotas && index == Workload.partitions[0]
                         ? Limits.storedDatabases : Self.databases, hashSeed: seed))
             if counted != [replica] { partitions[index].pointee.startCounting() }
+            #if DEBUG
+                partitions[index].pointee.setPacking(packing ?? [.tiny, .standard, .tiny, .tiny, .off][Int(seed % 5)])
+            #endif
         }
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         var process = ProcessInterface()

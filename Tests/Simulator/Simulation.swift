@@ -79,8 +79,10 @@ public struct Simulation {
         workload = Workload(random: SeededRandom(seed: random.next()), types: plan.types)
         let members = (1...plan.members).map { Replica(node: UInt8($0), generation: 0) }
         let shadow = Replica(node: 99, generation: 0)
-        for member in members { nodes.append(SimNode(replica: member, counted: members, seed: random.next())) }
-        nodes.append(SimNode(replica: shadow, counted: members, seed: random.next()))
+        for member in members {
+            nodes.append(SimNode(replica: member, counted: members, seed: random.next(), packing: nil))
+        }
+        nodes.append(SimNode(replica: shadow, counted: members, seed: random.next(), packing: nil))
         skew = []
         links = []
         watches = Array(repeating: nil, count: members.count)

@@ -71,6 +71,17 @@ public struct StreamEntry {
     public let number: UInt64
     public let partCount: Int
     private let parts: ByteReader
+    private var copies: StreamEntryCopies?
+
+    /// Copies a value that was spelled in scratch memory. `copies` collects those of one read.
+    public init(name: ByteView, copying value: ByteView, into copies: inout StreamEntryCopies?) {
+        let owner =
+            copies.flatMap { $0.bytes.writableCount >= value.count ? $0 : nil }
+            ?? StreamEntryCopies(capacity: max(value.count, min(4 * (copies?.bytes.capacity ?? 0), 1 << 14)))
+        owner.bytes.append(value)
+        self.init(name: name, value: owner.bytes.view.dropFirst(owner.bytes.count - value.count))
+        (self.copies, copies) = (owner, owner)
+    }
 
     public init(name: ByteView, value: ByteView) {
         id = StreamID(endOf: name)
@@ -85,6 +96,7 @@ public struct StreamEntry {
     public func forEachPart(_ body: (ByteView) -> Void) {
         var reader = parts
         for _ in 0..<partCount { body(reader.lengthPrefixed()) }
+        extendLifetime(copies)
     }
 
     /// The caller appends each part with a length prefix.
@@ -92,6 +104,13 @@ public struct StreamEntry {
         value.append(varint: number)
         value.append(varint: partCount)
     }
+}
+
+/// The values of several `StreamEntry`s. The buffer never grows, so their views stay valid.
+public final class StreamEntryCopies {
+    fileprivate var bytes: ByteBuffer
+
+    fileprivate init(capacity: Int) { bytes = ByteBuffer(capacity: capacity) }
 }
 
 public protocol StreamCellValue {

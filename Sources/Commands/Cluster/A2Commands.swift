@@ -239,7 +239,7 @@ extension KeyHandle.Description {
         case .counter: "counter"
         case .marked: "marked"
         case .general: "history"
-        case .collection: "table"
+        case .collection: isPacked ? "packed" : "table"
         }
     }
 }

@@ -128,7 +128,7 @@ private final class DigestWalk: Walk {
     private var position: UInt64 = 0
     private var parts: [Part]
     /// Large collections found by the scan, and how far each has been summed.
-    private var large: [(line: KeyLine, part: Int, position: UInt64)] = []
+    private var large: [(line: KeyLine, part: Int, position: CellPosition)] = []
     /// The non-empty version vectors of the scanned partitions.
     private var versions: [(partition: Int, stamps: [Stamp])] = []
 
@@ -181,7 +181,7 @@ private final class DigestWalk: Walk {
         guard let part = scope.part(of: name) else { return }
         let handle = visit.key(name, database: database)
         if handle.peekCollection()?.count ?? 0 > 16 {
-            return large.append((KeyLine(database: database, key: name.array, fingerprint: 0), part, 0))
+            return large.append((KeyLine(database: database, key: name.array, fingerprint: 0), part, CellPosition()))
         }
         guard let fingerprint = handle.fingerprint(key: clusterKey) else { return }
         parts[part].sum &+= fingerprint

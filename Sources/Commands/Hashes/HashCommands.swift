@@ -84,10 +84,8 @@ private func set(_ call: inout Invocation) throws(CommandError) -> Int {
     try call.requireShortName(at: 1, writes: pairs.count)
     let hash = try call.collectionToFill(1, .hash)
     var created = 0
-    for pair in hash.batch(pairs) {
-        let field = hash.elementToChange(call.arguments[2 * pair])
-        if !field.exists { created += 1 }
-        field.set(call.arguments.value(2 * pair + 1))
+    for pair in hash.batch(pairs) where hash.set(call.arguments[2 * pair], to: call.arguments.value(2 * pair + 1)) {
+        created += 1
     }
     hash.notify("hset")
     return created

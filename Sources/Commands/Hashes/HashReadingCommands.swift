@@ -6,14 +6,18 @@ import NodeState
 import RESP
 
 let hashReadingCommands: [Command] = [
-    row("HGETALL", "Reads a whole hash as field-value pairs, in no particular order.", "O(N) for a hash of N fields.") {
+    row(
+        "HGETALL",
+        "Reads a whole hash as field-value pairs. Up to 512 fields are in the order in which this node got them.",
+        "O(N) for a hash of N fields."
+    ) {
         (call) throws(CommandError) in try reply(&call, [.names, .values])
     },
-    row("HKEYS", "Lists the field names of a hash, in no particular order.", "O(N) for a hash of N fields.") {
+    row("HKEYS", "Lists the field names of a hash, in the order of HGETALL.", "O(N) for a hash of N fields.") {
         (call) throws(CommandError) in try reply(&call, .names)
     },
     row(
-        "HVALS", "Lists the values of a hash without their field names, in no particular order.",
+        "HVALS", "Lists the values of a hash without their field names, in the order of HGETALL.",
         "O(N) for a hash of N fields."
     ) {
         (call) throws(CommandError) in try reply(&call, .values)

@@ -6,7 +6,7 @@ import CRDT
 
 struct AbandonedTables {
     fileprivate struct Item {
-        let table: UnsafeMutablePointer<Table>
+        let cells: UnsafeMutablePointer<CollectionStorage>
         /// The entries before this position have been freed.
         var position: UInt64? = 0
 
@@ -15,23 +15,28 @@ struct AbandonedTables {
             var left = bucketsMax
             while left > 0, let at = position {
                 left -= 1
-                position = table.pointee.visit(at) { partition.free($0.entry) }
+                position = cells.pointee.visitLoose(at) { partition.free($0.entry) }
             }
             guard position == nil else { return false }
-            partition.ownedBytes -= table.pointee.bucketBytes
-            table.pointee.removeBuckets(&partition.arena, partition.pages)
-            table.deinitialize(count: 1)
-            table.deallocate()
+            let before = cells.pointee.packed.footprintBytes
+            let isDone = cells.pointee.packed.free(blocksMax: bucketsMax)
+            partition.ownedBytes -= before - cells.pointee.packed.footprintBytes
+            guard isDone else { return false }
+            cells.pointee.freeBuckets(&partition)
+            cells.deinitialize(count: 1)
+            cells.deallocate()
             return true
         }
 
         /// When the partition ends: frees everything that is not in its arena.
         func releaseOwned(_ pages: PageSource) {
             var position = position
-            while let at = position { position = table.pointee.visit(at) { Partition.releaseOwned($0.entry) } }
-            table.pointee.releaseArrays(pages)
-            table.deinitialize(count: 1)
-            table.deallocate()
+            while let at = position {
+                position = cells.pointee.visitLoose(at) { Partition.releaseOwned($0.entry, pages) }
+            }
+            cells.pointee.releaseArrays(pages)
+            cells.deinitialize(count: 1)
+            cells.deallocate()
         }
     }
 
@@ -44,7 +49,7 @@ struct AbandonedTables {
     var isEmpty: Bool { items.isEmpty }
 
     fileprivate mutating func append(_ item: Item) {
-        bytes += item.table.pointee.bytesPerEntry * item.table.pointee.count + item.table.pointee.bucketBytes
+        bytes += item.cells.pointee.footprintBytes
         items.append(item)
     }
 
@@ -55,10 +60,10 @@ struct AbandonedTables {
 }
 
 extension Partition {
-    /// Frees a detached table of a collection with all its entries, now or in slices.
-    mutating func abandon(_ table: UnsafeMutablePointer<Table>) {
-        var item = AbandonedTables.Item(table: table)
-        if table.pointee.count > AbandonedTables.entriesFreedAtOnceMax || faults.contains(.takesLargePaths) {
+    /// Frees the detached cells of a collection, now or in slices.
+    mutating func abandon(_ cells: UnsafeMutablePointer<CollectionStorage>) {
+        var item = AbandonedTables.Item(cells: cells)
+        if cells.pointee.count > AbandonedTables.entriesFreedAtOnceMax || faults.contains(.takesLargePaths) {
             return collections.abandoned.append(item)
         }
         _ = item.free(bucketsMax: .max, &self)
@@ -86,7 +91,7 @@ extension UnsafeMutablePointer<Collection> {
     }
 
     /// Frees the collection and its indexes, and returns its cells.
-    fileprivate func destroy() -> UnsafeMutablePointer<Table> {
+    fileprivate func destroy() -> UnsafeMutablePointer<CollectionStorage> {
         var uncountedBytes = 0
         let cells = detachCells(&uncountedBytes)
         pointee.order?.deinitialize(count: 1)
@@ -100,16 +105,15 @@ extension UnsafeMutablePointer<Collection> {
 
 extension CollectionList {
     /// When the partition ends: frees everything that is not in its arena.
-    func releaseAll(in tables: UnsafeMutablePointer<Table>, databaseCount: Int, _ pages: PageSource) {
-        for database in 0..<databaseCount {
-            var position: UInt64? = isEmpty ? nil : 0
-            while let at = position {
-                position = tables[database].visit(at) { slot in
-                    guard slot.entry.kind == .collection else { return }
-                    AbandonedTables.Item(table: slot.entry.collection.destroy()).releaseOwned(pages)
-                }
-            }
-        }
+    func releaseAbandoned(_ pages: PageSource) {
         for item in abandoned.items { item.releaseOwned(pages) }
+    }
+}
+
+extension Entry {
+    /// The same for the entry of a collection.
+    func releaseCollection(_ pages: PageSource) {
+        if !isClosed { AbandonedTables.Item(cells: collection.destroy()).releaseOwned(pages) }
+        BlockMemory.free(address, ownerBytes)
     }
 }

@@ -4,16 +4,16 @@ import CRDT
 
 extension Partition {
     /// Visits the cells, including collection elements, from a position to the end of its bucket. Returns the next
-    /// bucket's position, or nil after the last. The body may remove only the cell that it is given.
+    /// bucket's position, or nil after the last. The entry of a packed cell is lent for the call.
     @inline(__always)
     func visitCells(
-        _ database: Int, from position: UInt64, _ body: (CellPlace, SlotPosition) -> Void
+        _ database: Int, from position: UInt64, _ body: (CellPlace, Entry) -> Void
     ) -> UInt64? {
         tables[database].visit(position) { slot in
             if slot.entry.kind == .collection {
-                slot.entry.collection.forEachCell(body)
+                slot.entry.forEachCell(database: database, body)
             } else {
-                body(CellPlace(database: database, key: slot.entry.key), slot)
+                body(CellPlace(database: database, key: slot.entry.key), slot.entry)
             }
         }
     }
@@ -29,11 +29,27 @@ extension Partition {
         return places
     }
 
-    /// The entry of a cell, whether visible or not.
-    func entry(at place: CellPlace) -> Entry? {
+    /// The entry of a key or a loose cell, whether visible or not.
+    func looseEntry(at place: CellPlace) -> Entry? {
         guard place.isInCollection else { return tables[place.database].find(place.key, hash(of: place.key))?.entry }
-        guard let collection = findCollection(of: place) else { return nil }
+        guard let owner = owner(of: place), !owner.isClosed else { return nil }
+        let collection = owner.collection
         return collection.pointee.storage.find(place.element, collection.pointee.storage.hash(of: place))?.entry
+    }
+
+    /// Calls `body` with the entry of any cell, which is lent if the cell is packed.
+    mutating func withEntry(at place: CellPlace, _ body: (Entry?) -> Void) {
+        guard place.isInCollection, let collection = findCollection(of: place) else {
+            return body(looseEntry(at: place))
+        }
+        let hash = collection.pointee.storage.hash(of: place)
+        let loose = collection.pointee.storage.find(place.element, hash)?.entry
+        guard loose == nil, place.part == .element else { return body(loose) }
+        PackedCell.withScratch { scratch in
+            let spot = collection.pointee.storage.packed.locate(place.element, hash)
+            guard let cell = collection.pointee.storage.packed.cell(at: spot, scratch) else { return body(nil) }
+            cell.withEntry(body)
+        }
     }
 
     /// Calls `body` with the cell's handle. A missing collection is created, and dropped again if it stays empty.
@@ -59,7 +75,7 @@ struct CellCursor: Sendable {
     private var position: UInt64 = 0
     /// Large collections of the previous bucket that remain to be visited, and the position within the last one.
     private var collections: [DatabaseKey] = []
-    private var positionInCollection: UInt64 = 0
+    private var positionInCollection = CellPosition()
 
     static let smallCollectionMax = 256
 
@@ -87,10 +103,11 @@ struct CellCursor: Sendable {
                 guard entry.kind == .collection else {
                     return body(CellPlace(database: database, key: entry.key), entry)
                 }
-                if entry.collection.pointee.storage.count <= Self.smallCollectionMax,
-                    !partition.pointee.faults.contains(.takesLargePaths)
+                if entry.isClosed
+                    || entry.collection.pointee.storage.count <= Self.smallCollectionMax
+                        && !partition.pointee.faults.contains(.takesLargePaths)
                 {
-                    return entry.collection.forEachCell { body($0, $1.entry) }
+                    return entry.forEachCell(database: database, body)
                 }
                 let type = entry.collection.pointee.type
                 large.append(DatabaseKey(CellPlace(database: database, key: entry.key, type: type, part: .whole)))
@@ -106,10 +123,83 @@ struct CellCursor: Sendable {
     ) {
         // It may have been removed or replaced since.
         let found = key.withPlace { partition.pointee.findCollection(of: $0) }
-        let next = found.flatMap { collection in
-            collection.pointee.storage.visit(positionInCollection) { body(collection.place(of: $0), $0.entry) }
-        }
-        positionInCollection = next ?? 0
+        let next = found?.visitCells(from: positionInCollection, &partition.pointee.ownedBytes, body)
+        positionInCollection = next ?? CellPosition()
         if next == nil { collections.removeLast() }
+    }
+}
+
+/// Where a walk of a collection's cells resumes. It stays valid while cells are written, packed and unpacked, so the walk
+/// visits each cell that exists throughout exactly once.
+public struct CellPosition: Sendable {
+    fileprivate var hash: UInt64 = 0
+    /// In a list or stream: the name of the next cell. Nil before the first.
+    fileprivate var name: [UInt8]?
+
+    public init() {}
+}
+
+extension UnsafeMutablePointer<Collection> {
+    /// Visits all cells, visible or not, and lends an entry for each packed one. Those of a small hash are in their order.
+    @inline(never)
+    func forEachCell(_ body: (CellPlace, Entry) -> Void) {
+        guard pointee.storage.packed.layout == .sequence else {
+            var position: UInt64? = 0
+            while let at = position { position = visitCells(byHash: at, body) }
+            return
+        }
+        pointee.storage.packed.forEach { $0.withEntry { body(place(ofElement: $0.key), $0) } }
+        forEachLooseCell { body($0, $1.entry) }
+    }
+
+    /// The same for some cells. Returns the position of the next ones, or nil after the last.
+    func visitCells(from position: CellPosition, _ ownedBytes: inout Int, _ body: (CellPlace, Entry) -> Void)
+        -> CellPosition?
+    {
+        var next = CellPosition()
+        if pointee.storage.packed.layout == .sequence {
+            next.name = visitCells(byName: position.name, ElementRanks(self, &ownedBytes), body)
+            return next.name == nil ? nil : next
+        }
+        guard let hash = visitCells(byHash: position.hash, body) else { return nil }
+        next.hash = hash
+        return next
+    }
+
+    private func visitCells(byHash position: UInt64, _ body: (CellPlace, Entry) -> Void) -> UInt64? {
+        pointee.storage.visitByHash(
+            position, loose: { body(place(of: $0), $0.entry) },
+            packed: { $0.withEntry { body(place(ofElement: $0.key), $0) } })
+    }
+
+    private func visitCells(byName first: [UInt8]?, _ ranks: ElementRanks, _ body: (CellPlace, Entry) -> Void)
+        -> [UInt8]?
+    {
+        if first == nil, let marks = marksCell { body(place(of: marks), marks.entry) }
+        // Gone cells have no position. They are rare, and a longer step amortizes the scan that finds them.
+        let hasGone = pointee.storage.goneCount > 0
+        let start = first?.withView { ranks.countBefore($0) } ?? 0
+        let cellsMax = Swift.max(
+            pointee.storage.packed.packing.blockCellsMax / 4, hasGone ? pointee.storage.looseCount : 0)
+        let end = Swift.min(start + cellsMax, ranks.count)
+        var next: [UInt8]?
+        var index = start
+        func visit(_ entry: Entry) -> Bool {
+            if index == end { next = entry.key.array } else { body(place(ofElement: entry.key), entry) }
+            index += 1
+            return true
+        }
+        ranks.visit(start..<Swift.min(end + 1, ranks.count), reversed: false, loose: visit) { cell in
+            cell.withEntry { _ = visit($0) }
+            return true
+        }
+        guard hasGone else { return next }
+        forEachLooseCell { place, slot in
+            guard place.part == .element, slot.entry.isGone, first?.withView({ $0 <= place.element }) ?? true,
+                next?.withView({ place.element < $0 }) ?? true
+            else { return }
+            body(place, slot.entry)
+        }
+        return next
     }
 }

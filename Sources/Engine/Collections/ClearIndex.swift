@@ -38,6 +38,14 @@ extension UnsafeMutablePointer<Collection> {
         pointee.clearIndex = nil
     }
 
+    /// The index has only loose cells. Those that were packed since the last clear join it, unless they are so many that
+    /// their writes have amortized another scan.
+    func completeClearIndex(_ partition: inout Partition) {
+        guard pointee.clearIndex != nil else { return }
+        if pointee.storage.packed.count > pointee.storage.looseCount { return forgetClearIndex() }
+        unpackAll(where: { _ in true }, &partition)
+    }
+
     /// The cells that a clear may change, and the earliest stamp of the others. Nil if a scan is needed or cheaper.
     func indexedCells(clearedBy frame: FrameContext) -> (affected: [DatabaseKey], earliestKept: Stamp?)? {
         guard let index = pointee.clearIndex else { return nil }

@@ -1,4 +1,4 @@
-/// A hash, set, list or sorted set: a table of cells under a key.
+/// The cells of a hash, set, list, sorted set or stream under a key. A small one is usually a `ClosedCollection` instead.
 ///
 /// Elements are cells, like keys, and use the same functions to write, merge, settle and roll back. The collection
 /// itself has no history. An entry of kind `collection` in the database's table owns it; that entry is created with the
@@ -42,7 +42,19 @@ struct Collection: ~Copyable {
     var isFlushed = false
     /// The cells that the draft has written.
     var draftedCells = Chain()
-    /// For a list or a sorted set.
+    /// In the partition's list of collections that were opened since the last frame ended.
+    var isOpened = false
+    /// In the queue of `StampSharing`.
+    var awaitsSharing = false
+    /// The last clear of a peer has scanned many packed cells and left them.
+    var hasSurvivedClear = false
+    /// Counts the elements that the current frame has added to a list, to make their names unique.
+    var elementsNamed: UInt64 = 0
+    /// The bytes of the closed form that the pointer to this has replaced.
+    var closedWord: UInt64 = 0
+    /// Hashes of the loose cells that the current frame may have left plain.
+    var packable: [UInt64] = []
+    /// For the loose cells of a list, stream or sorted set, once there is one.
     var order: UnsafeMutablePointer<ElementOrder>?
     /// Nil until the key holds another type too.
     var latestWrites: UnsafeMutablePointer<LatestWrites>?
@@ -60,11 +72,14 @@ struct Collection: ~Copyable {
 }
 
 extension Entry {
+    /// For the entry of an open collection.
     var collection: UnsafeMutablePointer<Collection> {
         get {
-            valueAddress.loadUnaligned(as: UnsafeMutableRawPointer.self).assumingMemoryBound(to: Collection.self)
+            precondition(!isClosed, "a closed collection is used without being opened")
+            return valueAddress.loadUnaligned(as: UnsafeMutableRawPointer.self).assumingMemoryBound(to: Collection.self)
         }
         nonmutating set {
+            isClosed = false
             valueAddress.storeBytes(of: UnsafeMutableRawPointer(newValue), as: UnsafeMutableRawPointer.self)
         }
     }
@@ -77,6 +92,20 @@ extension Entry {
 }
 
 extension UnsafeMutablePointer<Collection> {
+    /// An empty collection. The caller points the entry at it.
+    @inline(__always)
+    static func allocate(_ type: ValueType, _ database: Int, _ owner: Entry, _ partition: inout Partition) -> Self {
+        // Readers of the system databases expect an entry for every cell.
+        let packing = database < Limits.databasesMax ? partition.collections.packing : .off
+        let collection = allocate(capacity: 1)
+        collection.initialize(
+            to: Collection(
+                storage: CollectionStorage(type, packing, hashSeed: partition.hashSeed), type: type, database: database,
+                owner: owner))
+        partition.ownedBytes += Collection.bytes
+        return collection
+    }
+
     /// The number of visible elements.
     @inline(__always)
     var count: Int {
@@ -84,10 +113,11 @@ extension UnsafeMutablePointer<Collection> {
         return entries > 0 && marksCell?.entry.isGone == false ? entries - 1 : entries
     }
 
-    /// Must be called before an element is written, so that the order and the indexes follow.
+    /// Must be called before an element is written, so that it is loose, and the order and the indexes follow.
     @inline(__always)
-    func willChange(_ name: ByteView, _ hash: UInt64, _ ownedBytes: inout Int) {
-        leaveOrder(name, hash, &ownedBytes)
+    func willChange(_ name: ByteView, _ hash: UInt64, _ partition: inout Partition) {
+        if pointee.storage.packed.layout != .none { unpack(name, hash, &partition) }
+        leaveOrder(name, hash, &partition.ownedBytes)
         noteWritten(hash)
     }
 
@@ -97,6 +127,11 @@ extension UnsafeMutablePointer<Collection> {
         return CellPlace(
             database: pointee.database, key: pointee.owner.key, type: pointee.type,
             part: pointee.storage.isMarks(slot) ? .deadline : .element, element: entry.key)
+    }
+
+    @inline(__always)
+    func place(ofElement name: ByteView) -> CellPlace {
+        CellPlace(database: pointee.database, key: pointee.owner.key, type: pointee.type, part: .element, element: name)
     }
 
     /// Memory usage including the elements, estimated from a sample.

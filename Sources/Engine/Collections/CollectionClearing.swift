@@ -23,6 +23,7 @@ struct CollectionClear {
 
     func apply(_ partition: inout Partition, _ context: inout ExecutionContext) {
         partition.touch(collection)
+        collection.completeClearIndex(&partition)
         let (affected, earliestKept) =
             collection.indexedCells(clearedBy: frame) ?? replaceTable(&partition, &context)
         for cell in affected { partition.mergeClear(cell, frame, &context) }
@@ -43,8 +44,11 @@ struct CollectionClear {
         var kept: [(entry: Entry, hash: UInt64)] = []
         var affected: [DatabaseKey] = []
         var (index, names) = (ClearIndex(), SharedKeyNames())
-        if collection.hasHistories(after: partition.settleCut) || !hasSeenAll(&partition) {
-            collection.forEachCell { place, slot in
+        let formerCount = collection.pointee.storage.count
+        let scans = collection.hasHistories(after: partition.settleCut) || !hasSeenAll(&partition)
+        if scans {
+            clearPacked(&partition)
+            collection.forEachLooseCell { place, slot in
                 let (entry, hash) = (slot.entry, collection.pointee.storage.hash(of: slot))
                 if entry.isPlain(coveredBy: frame) { return }
                 kept.append((entry, hash))
@@ -54,21 +58,41 @@ struct CollectionClear {
                 index.unsorted.append(hash)
             }
         }
-        if kept.count < collection.pointee.storage.count {
-            if collection.pointee.type.rules.hasStreamCells, !kept.isEmpty {
+        let keptCount = scans ? kept.count + collection.pointee.storage.packed.count : 0
+        if keptCount < formerCount {
+            if collection.pointee.type.rules.hasStreamCells, keptCount > 0 {
                 partition.noteOvertaken(nil, in: collection, by: frame)
             }
             for (entry, hash) in kept { collection.pointee.storage.detach(entry, hash, &partition.arena) }
             partition.resurrectedKeys.noteVanishing(collection.pointee.latest)
             let cleared = collection.detachCells(&partition.ownedBytes)
             partition.announceClear(of: collection, &context)
+            if keptCount > 0 { swap(&collection.pointee.storage.packed, &cleared.pointee.packed) }
             partition.abandon(cleared)
             for (entry, hash) in kept { collection.reinsert(entry, hash, &partition) }
         }
         // A stream is not cleared when it runs empty, and its groups need the step above.
-        let cellsMin = partition.faults.contains(.takesLargePaths) ? 1 : ClearIndex.cellsMin
-        if kept.count >= cellsMin, !collection.pointee.type.rules.hasStreamCells { collection.keepClearIndex(index) }
-        return (affected, index.plain.earliest)
+        if kept.count >= cellsMin(&partition), !collection.pointee.type.rules.hasStreamCells {
+            collection.keepClearIndex(index)
+        }
+        return (
+            affected, [index.plain.earliest, collection.pointee.storage.packed.earliestStamp].compactMap(\.self).min()
+        )
+    }
+
+    private func cellsMin(_ partition: inout Partition) -> Int {
+        partition.faults.contains(.takesLargePaths) ? 1 : ClearIndex.cellsMin
+    }
+
+    /// The survivors stay packed. If clears keep scanning many of them, they are unpacked for the index.
+    private func clearPacked(_ partition: inout Partition) {
+        collection.changePacked(&partition.ownedBytes) { $0.removeAll(where: frame.clears) { _ in } }
+        guard collection.pointee.storage.packed.count >= cellsMin(&partition),
+            !collection.pointee.storage.packed.isSmall,
+            !collection.pointee.type.rules.hasStreamCells
+        else { return collection.pointee.hasSurvivedClear = false }
+        guard collection.pointee.hasSurvivedClear else { return collection.pointee.hasSurvivedClear = true }
+        collection.unpackAll(where: { _ in true }, &partition)
     }
 
     /// For assertions. Large collections are not checked, so that a debug build has the complexity of a release build.
@@ -77,7 +101,7 @@ struct CollectionClear {
             return false
         }
         var isFound = false
-        collection.forEachCell { isFound = isFound || $1.entry.isPlain(coveredBy: frame) }
+        collection.forEachCell { isFound = isFound || $1.isPlain(coveredBy: frame) }
         return isFound
     }
 
@@ -92,10 +116,15 @@ struct CollectionClear {
 
 }
 
+extension FrameContext {
+    /// Whether a clear in this frame removes a plain value.
+    fileprivate func clears(_ written: Stamp) -> Bool { written < stamp && covers(written) }
+}
+
 extension Entry {
     fileprivate func isPlain(coveredBy clear: FrameContext) -> Bool {
-        guard stamp < clear.stamp else { return false }
-        return kind == .marked ? MarkedValue(self).isRemoved(by: clear.covers) : !isUnsettled && clear.covers(stamp)
+        guard kind == .marked else { return !isUnsettled && clear.clears(stamp) }
+        return stamp < clear.stamp && MarkedValue(self).isRemoved(by: clear.covers)
     }
 
     /// The entry only records removed increments, so another remove does not change it.
@@ -122,7 +151,7 @@ extension UnsafeMutablePointer<Collection> {
         var position: UInt64? = 0
         var isFound = false
         while let at = position, !isFound {
-            position = pointee.storage.visit(at) { slot in
+            position = pointee.storage.visitLoose(at) { slot in
                 if !pointee.storage.isMarks(slot), slot.entry.hasAnythingToRemove { isFound = true }
             }
         }

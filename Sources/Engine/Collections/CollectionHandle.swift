@@ -11,7 +11,9 @@ public enum CollectionAccess {
     case found(CollectionHandle)
 }
 
-/// An element returned by a scan. Valid until the next write to the partition.
+/// An element returned by a scan. Valid until the next write to the partition, except for the parts that a block does not
+/// hold as bytes: the name of a list element or of an integer in a set, and a stream entry. These last until the closure
+/// returns, or until the next call of `CollectionHandle.element(at:)` or `CollectionHandle.randomElement`.
 public struct CollectionElement {
     public let name: ByteView
     public let value: StringValue
@@ -19,6 +21,8 @@ public struct CollectionElement {
     public let id: UInt
     /// For a hash field.
     public let deadlineMilliseconds: Int64?
+    /// Of the latest write. Nil for the current frame's.
+    let stamp: Stamp?
 
     /// For a member of a sorted set.
     public var score: Double {
@@ -44,6 +48,21 @@ public struct CollectionElement {
     }
 }
 
+extension CollectionElement {
+    @inline(__always)
+    init(_ cell: PackedCell) {
+        self.init(name: cell.name, value: cell.value, id: cell.id, deadlineMilliseconds: nil, stamp: cell.stamp)
+    }
+
+    @inline(__always)
+    init(_ entry: Entry, _ value: StringValue, deadlineMilliseconds: Int64? = nil) {
+        self.init(
+            name: entry.key, value: value, id: UInt(bitPattern: entry.address),
+            deadlineMilliseconds: deadlineMilliseconds,
+            stamp: entry.isDrafted ? nil : entry.stamp)
+    }
+}
+
 extension CollectionHandle {
     @inline(__always)
     private func shown(_ cell: SlotPosition) -> CollectionElement {
@@ -52,12 +71,10 @@ extension CollectionHandle {
         if entry.kind == .counter, entry.hasDeadline, entry.deadlineMilliseconds <= now {
             // Only increments made after the deadline, by a region that had not received it, are left.
             let left = CompactCounter(entry).state.visible(at: now)?.withView { $0.canonicalInteger }
-            return CollectionElement(
-                name: entry.key, value: .integer(left ?? 0), id: UInt(bitPattern: entry.address),
-                deadlineMilliseconds: nil)
+            return CollectionElement(entry, .integer(left ?? 0))
         }
         return CollectionElement(
-            name: entry.key, value: key.value(of: entry), id: UInt(bitPattern: entry.address),
+            entry, key.value(of: entry),
             deadlineMilliseconds: entry.hasDeadline ? key.deadline(of: cell) : nil)
     }
 }
@@ -72,6 +89,7 @@ public struct CollectionHandle {
     /// Whether the key has an entry of another type too.
     public var isContested: Bool { collection.pointee.isContested }
 
+    /// For reading. A write needs `elementToChange`.
     @inline(__always)
     public func element(_ name: ByteView) -> KeyHandle {
         KeyHandle(
@@ -81,9 +99,7 @@ public struct CollectionHandle {
 
     /// The stamp of the element's latest write.
     public func stamp(of element: CollectionElement) -> Stamp {
-        guard let address = UnsafeMutableRawPointer(bitPattern: element.id) else { return .zero }
-        let entry = Entry(address: address)
-        return entry.isDrafted ? key.partition.pointee.draftStamp : entry.stamp
+        element.stamp ?? key.partition.pointee.draftStamp
     }
 
     /// Wraps the range of a loop that writes up to one element per step. Two steps may name the same element.
@@ -101,10 +117,7 @@ public struct CollectionHandle {
 
     var visible: VisibleValue {
         var elements: [(name: [UInt8], value: [UInt8])] = []
-        collection.forEachCell { place, slot in
-            if place.part != .element || slot.entry.isGone { return }
-            elements.append((place.element.array, key.bytes(of: shown(slot).value)?.array ?? []))
-        }
+        forEach { elements.append(($0.name.array, key.bytes(of: $0.value)?.array ?? [])) }
         return VisibleValue(type, cells: elements)
     }
 
@@ -112,13 +125,9 @@ public struct CollectionHandle {
 
     /// Adds a member to a set. Returns whether it is new.
     public func add(_ name: ByteView) -> Bool {
-        let member = element(name)
-        let isNew = member.liveEntry() == nil
+        let isNew = !element(name).exists
         // With peers an existing member is written again, so that the add wins over a concurrent remove.
-        if !isNew, key.isStandalone { return false }
-        noteWrite(isNews: isNew)
-        collection.noteWritten(member.hash)
-        member.set(.bytes(.empty))
+        if isNew || !key.isStandalone { set(name, to: .bytes(.empty), isNews: isNew) }
         return isNew
     }
 
@@ -129,33 +138,56 @@ public struct CollectionHandle {
 
     /// Returns whether the element existed. Removing the last element removes the whole key.
     public func remove(_ name: ByteView) -> Bool {
-        let element = elementToChange(name)
-        guard element.exists else { return false }
+        noteWrite(isNews: true)
+        if !key.drafts, collection.count > 1, let packed = PackedElement(name, in: collection, key.partition) {
+            if packed.stamp == nil { return false }
+            if packed.write(nil, key.context) { return true }
+        }
+        guard element(name).exists else { return false }
         if collection.count == 1, !collection.emptiesCellByCell {
             key.partitionDraft.flush(collection)
         } else {
-            element.delete()
+            elementToChange(name).delete()
         }
         return true
     }
 
-    /// Visits all elements in hash order.
+    /// Visits all elements. The fields of a small hash are in the order of their arrival at this node.
     public func forEach(_ body: (CollectionElement) -> Void) {
         var position: UInt64? = 0
         while let at = position { position = visit(from: at, body) }
     }
 
-    /// Visits the elements from a hash position to the end of its bucket. Returns the next bucket's position, or nil
-    /// after the last.
+    /// Visits some elements, beginning at position 0. Returns the next position, or nil after the last.
+    ///
+    /// In a hash, set or sorted set a position is a hash, and stays valid across writes. In a list or stream it does not.
     public func visit(from position: UInt64, _ body: (CollectionElement) -> Void) -> UInt64? {
-        collection.pointee.storage.visit(position) { slot in
-            if !slot.entry.isGone, !collection.pointee.storage.isMarks(slot) { body(shown(slot)) }
+        guard collection.pointee.storage.packed.layout == .sequence else {
+            return collection.pointee.storage.visitByHash(
+                position,
+                loose: { if !$0.entry.isGone, !collection.pointee.storage.isMarks($0) { body(shown($0)) } },
+                packed: { body(CollectionElement($0)) })
         }
+        let start = min(Int(clamping: position), count)
+        let end = min(start + collection.pointee.storage.packed.packing.blockCellsMax, count)
+        visit(start..<end) {
+            body($0)
+            return true
+        }
+        return end == count ? nil : UInt64(end)
     }
 
     /// A random element, or nil if the collection is empty.
     public func randomElement() -> CollectionElement? {
         if collection.count == 0 { return nil }
+        let packedCount = collection.pointee.storage.packed.count
+        if packedCount > 0, case let place = randomNumber(below: count), place < packedCount {
+            let scratch = key.context.pointee.placedScratch
+            return CollectionElement(
+                collection.pointee.storage.packed.layout == .sequence
+                    ? collection.pointee.storage.packed.sequence.cell(at: place, scratch)
+                    : collection.pointee.storage.packed.named.randomCell(&key.context.pointee.random, scratch))
+        }
         var chosen: CollectionElement?
         var (seen, buckets) = (0, 0)
         var position: UInt64? = key.context.pointee.random.next()

@@ -52,9 +52,9 @@ extension UnsafeMutablePointer<Collection> {
         if horizon == pointee.flaggedHorizon { return count == 0 }
         if horizon > pointee.latest.unixMilliseconds, pointee.draftedCells.isEmpty { return true }
         var position: UInt64? = 0
-        var hasSurvivor = false
+        var hasSurvivor = pointee.storage.packed.hasStamp { $0.unixMilliseconds >= horizon }
         while let at = position, !hasSurvivor {
-            position = pointee.storage.visit(at) { slot in
+            position = pointee.storage.visitLoose(at) { slot in
                 if !pointee.storage.isMarks(slot), slot.entry.outlives(horizon) { hasSurvivor = true }
             }
         }
@@ -65,13 +65,15 @@ extension UnsafeMutablePointer<Collection> {
     @inline(__always)
     func hides(_ entry: Entry) -> Bool { pointee.flaggedHorizon != 0 && !entry.outlives(pointee.flaggedHorizon) }
 
-    /// Flags exactly the elements that the horizon hides. Zero clears the flags.
-    func flagElements(before horizon: Int64, _ ownedBytes: inout Int) {
+    /// Flags exactly the elements that the horizon hides. Zero clears the flags. Only entries have flags, so these
+    /// elements are unpacked; they are about to be removed.
+    func flagElements(before horizon: Int64, _ partition: inout Partition) {
+        if horizon != 0 { unpackAll(where: { $0.unixMilliseconds < horizon }, &partition) }
         pointee.flaggedHorizon = horizon
         let now = pointee.order?.pointee.hiddenUpToMilliseconds ?? .min
-        forgetOrder(&ownedBytes)
+        forgetOrder(&partition.ownedBytes)
         var elements: [Entry] = []
-        forEachCell { if $0.part == .element, !$1.entry.isDrafted { elements.append($1.entry) } }
+        forEachLooseCell { if $0.part == .element, !$1.entry.isDrafted { elements.append($1.entry) } }
         for entry in elements {
             if entry.kind == .general { entry.setHorizon(horizon) }
             pointee.storage.setGone(entry, entry.isExpired(at: now) || hides(entry))
@@ -117,9 +119,9 @@ struct CollectionLifetime {
         // Then `isExpired` hides the whole collection.
         if horizon > collection.pointee.latest.unixMilliseconds, collection.pointee.draftedCells.isEmpty { horizon = 0 }
         if horizon == collection.pointee.flaggedHorizon || collection.pointee.isFlushed { return }
-        collection.flagElements(before: horizon, &partition.pointee.ownedBytes)
+        collection.flagElements(before: horizon, &partition.pointee)
         // Only the general form can represent a partly expired counter.
-        collection.forEachCell { place, slot in
+        collection.forEachLooseCell { place, slot in
             guard slot.entry.kind == .counter, !slot.entry.isGone, slot.entry.hasValue(before: horizon) else { return }
             place.element.array.withView { name in
                 CompactCounter.generalize(slot, cell(name, partition.pointee.hash(of: name)))
@@ -193,13 +195,13 @@ struct CollectionLifetime {
         let horizon = collection.pointee.flaggedHorizon
         if partition.pointee.faults.contains(.keepsHiddenParts) { return }
         var names: [[UInt8]] = []
-        collection.forEachCell { place, slot in
+        collection.forEachLooseCell { place, slot in
             if place.part == .element, slot.entry.hasValue(before: horizon) { names.append(place.element.array) }
         }
         for name in names {
             name.withView { name in
                 let element = cell(name, partition.pointee.hash(of: name))
-                collection.willChange(name, element.hash, &partition.pointee.ownedBytes)
+                collection.willChange(name, element.hash, &partition.pointee)
                 element.compose([.removeExpired])
             }
         }
@@ -214,7 +216,7 @@ struct CollectionLifetime {
             !collection.isExpired(at: now), !collection.pointee.isContested
         else { return }
         var isDivided = false
-        collection.forEachCell { _, slot in
+        collection.forEachLooseCell { _, slot in
             if slot.entry.isUnsettled, slot.entry.hasValue(before: horizon), slot.entry.outlives(horizon) {
                 isDivided = true
             }

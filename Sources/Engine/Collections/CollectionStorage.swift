@@ -1,18 +1,23 @@
 /// The cells of one collection. All code finds, visits, inserts and removes them through this type.
 ///
-/// It has one form so far: a hash table with an entry for each cell. The cell with the lifetime marks has no name, and a hash
-/// of its own.
+/// A cell is either packed into a block, or loose: an entry in the table. The cell with the lifetime marks is always loose. It
+/// has no name, and a hash of its own.
 import Base
 import CRDT
 
 struct CollectionStorage: ~Copyable {
     /// The first field, so that its address is the collection's: see `Partition.collection(of:)`.
     fileprivate var table: Table
+    var packed: PackedCells
 
-    init(hashSeed: UInt64) { table = Table(hashSeed: hashSeed) }
+    init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64) {
+        table = Table(hashSeed: hashSeed)
+        packed = PackedCells(type, packing, hashSeed: hashSeed)
+    }
 
     /// All cells, including the marks and those that readers do not see.
-    @inline(__always) var count: Int { table.count }
+    @inline(__always) var count: Int { table.count &+ packed.count }
+    @inline(__always) var looseCount: Int { table.count }
     @inline(__always) var goneCount: Int { table.goneCount }
     /// Cells that have a deadline.
     @inline(__always) var volatileCount: Int { table.volatileCount }
@@ -25,6 +30,8 @@ struct CollectionStorage: ~Copyable {
         place.part == .deadline ? marksHash : hash(of: place.element)
     }
 
+    // MARK: loose cells
+
     @inline(__always)
     func find(_ name: ByteView, _ hash: UInt64) -> SlotPosition? { table.find(name, hash) }
 
@@ -34,7 +41,7 @@ struct CollectionStorage: ~Copyable {
 
     /// Visits the cells from a position to the end of its bucket. Returns the next position, or nil after the last bucket.
     @inline(__always)
-    func visit(_ position: UInt64, _ body: (SlotPosition) -> Void) -> UInt64? { table.visit(position, body) }
+    func visitLoose(_ position: UInt64, _ body: (SlotPosition) -> Void) -> UInt64? { table.visit(position, body) }
 
     /// Visits the whole bucket that contains the position, for random samples.
     @inline(__always)
@@ -47,20 +54,96 @@ struct CollectionStorage: ~Copyable {
 
     /// Takes a cell out without freeing it. The caller adjusts the counts, or discards the remaining cells.
     mutating func detach(_ entry: Entry, _ hash: UInt64, _ arena: inout Arena) {
-        if let slot = table.find(hash, where: { $0.address == entry.address }) { table.remove(slot, hash, &arena) }
+        if let slot = table.find(hash, where: { $0.address == entry.address }) { detach(slot, hash, &arena) }
+    }
+
+    @inline(__always)
+    mutating func detach(_ slot: SlotPosition, _ hash: UInt64, _ arena: inout Arena) {
+        table.remove(slot, hash, &arena)
     }
 
     /// Continues a resize, which otherwise only inserts do. Returns the change of `bucketBytes`.
     @inline(__always)
     mutating func tidy(_ arena: inout Arena, _ pages: PageSource) -> Int {
         let before = table.bucketBytes
+        if before == 0 { return 0 }
         if table.isMoving { table.move(bucketsMax: 4, &arena, pages) } else { table.shrinkIfSparse(&arena, pages) }
         return table.bucketBytes - before
     }
 
+    /// Empties the table without freeing its entries.
+    mutating func freeBuckets(_ partition: inout Partition) {
+        if table.bucketBytes == 0 { return }
+        partition.ownedBytes -= table.bucketBytes
+        table.removeBuckets(&partition.arena, partition.pages)
+    }
+
+    // MARK: both forms
+
+    /// Returns the new entries, which the caller takes into the collection's indexes.
+    mutating func unpackAll(where matches: (Stamp) -> Bool, _ partition: inout Partition) -> [Entry] {
+        var entries: [Entry] = []
+        let before = packed.footprintBytes + table.bucketBytes
+        packed.removeAll(where: matches) { entries.append($0.allocate(&partition)) }
+        for entry in entries { table.insert(entry, hash(of: entry.key), &partition.arena, partition.pages) }
+        partition.ownedBytes += packed.footprintBytes + table.bucketBytes - before
+        return entries
+    }
+
+    /// Visits the cells of a hash, set or sorted set in a range of hashes that begins at `position`; of a small one, all in
+    /// their order. Returns the next position, or nil after the last.
+    @inline(__always)
+    func visitByHash(_ position: UInt64, loose: (SlotPosition) -> Void, packed body: (PackedCell) -> Void) -> UInt64? {
+        if packed.isSmall, position == 0 {
+            visitSmall(loose, body)
+            return nil
+        }
+        if packed.count == 0 { return table.visit(position, loose) }
+        let hashes = packed.named.hashes(ofBucketWith: position)
+        let next = table.visit(position) { if hash(of: $0) <= hashes.upperBound { loose($0) } }
+        let last = min(next.map { $0 - 1 } ?? .max, hashes.upperBound)
+        let isWhole = hashes == position...last
+        packed.named.visitBucket(with: position, placeholder: { _ in }) {
+            if isWhole || position...last ~= hash(of: $0.name) { body($0) }
+        }
+        return last == .max ? nil : last + 1
+    }
+
+    @inline(__always)
+    private func visitSmall(_ loose: (SlotPosition) -> Void, _ body: (PackedCell) -> Void) {
+        var placed = 0
+        packed.named.visitBucket(
+            with: 0,
+            placeholder: { name in
+                guard let slot = table.find(name, hash(of: name)) else { return }
+                placed += 1
+                loose(slot)
+            }, body)
+        var position: UInt64? = placed < table.count ? 0 : nil
+        while let at = position {
+            position = table.visit(at) {
+                if placed == 0 || isMarks($0) || !packed.named.locate($0.entry.key, 0).isPlaceholder { loose($0) }
+            }
+        }
+    }
+
+    /// The loose cells must have been freed. Nothing else may be called afterwards.
+    mutating func freeBlocksAndBuckets(_ partition: inout Partition) {
+        partition.ownedBytes -= packed.footprintBytes
+        _ = packed.free()
+        freeBuckets(&partition)
+    }
+
+    /// When the partition ends: frees everything that is not in its arena, except what the loose cells own.
+    mutating func releaseArrays(_ pages: PageSource) {
+        _ = packed.free()
+        table.releaseArrays(pages)
+    }
+
     var bucketBytes: Int { table.bucketBytes }
-    /// Estimated from a sample of the cells.
-    var footprintBytes: Int { table.bucketBytes + table.bytesPerEntry * table.count }
+
+    /// Estimated from a sample of the loose cells.
+    var footprintBytes: Int { table.bucketBytes + table.bytesPerEntry * table.count + packed.footprintBytes }
 
     #if DEBUG
         var overflowBytes: Int { table.overflowBytes }
@@ -85,7 +168,7 @@ extension UnsafeMutablePointer<Collection> {
         leaveOrder(entry, hash, &partition.ownedBytes)
     }
 
-    /// Removes a cell and frees it.
+    /// Removes a loose cell and frees it.
     func remove(_ entry: Entry, _ partition: inout Partition) {
         let hash = pointee.storage.hash(of: entry.key)
         guard let slot = pointee.storage.find(hash, where: { $0.address == entry.address }) else {
@@ -94,22 +177,45 @@ extension UnsafeMutablePointer<Collection> {
         partition.forget(slot, looseCells, hash)
     }
 
-    /// Leaves the collection empty. The caller owns the returned table.
-    func detachCells(_ ownedBytes: inout Int) -> UnsafeMutablePointer<Table> {
+    /// Leaves the collection empty. The caller owns the returned cells.
+    func detachCells(_ ownedBytes: inout Int) -> UnsafeMutablePointer<CollectionStorage> {
         emptyOrder(&ownedBytes)
         forgetClearIndex()
-        return looseCells.detach()
+        let detached = UnsafeMutablePointer<CollectionStorage>.allocate(capacity: 1)
+        detached.initialize(
+            to: CollectionStorage(
+                pointee.type, pointee.storage.packed.packing, hashSeed: pointee.storage.table.hashSeed))
+        swap(&detached.pointee, &pointee.storage)
+        return detached
+    }
+
+    /// Reverses `detachCells`. The loose cells written since must have been freed.
+    func restoreCells(_ detached: UnsafeMutablePointer<CollectionStorage>, _ partition: inout Partition) {
+        pointee.storage.freeBlocksAndBuckets(&partition)
+        pointee.storage = detached.move()
+        detached.deallocate()
+        forgetOrder(&partition.ownedBytes)
     }
 
     @inline(never)
-    func forEachCell(_ body: (CellPlace, SlotPosition) -> Void) {
+    func forEachLooseCell(_ body: (CellPlace, SlotPosition) -> Void) {
         var position: UInt64? = 0
-        while let at = position { position = pointee.storage.visit(at) { body(place(of: $0), $0) } }
+        while let at = position { position = pointee.storage.visitLoose(at) { body(place(of: $0), $0) } }
+    }
+}
+
+extension UnsafeMutablePointer<CollectionStorage> {
+    /// As for a collection.
+    var looseCells: UnsafeMutablePointer<Table> { UnsafeMutableRawPointer(self).assumingMemoryBound(to: Table.self) }
+
+    /// The reverse, for a table that is not a database's.
+    init(owning table: UnsafeMutablePointer<Table>) {
+        self = UnsafeMutableRawPointer(table).assumingMemoryBound(to: CollectionStorage.self)
     }
 }
 
 extension UnsafeMutablePointer<Table> {
-    /// Moves the table to the heap and leaves an empty one in its place.
+    /// Moves a database's table to the heap and leaves an empty one in its place.
     func detach() -> UnsafeMutablePointer<Table> {
         let detached = UnsafeMutablePointer<Table>.allocate(capacity: 1)
         detached.moveInitialize(from: self, count: 1)

@@ -12,21 +12,6 @@ import Base
 import CRDT
 
 extension CollectionList {
-    /// Marks the collections of a key as contested if the key has got a second value.
-    mutating func noteNeighbours(_ values: KeyValues) {
-        var entries = 0
-        _ = values.first { _ in
-            entries += 1
-            return false
-        }
-        if entries < 2 { return }
-        mayBeContested = true
-        values.forEachCollection {
-            $0.pointee.isContested = true
-            touch($0)
-        }
-    }
-
     /// Once a minute, queues the cells that a contest keeps unsettled again, since the contest may have ended.
     mutating func retryContestedCells(at settleCut: Stamp, in unsettled: inout WaitingKeys) {
         guard !contestedCells.isEmpty, settleCut > unsettled.cut,
@@ -37,6 +22,20 @@ extension CollectionList {
 }
 
 extension Partition {
+    /// Marks the collections of a key as contested if the key has got a second value.
+    mutating func noteNeighbours(_ database: Int, _ key: ByteView, _ hash: UInt64) {
+        var entries = 0
+        _ = values(database, key, hash).first { _ in
+            entries += 1
+            return false
+        }
+        if entries < 2 { return }
+        collections.mayBeContested = true
+        openValues(database, key, hash).forEachCollection {
+            $0.pointee.isContested = true
+            touch($0)
+        }
+    }
     mutating func showWinner(_ database: Int, _ key: ByteView, _ hash: UInt64, at unixMilliseconds: Int64 = .min) {
         values(database, key, hash).showWinner(at: unixMilliseconds, announcedMilliseconds: sweep.lookedMilliseconds)
     }
@@ -57,7 +56,7 @@ extension KeyHandle {
     private func findsRival() -> Bool {
         let key = place.key
         let rival = partition.pointee.values(database, key, partition.pointee.hash(of: key)).first { entry in
-            (entry.kind == .collection ? entry.collection : nil) != collection && entry.hasAnythingToRemove
+            entry.valueType != collection?.pointee.type ?? .string && entry.hasAnythingToRemove
         }
         return rival != nil
     }
@@ -118,11 +117,13 @@ extension KeyHandle {
 
 extension Entry {
     /// For a key's entry.
-    var valueType: ValueType { kind == .collection ? collection.pointee.type : .string }
+    var valueType: ValueType {
+        kind != .collection ? .string : isClosed ? ClosedCollection(owner: self).type : collection.pointee.type
+    }
 
     /// Whether there is data to remove, visible or expired.
     var hasAnythingToRemove: Bool {
-        kind == .collection ? collection.hasAnythingToRemove : !isDeletedByDraft && holdsValue
+        kind == .collection ? isClosed || collection.hasAnythingToRemove : !isDeletedByDraft && holdsValue
     }
 
     /// The stamp of the latest write that is still part of the cell.

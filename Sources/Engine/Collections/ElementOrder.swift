@@ -1,4 +1,4 @@
-/// The ordered index of a list or a sorted set. A hash has one while any of its fields has a deadline; it holds those
+/// The ordered index of the loose cells of a list, stream or sorted set. A hash has one while any of its fields has a deadline; it holds those
 /// fields, the next to expire first.
 ///
 /// The order is derived from the cells and appears in no record or state. An element is removed from it before its cell
@@ -13,14 +13,9 @@ struct ElementOrder: ~Copyable {
     var changed: [UInt64] = []
     /// False after a DEL was rolled back: the next reader rebuilds the order.
     var isKnown = true
-    /// Counts the elements that the current frame has added to the list, to make their names unique.
-    var elementsNamed: UInt64 = 0
     /// For a hash: fields with a deadline up to this time are hidden.
     var hiddenUpToMilliseconds = Int64.min
     var survivors = SurvivingFields()
-    /// Scratch buffer for names and scores.
-    var text = ByteBuffer(capacity: 32)
-
     var footprintBytes: Int { MemoryLayout<ElementOrder>.stride + tree.footprintBytes }
 
     fileprivate mutating func removeAll(isKnown: Bool, _ ownedBytes: inout Int) {
@@ -59,6 +54,7 @@ extension UnsafeMutablePointer<Collection> {
     /// Call before the named cell changes, whether or not it exists.
     @inline(__always)
     func leaveOrder(_ name: ByteView, _ hash: UInt64, _ ownedBytes: inout Int) {
+        if pointee.order == nil, pointee.type.isOrdered { makeOrder(&ownedBytes) }
         guard let order = pointee.order else { return }
         guard let entry = pointee.storage.find(name, hash)?.entry else { return order.pointee.changed.append(hash) }
         leaveOrder(entry, hash, &ownedBytes)
@@ -66,6 +62,7 @@ extension UnsafeMutablePointer<Collection> {
 
     /// Call before this entry changes.
     func leaveOrder(_ entry: Entry, _ hash: UInt64, _ ownedBytes: inout Int) {
+        if pointee.order == nil, pointee.type.isOrdered { makeOrder(&ownedBytes) }
         guard let order = pointee.order else { return }
         order.pointee.changed.append(hash)
         guard entry.isOrdered else { return }
@@ -96,7 +93,7 @@ extension UnsafeMutablePointer<Collection> {
         order.pointee.changed.removeAll(keepingCapacity: order.pointee.changed.capacity <= 1024)
         ownedBytes += order.pointee.tree.footprintBytes - before
         assert(
-            pointee.type.rules.hasExpiringFields || order.pointee.tree.count == count,
+            pointee.type.rules.hasExpiringFields || order.pointee.tree.count + pointee.storage.packed.count == count,
             "an order that misses an element")
     }
 
@@ -111,7 +108,7 @@ extension UnsafeMutablePointer<Collection> {
 
     private func orderAnew(_ order: UnsafeMutablePointer<ElementOrder>) {
         order.pointee.isKnown = true
-        forEachCell { place, slot in
+        forEachLooseCell { place, slot in
             slot.entry.isOrdered = place.part == .element && orders(slot.entry)
             guard slot.entry.isOrdered else { return }
             order.pointee.tree.insert(item(slot.entry))

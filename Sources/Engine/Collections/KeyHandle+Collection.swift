@@ -5,39 +5,39 @@ import CRDT
 extension KeyHandle {
     /// Of a key, not of an element.
     @inline(__always)
-    var values: KeyValues { partition.pointee.values(self.database, name, hash) }
+    var values: KeyValues { partition.pointee.openValues(self.database, name, hash) }
 
-    /// The slot of the collection that readers see under the key's name.
+    /// The entry of the collection that readers see under the key's name.
     @inline(__always)
-    func shownCollection() -> SlotPosition? {
+    func shownCollection() -> Entry? {
         collection != nil || partition.pointee.collections.isEmpty ? nil : findShownCollection()
     }
 
     @inline(never)
-    private func findShownCollection() -> SlotPosition? {
+    private func findShownCollection() -> Entry? {
+        let values = KeyValues(table: table, key: name, hash: hash)
+        guard let any = values.anyCollection?.entry else { return nil }
+        let collection = any.openCollection(database: database, &partition.pointee)
         if partition.pointee.collections.expiringHashes > 0 {
             values.hideExpiredFields(at: nowMilliseconds, &partition.pointee.ownedBytes)
         }
-        if let shown = values.shownCollection(at: nowMilliseconds) {
-            let owner = shown.entry
+        if let owner = values.shownOwner(any, at: nowMilliseconds) {
             // Elements can be flagged before the deadline, if the clock has been set back.
             if owner.hasDeadline,
                 owner.deadlineMilliseconds <= nowMilliseconds || owner.collection.pointee.flaggedHorizon != 0
             {
-                return flagExpiredElements(of: owner.collection) ? shown : nil
+                return flagExpiredElements(of: owner.collection) ? owner : nil
             }
-            return shown
+            return owner
         }
         // Stop counting an expired collection; the sweep frees it.
-        if let any = values.anyCollection?.entry, !any.collection.pointee.isTouched,
-            any.collection.isExpired(at: nowMilliseconds)
-        {
+        if !collection.pointee.isTouched, collection.isExpired(at: nowMilliseconds) {
             if !any.isGone { partition.pointee.announceExpiry(database, name, &context.pointee) }
             table.pointee.setGone(any, true)
             // The end of the next frame keeps the flag only if the collection had expired by this time.
             partition.pointee.sweep.lookedMilliseconds = nowMilliseconds
             // So that the next reader need not search for a survivor again.
-            _ = flagExpiredElements(of: any.collection)
+            _ = flagExpiredElements(of: collection)
         }
         return nil
     }
@@ -79,7 +79,7 @@ extension KeyHandle {
     func replaceCollections(_ change: DeadlineChange) -> DeadlineChange {
         var change = change
         // A hidden string has its own deadline, which no client has seen.
-        if case .keep = change, let shown = shownCollection()?.entry.collection {
+        if case .keep = change, let shown = shownCollection()?.collection {
             change = shown.deadline.map { .at(milliseconds: $0) } ?? .none
         }
         deleteCollections()
@@ -90,13 +90,13 @@ extension KeyHandle {
     @inline(__always)
     func noteNeighbours() {
         if !partition.pointee.collections.isEmpty, collection == nil {
-            partition.pointee.collections.noteNeighbours(values)
+            partition.pointee.noteNeighbours(database, name, hash)
         }
     }
 
     /// EXPIRE, and PERSIST with `Lifetime.never`.
     func setCollectionDeadline(_ milliseconds: Int64) {
-        guard let collection = shownCollection()?.entry.collection else { return }
+        guard let collection = shownCollection()?.collection else { return }
         _ = partition.pointee.stampForWrite(&context.pointee)
         partition.pointee.touch(collection)
         if collection.pointee.isContested { deleteValues(otherThan: collection.pointee.type) }
@@ -121,11 +121,11 @@ extension KeyHandle {
 
     /// The visible collection of any type.
     public func peekCollection() -> CollectionHandle? {
-        shownCollection().map { CollectionHandle(key: self, collection: $0.entry.collection) }
+        shownCollection().map { CollectionHandle(key: self, collection: $0.collection) }
     }
 
     public func peekCollection(_ type: ValueType) -> CollectionAccess {
-        if let collection = shownCollection()?.entry.collection {
+        if let collection = shownCollection()?.collection {
             return collection.pointee.type == type
                 ? .found(CollectionHandle(key: self, collection: collection)) : .wrongType
         }
@@ -180,23 +180,33 @@ extension UnsafeMutablePointer<Partition> {
     /// The handle of any cell. Creates a missing collection.
     @inline(__always)
     func handle(_ place: CellPlace, _ context: UnsafeMutablePointer<ExecutionContext>) -> KeyHandle {
-        if place.isInCollection { return handleInCollection(place, context) }
+        if place.isInCollection { return handle(place, in: collectionToChange(of: place, context), context) }
         return KeyHandle(
             partition: self, context: context, database: place.database, hash: pointee.hash(of: place.key),
             name: place.key)
     }
 
+    /// Touches the collection of a cell. Creates a missing one.
     @inline(never)
-    private func handleInCollection(
-        _ place: CellPlace, _ context: UnsafeMutablePointer<ExecutionContext>
-    ) -> KeyHandle {
+    func collectionToChange(of place: CellPlace, _ context: UnsafeMutablePointer<ExecutionContext>)
+        -> UnsafeMutablePointer<Collection>
+    {
         let collection = pointee.makeCollection(
             place.type, place.database, place.key, pointee.hash(of: place.key),
             access: context.pointee.access.initialWord)
         pointee.touch(collection)
+        return collection
+    }
+
+    /// Unpacks the cell.
+    @inline(never)
+    func handle(
+        _ place: CellPlace, in collection: UnsafeMutablePointer<Collection>,
+        _ context: UnsafeMutablePointer<ExecutionContext>
+    ) -> KeyHandle {
         if place.part == .deadline { collection.pointee.mayHaveMarks = true }
         let hash = collection.pointee.storage.hash(of: place)
-        if place.part == .element { collection.willChange(place.element, hash, &pointee.ownedBytes) }
+        if place.part == .element { collection.willChange(place.element, hash, &pointee) }
         return KeyHandle(
             partition: self, context: context, database: place.database, collection: collection, hash: hash,
             name: place.element)

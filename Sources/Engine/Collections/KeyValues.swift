@@ -27,10 +27,14 @@ struct KeyValues {
     @inline(__always)
     var anyCollection: SlotPosition? { table.pointee.find(hash) { $0.kind == .collection && $0.matches(key) } }
 
-    func collection(_ type: ValueType) -> UnsafeMutablePointer<Collection>? {
-        table.pointee.find(hash) { $0.kind == .collection && $0.matches(key) && $0.collection.pointee.type == type }?
-            .entry.collection
+    /// The entry of the collection of this type.
+    @inline(__always)
+    func owner(of type: ValueType) -> Entry? {
+        table.pointee.find(hash) { $0.kind == .collection && $0.matches(key) && $0.valueType == type }?.entry
     }
+
+    /// It must be open: see `Partition.openValues`.
+    func collection(_ type: ValueType) -> UnsafeMutablePointer<Collection>? { owner(of: type)?.collection }
 
     /// In the order of their types.
     func forEachCollection(_ body: (UnsafeMutablePointer<Collection>) -> Void) {
@@ -39,16 +43,20 @@ struct KeyValues {
         }
     }
 
-    /// The slot of the collection that readers see at a time.
+    /// The entry of the collection that readers see at a time.
+    func shownCollection(at unixMilliseconds: Int64) -> Entry? {
+        anyCollection.flatMap { shownOwner($0.entry, at: unixMilliseconds) }
+    }
+
+    /// The same, given the entry of any of the key's collections.
     @inline(__always)
-    func shownCollection(at unixMilliseconds: Int64) -> SlotPosition? {
-        guard let any = anyCollection else { return nil }
-        let collection = any.entry.collection
+    func shownOwner(_ owner: Entry, at unixMilliseconds: Int64) -> Entry? {
+        if owner.isClosed { return owner.isExpired(at: unixMilliseconds) ? nil : owner }
+        let collection = owner.collection
         if !collection.pointee.isContested {
-            return collection.count > 0 && !collection.isExpired(at: unixMilliseconds) ? any : nil
+            return collection.count > 0 && !collection.isExpired(at: unixMilliseconds) ? owner : nil
         }
-        guard let winner = shownValue(at: unixMilliseconds), winner.kind == .collection else { return nil }
-        return table.pointee.find(hash) { $0.address == winner.address }
+        return shownValue(at: unixMilliseconds).flatMap { $0.kind == .collection ? $0 : nil }
     }
 
     /// The value that hides the others. It may have expired.
@@ -74,7 +82,7 @@ struct KeyValues {
         let entries = all
         let winner = shownValue(at: unixMilliseconds)
         for entry in entries {
-            if entry.kind == .collection { entry.collection.pointee.isContested = entries.count > 1 }
+            if entry.kind == .collection, !entry.isClosed { entry.collection.pointee.isContested = entries.count > 1 }
             if entry.isGone, entry.isExpired(at: announcedMilliseconds) { continue }
             if !entry.isDrafted { table.pointee.setGone(entry, entry.address != winner?.address) }
         }

@@ -61,7 +61,9 @@ extension UnsafeMutablePointer<Collection> {
     }
 
     /// Expired fields count.
-    var latestWrite: Stamp {
+    var latestWrite: Stamp { Swift.max(latestLooseWrite, pointee.storage.packed.latestStamp()) }
+
+    private var latestLooseWrite: Stamp {
         let writes = indexLatestWrites()
         while let write = writes.pointee.removeLatest() {
             let cell = pointee.storage.find(write.hash) { pointee.storage.hash(of: $0.key) == write.hash }
@@ -76,7 +78,7 @@ extension UnsafeMutablePointer<Collection> {
         if let writes = pointee.latestWrites { return writes }
         let writes = UnsafeMutablePointer<LatestWrites>.allocate(capacity: 1)
         writes.initialize(to: LatestWrites())
-        forEachCell { place, slot in
+        forEachLooseCell { place, slot in
             if place.part == .element {
                 writes.pointee.insert((slot.entry.written, pointee.storage.hash(of: place.element)))
             }

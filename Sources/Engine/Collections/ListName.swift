@@ -70,25 +70,53 @@ public enum ListName {
     ) {
         name.removeAll()
         name.append(prefix)
-        name.append(side)
+        name.reserve(SequenceName.bytesMax)
         // Among inserts before an element, the later sorts first.
         let mask: UInt64 = side == before ? .max : 0
-        name.append(littleEndian: (stamp.rawValue ^ mask).byteSwapped)
-        append(number, mask: UInt8(truncatingIfNeeded: mask), to: &name)
-        name.append(end)
+        name.commit(write(Step(side, stamp.rawValue ^ mask, number ^ mask), to: name.writable))
+    }
+
+    /// The stamp and number are inverted on the side `before`, so that steps sort as these three numbers.
+    struct Step {
+        let side: UInt8
+        let stamp: UInt64
+        let number: UInt64
+
+        init(_ side: UInt8, _ stamp: UInt64, _ number: UInt64) {
+            (self.side, self.stamp, self.number) = (side, stamp, number)
+        }
     }
 
     /// From this value up, the first byte gives the number of bytes that follow.
     private static let wideNumberMin = 240
 
-    /// An order-preserving encoding.
-    private static func append(_ number: UInt64, mask: UInt8, to name: inout ByteBuffer) {
-        if number < UInt64(wideNumberMin) { return name.append(UInt8(truncatingIfNeeded: number) ^ mask) }
-        let bytes = (71 - number.leadingZeroBitCount) / 8
-        name.append(UInt8(wideNumberMin - 1 + bytes) ^ mask)
-        for index in (0..<bytes).reversed() {
-            name.append(UInt8(truncatingIfNeeded: number >> UInt64(8 * index)) ^ mask)
+    /// Writes the last step of a name, and returns its length. The encoding of the number preserves its order.
+    @inline(__always)
+    static func write(_ step: Step, to out: UnsafeMutablePointer<UInt8>) -> Int {
+        let mask: UInt8 = step.side == before ? .max : 0
+        let number = step.side == before ? ~step.number : step.number
+        let bytes = number < UInt64(wideNumberMin) ? 0 : (71 - number.leadingZeroBitCount) / 8
+        out[0] = step.side
+        UnsafeMutableRawPointer(out + 1).storeBytes(of: step.stamp.bigEndian, as: UInt64.self)
+        out[9] = (bytes == 0 ? UInt8(truncatingIfNeeded: number) : UInt8(wideNumberMin - 1 + bytes)) ^ mask
+        for index in 0..<bytes { out[9 + bytes - index] = UInt8(truncatingIfNeeded: step.number >> UInt64(8 * index)) }
+        out[10 + bytes] = end
+        return 11 + bytes
+    }
+
+    /// Nil unless the name is one step, exactly as `write` spells it.
+    @inline(__always)
+    static func onlyStep(of name: ByteView) -> Step? {
+        guard name.count >= 11, name[0] == before || name[0] == behind, name[name.count - 1] == end else { return nil }
+        let mask: UInt8 = name[0] == before ? .max : 0
+        var number = UInt64(name[9] ^ mask)
+        let bytes = max(Int(number) - wideNumberMin + 1, 0)
+        guard name.count == 11 + bytes, bytes <= 8 else { return nil }
+        if bytes > 0 {
+            number = (10..<10 + bytes).reduce(0) { $0 << 8 | UInt64(name[$1] ^ mask) }
+            guard number >= UInt64(wideNumberMin), name[10] != mask else { return nil }
         }
+        return Step(name[0], name.word64(at: 1).bigEndian, mask == 0 ? number : ~number)
     }
 
     /// A sort prefix that decides nearly all comparisons of names.

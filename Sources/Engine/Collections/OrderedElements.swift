@@ -12,60 +12,61 @@ extension CollectionHandle {
     public func elementToChange(_ name: ByteView, isNews: Bool = true) -> KeyHandle {
         noteWrite(isNews: isNews)
         let element = element(name)
-        collection.willChange(name, element.hash, &key.partition.pointee.ownedBytes)
+        collection.willChange(name, element.hash, &key.partition.pointee)
         return element
     }
 
-    private var order: UnsafeMutablePointer<ElementOrder> {
-        collection.updateOrder(&key.partition.pointee.ownedBytes)
-        guard let order = collection.pointee.order else { preconditionFailure("a \(type) has no order") }
-        return order
-    }
+    @inline(__always)
+    var ranks: ElementRanks { ElementRanks(collection, &key.partition.pointee.ownedBytes) }
 
     /// Visits the elements at these positions, optionally in reverse, until `body` returns false.
     public func visit(_ places: Range<Int>, reversed: Bool = false, _ body: (CollectionElement) -> Bool) {
-        order.pointee.tree.visit(places, reversed: reversed) { body(shown($0.entry)) }
+        ranks.visit(
+            places, reversed: reversed, loose: { body(CollectionElement($0, key.value(of: $0))) },
+            packed: { body(CollectionElement($0)) })
     }
 
-    public func element(at place: Int) -> CollectionElement { shown(order.pointee.tree[place].entry) }
-
-    @inline(__always)
-    private func shown(_ entry: Entry) -> CollectionElement {
-        CollectionElement(
-            name: entry.key, value: key.value(of: entry), id: UInt(bitPattern: entry.address),
-            deadlineMilliseconds: nil)
+    public func element(at place: Int) -> CollectionElement {
+        ranks.withCell(
+            at: place, key.context.pointee.placedScratch, loose: { CollectionElement($0, key.value(of: $0)) },
+            packed: { CollectionElement($0) })
     }
 
     // MARK: sorted sets
 
     /// Nil for a non-member.
-    public func score(of name: ByteView) -> Double? { element(name).liveEntry()?.entry.score }
+    public func score(of name: ByteView) -> Double? {
+        let member = element(name)
+        return member.liveEntry()?.entry.score ?? member.packedCell()?.score
+    }
 
     /// The member's rank; nil for a non-member.
     public func place(of name: ByteView) -> Int? {
-        guard let entry = element(name).liveEntry()?.entry else { return nil }
-        let item = collection.item(entry)
-        return order.pointee.tree.countBefore { $0 < item }
+        guard let rank = score(of: name)?.orderedBits else { return nil }
+        return ranks.countBefore(
+            loose: { $0.rank == rank ? $0.entry.key < name : $0.rank < rank },
+            packed: { $0.precedes(rank: rank, name: name) })
     }
 
     /// The number of members with a lower score, or also an equal one with `includingEqual`.
     public func count(below score: Double, includingEqual: Bool) -> Int {
         let rank = score.orderedBits
-        return order.pointee.tree.countBefore { $0.rank < rank || includingEqual && $0.rank == rank }
+        func isBelow(_ other: UInt64) -> Bool { other < rank || includingEqual && other == rank }
+        return ranks.countBefore(loose: { isBelow($0.rank) }, packed: { isBelow($0.score.orderedBits) })
     }
 
     /// How many members have a name that sorts before this one, where all scores are the same.
     public func count(before name: ByteView, includingEqual: Bool) -> Int {
-        order.pointee.tree.countBefore { $0.entry.key < name || includingEqual && $0.entry.key == name }
+        func isBefore(_ other: ByteView) -> Bool { other < name || includingEqual && other == name }
+        return ranks.countBefore(loose: { isBefore($0.entry.key) }, packed: { isBefore($0.name) })
     }
 
     /// ZADD of one member. An unchanged score (`isNews` is false) is rewritten only if there are peers, so that it wins
     /// over a concurrent remove.
     public func setScore(_ score: Double, of name: ByteView, isNews: Bool = true, mark: ScoreMark? = nil) {
         if !isNews, key.isStandalone { return }
-        let member = elementToChange(name, isNews: isNews)
-        guard let mark, !key.isStandalone else { return spell(score) { member.set(.bytes($0)) } }
-        spell(score) { member.draftSet(.bytes($0), merging: .score(mark)) }
+        guard let mark, !key.isStandalone else { return spell(score) { set(name, to: .bytes($0), isNews: isNews) } }
+        spell(score) { elementToChange(name, isNews: isNews).draftSet(.bytes($0), merging: .score(mark)) }
     }
 
     /// ZINCRBY. Concurrent increments add up. The caller ensures that the sum is not NaN. Returns the sum.
@@ -101,33 +102,29 @@ extension CollectionHandle {
     }
 
     private func spell(_ score: Double, _ body: (ByteView) -> Void) {
-        guard let order = collection.pointee.order else { preconditionFailure("a \(type) has no scores") }
-        order.pointee.text.removeAll()
-        order.pointee.text.append(double: score)
-        body(order.pointee.text.view)
+        key.context.pointee.elementText.removeAll()
+        key.context.pointee.elementText.append(double: score)
+        body(key.context.pointee.elementText.view)
     }
 
     // MARK: streams
 
     /// How many cells have a name that sorts before this one.
-    func countCells(before name: ByteView) -> Int {
-        let rank = StreamName.rank(name)
-        return order.pointee.tree.countBefore { $0.rank == rank ? $0.entry.key < name : $0.rank < rank }
-    }
+    func countCells(before name: ByteView) -> Int { ranks.countBefore(name) }
 
     // MARK: lists
 
     /// Inserts an element before the one now at `place`.
     public func insert(_ value: NewValue, at place: Int, from end: ListEnd = .right) {
-        let order = order
-        let count = order.pointee.tree.count
+        let ranks = ranks
         let stamp = key.partition.pointee.stampForWrite(&key.context.pointee)
+        let scratch = key.context.pointee.placedScratch
         ListName.write(
-            to: &order.pointee.text, left: place > 0 ? order.pointee.tree[place - 1].entry.key : nil,
-            right: place < count ? order.pointee.tree[place].entry.key : nil, stamp,
-            number: order.pointee.elementsNamed, from: end)
-        order.pointee.elementsNamed += 1
-        elementToChange(order.pointee.text.view).set(value)
+            to: &key.context.pointee.elementText, left: place > 0 ? ranks.name(at: place - 1, scratch) : nil,
+            right: place < ranks.count ? ranks.name(at: place, scratch + SequenceName.bytesMax) : nil, stamp,
+            number: collection.pointee.elementsNamed, from: end)
+        collection.pointee.elementsNamed += 1
+        set(key.context.pointee.elementText.view, to: value)
     }
 
     public func push(_ value: NewValue, _ end: ListEnd) { insert(value, at: end == .left ? 0 : count, from: end) }
@@ -161,11 +158,11 @@ extension CollectionHandle {
         remove(0..<kept.lowerBound)
     }
 
-    /// Copies the name, because the write frees the entry that holds it.
+    /// Copies the name, because the write frees or moves the bytes that hold it.
     private func withName(at place: Int, _ body: (ByteView) -> Void) {
-        let order = order
-        order.pointee.text.removeAll()
-        order.pointee.text.append(order.pointee.tree[place].entry.key)
-        body(order.pointee.text.view)
+        let name = ranks.name(at: place, key.context.pointee.placedScratch)
+        key.context.pointee.elementText.removeAll()
+        key.context.pointee.elementText.append(name)
+        body(key.context.pointee.elementText.view)
     }
 }

@@ -7,6 +7,12 @@ struct CollectionList {
     var count = 0
     /// Changed by the current frame.
     var touched: [UnsafeMutablePointer<Collection>] = []
+    /// Opened since the last frame ended. Those that stay untouched are closed as they were.
+    fileprivate var opened: [UnsafeMutablePointer<Collection>] = []
+    /// One of the two lists may have an element.
+    fileprivate var hasPending = false
+    var packing = Packing.standard
+    var sharing = StampSharing()
     /// Collections that the sweep found partly expired.
     var partlyExpired: [DatabaseKey] = []
     var overtaken: [OvertakenGroups] = []
@@ -30,6 +36,13 @@ struct CollectionList {
         if collection.pointee.isTouched { return }
         collection.pointee.isTouched = true
         touched.append(collection)
+        hasPending = true
+    }
+
+    mutating func noteOpened(_ collection: UnsafeMutablePointer<Collection>) {
+        collection.pointee.isOpened = true
+        opened.append(collection)
+        hasPending = true
     }
 
     /// The current frame's change to the database's key count that the table does not reflect yet.
@@ -44,6 +57,7 @@ struct CollectionList {
 
     mutating func remove(_ collection: UnsafeMutablePointer<Collection>) {
         if collection.pointee.isTouched { touched.removeAll { $0 == collection } }
+        if collection.pointee.isOpened { opened.removeAll { $0 == collection } }
         count -= 1
     }
 }
@@ -61,16 +75,26 @@ extension Partition {
         KeyValues(table: changeableTable(database), key: key, hash: hash)
     }
 
+    /// The same, after opening a closed collection.
+    @inline(__always)
+    mutating func openValues(_ database: Int, _ key: ByteView, _ hash: UInt64) -> KeyValues {
+        let values = values(database, key, hash)
+        _ = values.first { $0.isClosed }?.entry.openCollection(database: database, &self)
+        return values
+    }
+
     /// The key's collection of this type. A missing one is created, and dropped again if it stays empty.
     mutating func makeCollection(
         _ type: ValueType, _ database: Int, _ key: ByteView, _ hash: UInt64, access: UInt32
     ) -> UnsafeMutablePointer<Collection> {
-        if let found = values(database, key, hash).collection(type) { return found }
+        if let found = values(database, key, hash).owner(of: type) {
+            return found.openCollection(database: database, &self)
+        }
         let collection = allocateCollection(type, database, key, access: access)
         let table = changeableTable(database)
         hang(collection.pointee.owner, table, hash)
         table.pointee.setGone(collection.pointee.owner, true)
-        collections.noteNeighbours(values(database, key, hash))
+        noteNeighbours(database, key, hash)
         touch(collection)
         return collection
     }
@@ -79,22 +103,22 @@ extension Partition {
     mutating func allocateCollection(
         _ type: ValueType, _ database: Int, _ key: ByteView, access: UInt32
     ) -> UnsafeMutablePointer<Collection> {
-        let owner = allocate(kind: .collection, key: key, valueLength: 8, deadline: nil, stamp: .zero, access: access)
-        let collection = UnsafeMutablePointer<Collection>.allocate(capacity: 1)
-        collection.initialize(
-            to: Collection(storage: CollectionStorage(hashSeed: hashSeed), type: type, database: database, owner: owner)
-        )
+        let owner = Entry.allocateOwner(key: key, valueLength: 8, deadline: nil, stamp: .zero, access: access, &self)
+        let collection = UnsafeMutablePointer<Collection>.allocate(type, database, owner, &self)
         owner.collection = collection
-        ownedBytes += Collection.bytes
-        if type.isOrdered { collection.makeOrder(&ownedBytes) }
         collections.count += 1
         if type == .quota { quotas.counts.keys += 1 }
         return collection
     }
 
     /// The collection that a cell belongs to.
-    func findCollection(of place: CellPlace) -> UnsafeMutablePointer<Collection>? {
-        values(place.database, place.key, hash(of: place.key)).collection(place.type)
+    mutating func findCollection(of place: CellPlace) -> UnsafeMutablePointer<Collection>? {
+        owner(of: place)?.openCollection(database: place.database, &self)
+    }
+
+    /// The entry of that collection.
+    func owner(of place: CellPlace) -> Entry? {
+        values(place.database, place.key, hash(of: place.key)).owner(of: place.type)
     }
 
     @inline(__always)
@@ -102,15 +126,20 @@ extension Partition {
 
     // MARK: after a frame
 
-    /// Updates the entries of changed collections and frees the empty ones. `stamp` is the frame's.
+    /// Updates the entries of changed collections, frees the empty ones and closes the small ones. `stamp` is the frame's.
     @inline(__always)
     mutating func settleTouched(_ stamp: Stamp, isOwnFrame: Bool = false) {
-        if !collections.touched.isEmpty { updateTouched(stamp, isOwnFrame) }
+        if collections.hasPending { updateTouched(stamp, isOwnFrame) }
     }
 
     @inline(never)
     private mutating func updateTouched(_ stamp: Stamp, _ isOwnFrame: Bool) {
+        while let collection = collections.opened.popLast() {
+            collection.pointee.isOpened = false
+            if !collection.pointee.isTouched { collection.closeUnchanged(&self) }
+        }
         while let collection = collections.touched.popLast() { collection.endFrame(stamp, isOwnFrame, &self) }
+        collections.hasPending = false
     }
 
     /// Writes the cleanup records that peers' frames have made necessary.
@@ -149,7 +178,8 @@ extension UnsafeMutablePointer<Collection> {
         pointee.draftedDeadline = 0
         pointee.isRefilled = false
         if isOwnFrame { pointee.isWrittenHere = true }
-        if pointee.storage.count == 0 { forget(&partition) } else { update(&partition) }
+        pointee.elementsNamed = 0
+        if pointee.storage.count == 0 { forget(&partition) } else { update(isWritten: !stamp.isZero, &partition) }
     }
 
     private func forget(_ partition: inout Partition) {
@@ -158,18 +188,18 @@ extension UnsafeMutablePointer<Collection> {
         partition.forget(ownerSlot(in: table), table, hash)
     }
 
-    private func ownerSlot(in table: UnsafeMutablePointer<Table>) -> SlotPosition {
+    func ownerSlot(in table: UnsafeMutablePointer<Table>) -> SlotPosition {
         let owner = pointee.owner
         let slot = table.pointee.find(pointee.storage.hash(of: owner.key)) { $0.address == owner.address }
         guard let slot else { preconditionFailure("a collection without a slot") }
         return slot
     }
 
-    private func update(_ partition: inout Partition) {
-        if pointee.flaggedHorizon != 0 { flagElements(before: 0, &partition.ownedBytes) }
-        if let order = pointee.order {
+    private func update(isWritten: Bool, _ partition: inout Partition) {
+        if pointee.flaggedHorizon != 0 { flagElements(before: 0, &partition) }
+        packLooseCells(&partition)
+        if pointee.order != nil {
             updateOrder(&partition.ownedBytes)
-            order.pointee.elementsNamed = 0
             // A hash needs an order only for the deadlines of its fields.
             if pointee.type.rules.hasExpiringFields, pointee.storage.volatileCount == 0 { releaseOrder(&partition) }
         }
@@ -184,6 +214,11 @@ extension UnsafeMutablePointer<Collection> {
         // Listeners may already have been notified of its expiry.
         let isGone = count == 0 || owner.isGone && isExpired(at: partition.sweep.lookedMilliseconds)
         if isGone != owner.isGone { partition.changeableTable(database).pointee.setGone(owner, isGone) }
+        if isWritten, pointee.type == .set {
+            let collectionCount = partition.collections.count
+            partition.collections.sharing.note(self, collectionCount: collectionCount)
+        }
+        closeIfSmall(&partition)
     }
 
     /// Gives the key's entry the deadline that the collection has.
@@ -200,14 +235,14 @@ extension UnsafeMutablePointer<Collection> {
         if deadline == old.effectiveDeadline { return }
         let table = partition.changeableTable(pointee.database)
         let position = ownerSlot(in: table)
-        let owner = partition.allocate(
-            kind: .collection, key: old.key, valueLength: 8, deadline: deadline, stamp: old.stamp, access: old.access)
+        let owner = Entry.allocateOwner(
+            key: old.key, valueLength: 8, deadline: deadline, stamp: old.stamp, access: old.access, &partition)
         owner.collection = self
         pointee.owner = owner
         if old.isGone { table.pointee.setGone(old, false) }
         partition.countDeadline(table, pointee.storage.hash(of: old.key), from: old.hasDeadline, to: deadline)
         position.point(at: owner)
         table.pointee.setGone(owner, count == 0)
-        partition.freeShell(old)
+        old.freeOwner(&partition)
     }
 }

@@ -27,7 +27,8 @@ public final class PreparedStore {
     private let name: [UInt8]
     private let partition: UnsafeMutablePointer<Partition>
     private var staged: StagedCollection?
-    /// They receive the frame's stamp when installed.
+    private var cellCount = 0
+    /// The loose cells. All cells receive the frame's stamp when installed.
     private var entries: [Entry] = []
     private var records = ByteBuffer(capacity: 4096)
     /// The frame's first record, followed by the records read but not yet staged, which refer to it for their key.
@@ -42,7 +43,7 @@ public final class PreparedStore {
         (self.type, database, name, partition) = (
             type, destination.database, destination.name.array, destination.partition
         )
-        entries.reserveCapacity(cellsExpected)
+        if type == .sortedSet { entries.reserveCapacity(cellsExpected) }
         var clear = PlainRecord(CellPlace(database: database, key: destination.name, type: type, part: .whole))
         clear.clears = true
         clear.append(to: &records)
@@ -82,7 +83,7 @@ public final class PreparedStore {
             guard let record = PlainRecord(&reader) else { preconditionFailure("a part that cannot be read back") }
             var plain = PlainEntry()
             (plain.place, plain.value, plain.deadline) = (record.place, record.value, record.deadline)
-            if let entry = staged.add(plain, context) { entries.append(entry) }
+            if staged.add(plain, context, loose: { entries.append($0) }) { cellCount += 1 }
         }
     }
 
@@ -104,7 +105,7 @@ public final class PreparedStore {
         else { return false }
         if sources.contains(where: Self.hasChanged) { return false }
         // These need per-cell records: a blocked client's pop, a counter's reset, a write seen ahead of its frame.
-        let former = partition.pointee.values(database, key.name, key.hash).collection(type)
+        let former = partition.pointee.openValues(database, key.name, key.hash).collection(type)
         return !(partition.pointee.hasWaiters && type.isOrdered)
             && former.map { $0.hasHistories(after: partition.pointee.settleCut) } != true
             && partition.pointee.causal.dependenciesBehind() == nil
@@ -113,7 +114,7 @@ public final class PreparedStore {
     fileprivate func put(under key: KeyHandle) -> Int {
         key.openDraft()
         key.delete()
-        guard !entries.isEmpty, let collection = key.makeCollection(type)?.collection else { return 0 }
+        guard cellCount > 0, let collection = key.makeCollection(type)?.collection else { return 0 }
         key.partitionDraft.flush(collection)
         let stamp = partition.pointee.draftStamp
         entries.withUnsafeBufferPointer { entries in
@@ -122,10 +123,11 @@ public final class PreparedStore {
                 entries[index].stamp = stamp
             }
         }
+        staged?.setPackedStamps(to: stamp)
         staged?.exchangeCells(with: collection)
         collection.pointee.writes = .changes
         taker = collection
-        return entries.count
+        return cellCount
     }
 
     /// The frame's records so far concern other values, so these may precede them.

@@ -14,23 +14,36 @@ final class StagedCollection {
     init(_ type: ValueType, database: Int, in partition: UnsafeMutablePointer<Partition>) {
         self.partition = partition
         cells = partition.pointee.allocateCollection(type, database, .empty, access: 0)
+        if type == .sortedSet { cells.pointee.storage.packed.stopPacking() }
     }
 
-    /// Returns nil, and adds nothing, if a cell of that name exists.
-    func add(_ plain: PlainEntry, _ context: UnsafeMutablePointer<ExecutionContext>) -> Entry? {
+    /// Returns false, and adds nothing, if a cell of that name exists. `loose` gets the entry of a cell that is not packed.
+    func add(_ plain: PlainEntry, _ context: UnsafeMutablePointer<ExecutionContext>, loose: (Entry) -> Void = { _ in })
+        -> Bool
+    {
         let hash = cells.pointee.storage.hash(of: plain.place)
-        guard cells.pointee.storage.find(plain.place.element, hash) == nil else { return nil }
+        let spot = cells.pointee.storage.packed.locate(plain.place.element, hash)
+        guard spot.stamp == nil, cells.pointee.storage.find(plain.place.element, hash) == nil else { return false }
         let before = partition.pointee.footprintBytes
-        let entry = plain.allocate(
-            named: plain.place.element, access: context.pointee.access.initialWord, in: &partition.pointee)
-        cells.leaveOrder(entry, hash, &partition.pointee.ownedBytes)
-        cells.insert(entry, hash, &partition.pointee)
-        cells.updateOrder(&partition.pointee.ownedBytes)
+        let isPacked = PackedCell(plain).map { cell in
+            cells.changePacked(&partition.pointee.ownedBytes) { $0.put(cell, at: spot) }
+        }
+        if isPacked != true {
+            let entry = plain.allocate(
+                named: plain.place.element, access: context.pointee.access.initialWord, in: &partition.pointee)
+            cells.leaveOrder(entry, hash, &partition.pointee.ownedBytes)
+            cells.insert(entry, hash, &partition.pointee)
+            cells.updateOrder(&partition.pointee.ownedBytes)
+            loose(entry)
+        }
         let added = partition.pointee.footprintBytes - before
         bytes += added
         partition.pointee.collections.stagedBytes += added
-        return entry
+        return true
     }
+
+    /// The packed cells must have been added with the stamp zero.
+    func setPackedStamps(to stamp: Stamp) { cells.pointee.storage.packed.setStamps(to: stamp) }
 
     /// The collection gets these cells, and `discard` frees those that it had.
     func exchangeCells(with collection: UnsafeMutablePointer<Collection>) {

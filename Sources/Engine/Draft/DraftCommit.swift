@@ -47,8 +47,7 @@ extension PartitionDraft {
             let key = keys[number].pointee
             number = keys.next(number)
             if key.isDropped { continue }
-            let values = partition.pointee.values(Int(key.database), key.entry.key, key.hash)
-            partition.pointee.collections.noteNeighbours(values)
+            partition.pointee.noteNeighbours(Int(key.database), key.entry.key, key.hash)
         }
     }
 

@@ -53,7 +53,7 @@ extension PartitionDraft {
         if collection.pointee.isFlushed { return }
         collection.pointee.isFlushed = true
         let aside = collection.detachCells(&partition.pointee.ownedBytes)
-        note(DraftedFlush(database: collection.pointee.database, table: collection.looseCells, aside: aside))
+        note(DraftedFlush(database: collection.pointee.database, table: collection.looseCells, aside: aside.looseCells))
     }
 
     private func note(_ flush: DraftedFlush) {
@@ -74,13 +74,12 @@ extension PartitionDraft {
             let table = flush.pointee.table
             if let collection = partition.pointee.collection(of: table) {
                 collection.pointee.isFlushed = false
-                collection.forgetOrder(&partition.pointee.ownedBytes)
-                partition.pointee.ownedBytes -= table.pointee.bucketBytes
-            } else {
-                // Free the collections that the frame has created since; they are empty now.
-                var position: UInt64? = table.pointee.count == 0 ? nil : 0
-                while let at = position { position = table.pointee.visit(at) { partition.pointee.free($0.entry) } }
+                collection.restoreCells(.init(owning: flush.pointee.aside), &partition.pointee)
+                continue
             }
+            // Free the collections that the frame has created since; they are empty now.
+            var position: UInt64? = table.pointee.count == 0 ? nil : 0
+            while let at = position { position = table.pointee.visit(at) { partition.pointee.free($0.entry) } }
             table.pointee.removeBuckets(&partition.pointee.arena, partition.pointee.pages)
             table.deinitialize(count: 1)
             table.moveInitialize(from: flush.pointee.aside, count: 1)
@@ -138,9 +137,9 @@ extension PartitionDraft {
         partition.pointee.announceClear(of: collection, &context.pointee)
         let dependencies = partition.pointee.causal.dependenciesBehind()
         if collection.hasHistories(after: partition.pointee.settleCut) || dependencies != nil {
-            takeHistories(from: flush.aside, into: flush.table, dependencies)
+            takeHistories(of: .init(owning: flush.aside), into: flush.table, dependencies)
         }
-        partition.pointee.abandon(flush.aside)
+        partition.pointee.abandon(.init(owning: flush.aside))
     }
 
     private func markWatches(of flush: DraftedFlush, _ nowMilliseconds: Int64) {
@@ -161,8 +160,12 @@ extension PartitionDraft {
         var position: UInt64? = partition.pointee.collections.isEmpty ? nil : 0
         while let at = position {
             position = flush.aside.pointee.visit(at) { slot in
-                guard slot.entry.kind == .collection else { return }
-                let old = slot.entry.collection
+                guard slot.entry.kind == .collection, !slot.entry.isClosed || dependencies != nil else { return }
+                // It is freed with the table.
+                let old =
+                    slot.entry.isClosed
+                    ? ClosedCollection(owner: slot.entry).open(database: flush.database, &partition.pointee)
+                    : slot.entry.collection
                 guard old.hasHistories(after: partition.pointee.settleCut) || dependencies != nil else { return }
                 let new = partition.pointee.makeCollection(
                     old.pointee.type, flush.database, slot.entry.key, partition.pointee.hash(of: slot.entry.key),
@@ -170,9 +173,17 @@ extension PartitionDraft {
                 partition.pointee.touch(new)
                 new.pointee.mayHaveHistories = true
                 if old.pointee.mayHaveMarks { new.pointee.mayHaveMarks = true }
-                takeHistories(from: old.looseCells, into: new.looseCells, dependencies)
+                takeHistories(of: .init(owning: old.looseCells), into: new.looseCells, dependencies)
             }
         }
+    }
+
+    private func takeHistories(
+        of cells: UnsafeMutablePointer<CollectionStorage>, into table: UnsafeMutablePointer<Table>,
+        _ dependencies: VersionVector?
+    ) {
+        if let dependencies { _ = cells.pointee.unpackAll(where: { !dependencies.covers($0) }, &partition.pointee) }
+        takeHistories(from: cells.looseCells, into: table, dependencies)
     }
 
     /// Adds cells to the draft as deleted if they have history, or writes beyond the frame's dependencies. Each then

@@ -11,11 +11,20 @@
             let stamp: Stamp
             let flags: [Bool]
             let state: KeyState
+
+            init(_ place: CellPlace, _ entry: Entry) {
+                (name, kind, stamp) = (DatabaseKey(place), entry.kind, entry.stamp)
+                flags = [entry.isRaw, entry.waits, entry.isDrafted, entry.isGone]
+                state =
+                    entry.unsettledState
+                    ?? KeyState(value: entry.text, stamp: stamp, deadline: entry.effectiveDeadline, isSettled: false)
+            }
         }
 
         fileprivate let keys: [Key]
         fileprivate let history: History
-        /// Counts entries and the memory that they own, but not tables, which do not shrink on rollback.
+        /// Counts entries and the memory that they own, but neither tables, which do not shrink on rollback, nor the
+        /// memory that the cells of collections are found to use, because a rollback need not restore their form.
         fileprivate let entryBytes: Int
         fileprivate let ownedBytes: Int
         fileprivate let owningEntries: Int
@@ -32,7 +41,13 @@
         /// The stored state of each cell of a key, for the simulator's reports.
         public mutating func describeCells(of key: [UInt8]) -> [String] {
             cells(of: 0).filter { $0.key == key }.sorted().compactMap { cell in
-                cell.withPlace { entry(at: $0) }.map { "\(cell.type) \(cell.element) \($0.kind) \(state(of: $0))" }
+                var found: (kind: Entry.Kind, stamp: Stamp, state: KeyState?, text: [UInt8])?
+                cell.withPlace {
+                    withEntry(at: $0) { found = $0.map { ($0.kind, $0.stamp, $0.unsettledState, $0.text) } }
+                }
+                return found.map {
+                    "\(cell.type) \(cell.element) \($0.kind) \($0.state.map { "\($0)" } ?? "\($0.stamp) \($0.text)")"
+                }
             }
         }
     }
@@ -60,41 +75,49 @@
         public init(of partition: inout Partition, _ context: inout ExecutionContext) {
             var counts: [Int] = []
             var found: [DraftWitness.Key] = []
-            var (overflowBytes, bucketBytes) = (0, 0)
+            var (entryBytes, ownedBytes, owningEntries) = (0, 0, 0)
             for database in 0..<partition.databaseCount {
                 Self.reclaimByReading(database, &partition, &context)
-                var cells: [(DatabaseKey, SlotPosition)] = []
+                var slotsWithDeadline = 0
                 var position: UInt64? = 0
                 while let at = position {
-                    position = partition.visitCells(database, from: at) { cells.append((DatabaseKey($0), $1)) }
-                }
-                for (name, slot) in cells {
-                    let entry = slot.entry
-                    found.append(
-                        DraftWitness.Key(
-                            name: name, kind: entry.kind, stamp: entry.stamp,
-                            flags: [entry.isRaw, entry.waits, entry.isDrafted, entry.isGone, slot.hasDeadline],
-                            state: partition.state(of: entry)))
+                    _ = partition.visitCells(database, from: at) { place, entry in
+                        found.append(Key(place, entry))
+                    }
+                    position = partition.tables[database].visit(at) { slot in
+                        if slot.hasDeadline { slotsWithDeadline += 1 }
+                        guard slot.entry.kind == .collection else { return }
+                        ownedBytes += slot.entry.structureBytes
+                        if slot.entry.isClosed { return }
+                        entryBytes += slot.entry.collection.pointee.storage.overflowBytes
+                        slot.entry.collection.forEachLooseCell { _, cell in
+                            if cell.hasDeadline { slotsWithDeadline += 1 }
+                            entryBytes += Arena.roundedUp(cell.entry.allocatedBytes)
+                            if Partition.ownsMemory(cell.entry) { owningEntries += 1 }
+                        }
+                    }
                 }
                 counts += [
                     partition.count(database: database), partition.volatileCount(database: database),
-                    partition.tables[database].volatileCount,
+                    partition.tables[database].volatileCount, slotsWithDeadline,
                 ]
-                overflowBytes += partition.tables[database].overflowBytes
-                position = 0
-                while let at = position {
-                    position = partition.tables[database].visit(at) { slot in
-                        guard slot.entry.kind == .collection else { return }
-                        overflowBytes += slot.entry.collection.pointee.storage.overflowBytes
-                        bucketBytes += slot.entry.collection.pointee.storage.bucketBytes
-                        bucketBytes += slot.entry.collection.pointee.order?.pointee.tree.footprintBytes ?? 0
-                    }
-                }
+                entryBytes += partition.tables[database].overflowBytes
             }
             self.init(
                 keys: found.sorted { $0.name < $1.name }, history: History(of: partition),
-                entryBytes: partition.arena.liveBytes - overflowBytes,
-                ownedBytes: partition.ownedBytes - bucketBytes, owningEntries: partition.owningEntries, counts: counts)
+                entryBytes: partition.arena.liveBytes - entryBytes, ownedBytes: partition.ownedBytes - ownedBytes,
+                owningEntries: partition.owningEntries - owningEntries, counts: counts)
+        }
+    }
+
+    extension Entry {
+        /// For the entry of a collection: its share of `Partition.ownedBytes`, without what its loose cells own.
+        var structureBytes: Int {
+            let own = BlockMemory.footprint(ownerBytes)
+            if isClosed { return own }
+            return own + Collection.bytes + collection.pointee.storage.bucketBytes
+                + collection.pointee.storage.packed.footprintBytes
+                + (collection.pointee.order?.pointee.footprintBytes ?? 0)
         }
     }
 #endif

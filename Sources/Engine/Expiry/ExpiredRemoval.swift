@@ -51,7 +51,7 @@ public final class ExpiredRemoval {
                 entry.isExpired(at: now)
             {
                 keys.append((entry, end))
-            } else if hasExpiringHashes, entry.valueType.rules.hasExpiringFields {
+            } else if hasExpiringHashes, !entry.isClosed, entry.valueType.rules.hasExpiringFields {
                 hashes.append(entry.collection)
             }
         }
@@ -135,10 +135,11 @@ public final class ExpiredRemoval {
         while let (stamp, cell) = orphans.pop(where: {
             $0.unixMilliseconds <= now - partition.causal.waitMilliseconds(after: $0)
         }) {
-            guard partition.causal.mayHaveYoungKeys(at: now), let entry = cell.withPlace({ partition.entry(at: $0) }),
+            guard partition.causal.mayHaveYoungKeys(at: now),
+                let entry = cell.withPlace({ partition.looseEntry(at: $0) }),
                 entry.stamp == stamp,
                 !entry.holdsValue,
-                cell.part == .element || cell.withPlace({ partition.findCollection(of: $0) })?.count == 0,
+                cell.part == .element || cell.withPlace({ partition.owner(of: $0) })?.collection.count == 0,
                 partition.causal.isYoung(entry, untilMilliseconds: stamp.unixMilliseconds)
             else { continue }
             selected.append(cell)

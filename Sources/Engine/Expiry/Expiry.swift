@@ -8,7 +8,7 @@ extension Partition {
         resurrectedKeys.noteInsert(entry.stamp)
         hang(entry, table, hash)
         if !collections.isEmpty, table >= tables, table < tables + databaseCount {
-            collections.noteNeighbours(values(table - tables, entry.key, hash))
+            noteNeighbours(table - tables, entry.key, hash)
         }
     }
 
@@ -56,7 +56,9 @@ extension Partition {
         _ position: SlotPosition, _ table: UnsafeMutablePointer<Table>, _ hash: UInt64,
         _ context: inout ExecutionContext
     ) {
-        if position.entry.kind == .collection, position.entry.collection.pointee.isTouched { return }
+        if position.entry.kind == .collection, !position.entry.isClosed, position.entry.collection.pointee.isTouched {
+            return
+        }
         // A command that only reads a hash leaves it as it is.
         let collection = collection(of: table)
         if let collection, !collection.pointee.isTouched { return }

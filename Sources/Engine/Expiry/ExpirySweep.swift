@@ -93,7 +93,7 @@ final class ExpirySweep {
         let hasExpiringHashes = partition.collections.expiringHashes > 0
         var hashes: [UnsafeMutablePointer<Collection>] = []
         let next = partition.tables[database].visit(self.position) { position in
-            if hasExpiringHashes, position.entry.valueType.rules.hasExpiringFields,
+            if hasExpiringHashes, !position.entry.isClosed, position.entry.valueType.rules.hasExpiringFields,
                 !position.entry.hasDeadline || position.entry.deadlineMilliseconds > now
             {
                 hashes.append(position.entry.collection)
@@ -160,7 +160,7 @@ final class ExpirySweep {
         if entry.kind == .collection, !entry.isGone, entry.stamp <= partition.settleCut,
             partition.collections.partlyExpired.count < 1024
         {
-            let type = entry.collection.pointee.type
+            let type = entry.valueType
             partition.collections.partlyExpired.append(
                 DatabaseKey(CellPlace(database: database, key: entry.key, type: type, part: .whole)))
         }
@@ -192,8 +192,9 @@ extension CausalState {
     /// it. A key with history is freed only as a whole, after it has settled.
     func mayReclaim(_ entry: Entry, _ nowMilliseconds: Int64) -> Bool {
         if entry.kind == .collection {
-            if isStandalone { return entry.collection.isExpired(at: nowMilliseconds) }
-            return entry.stamp <= settleCut && entry.collection.isExpired(at: settleCut.unixMilliseconds)
+            let time = isStandalone ? nowMilliseconds : settleCut.unixMilliseconds
+            return (isStandalone || entry.stamp <= settleCut)
+                && (entry.isClosed ? entry.isExpired(at: time) : entry.collection.isExpired(at: time))
         }
         if entry.isUnsettled, !isStandalone, entry.stamp > settleCut { return false }
         guard let state = entry.unsettledState else {

@@ -32,6 +32,29 @@ struct SeenAll: Observation {
     var frameCut: Stamp? { nil }
 }
 
+extension PlainRecord {
+    @inline(__always)
+    var isSetOrDelete: Bool { lifetime == nil && !increments && resetCount == 0 }
+
+    /// Whether the record, written at `stamp`, leaves nothing of a plain value written at `old`, because its author had
+    /// observed it. True if there is no value. This decides for entries and for packed cells.
+    @inline(__always)
+    func replaces<Author: Observation>(
+        _ old: Stamp?, _ stamp: Stamp, _ author: borrowing Author, _ partition: UnsafeMutablePointer<Partition>
+    ) -> Bool {
+        guard let old else { return true }
+        guard clears, old < stamp else { return false }
+        if old <= partition.pointee.settleCut { return true }
+        return author.covers(old)
+    }
+}
+
+extension UnsafeMutablePointer<Partition> {
+    /// Writes seen beyond the version vector must be listed in a local record, which needs the general path.
+    @inline(__always)
+    var writesPlainRecords: Bool { !pointee.holdsAhead && pointee.faults.isDisjoint(with: .lifetimeRules) }
+}
+
 extension KeyHandle {
     /// Applies a record written at `stamp` to the entry at `position`, which may have expired. Returns false, and
     /// changes nothing, if the general path is needed.
@@ -50,27 +73,17 @@ extension KeyHandle {
                 if extendRun(entry, record, stamp) { return true }
                 return applyToCounter(record, stamp, author, position, block)
             }
-            if !record.increments, record.resetCount == 0 {
-                guard record.clears, covers(entry, stamp, author) else { return false }
+            if record.isSetOrDelete {
+                guard record.replaces(entry.stamp, stamp, author, partition) else { return false }
                 replaceAll(position, record, stamp, block)
                 return true
             }
-        } else if !record.increments, record.resetCount == 0 {
+        } else if record.isSetOrDelete {
             replaceAll(nil, record, stamp, block)
             return true
         }
         if isStandalone { return add(record, stamp, position) }
         return applyToCounter(record, stamp, author, position, block)
-    }
-
-    /// Whether the author of a clear had observed this plain value.
-    @inline(__always)
-    private func covers<Author: Observation>(
-        _ entry: Entry, _ stamp: Stamp, _ author: borrowing Author
-    ) -> Bool {
-        guard entry.stamp < stamp else { return false }
-        if entry.stamp <= partition.pointee.settleCut { return true }
-        return author.covers(entry.stamp)
     }
 
     /// SET and DEL: replaces the previous state entirely.
@@ -242,7 +255,7 @@ extension KeyHandle {
             // It may have settled completely since it was last accessed.
             return counter.modified > settleCut || counter.settle(settleCut) ? counter : nil
         }
-        if record.clears, covers(entry, .distantFuture, author) {
+        if record.replaces(entry.stamp, .distantFuture, author, partition) {
             var counter = CompactCounter()
             counter.modified = entry.stamp
             return counter

@@ -43,6 +43,13 @@ public struct ExecutionContext: ~Copyable {
     /// The name of a key that is being deleted.
     var name = ByteBuffer(capacity: 64)
 
+    /// The name or score of an element that is being written.
+    var elementText = ByteBuffer(capacity: 64)
+    private let spelled = ByteBuffer(capacity: 2 * PackedCell.scratchBytes)
+    /// For the spelled parts of the packed cell last read by position or at random, and of the one last read by name.
+    var placedScratch: UnsafeMutablePointer<UInt8> { spelled.base }
+    var namedScratch: UnsafeMutablePointer<UInt8> { spelled.base + PackedCell.scratchBytes }
+
     public init(random: SeededRandom, audience: Audience = Audience()) {
         self.audience = audience
         self.random = random

@@ -12,7 +12,7 @@ extension KeyHandle {
     public func fingerprint(key: (UInt64, UInt64)) -> UInt128? {
         if let collection = peekCollection() {
             var sum: UInt128 = 0
-            var position: UInt64? = 0
+            var position: CellPosition? = CellPosition()
             while let at = position { position = collection.addFingerprints(from: at, key: key, to: &sum) }
             return sum
         }
@@ -29,13 +29,13 @@ extension KeyHandle {
 }
 
 extension CollectionHandle {
-    /// Adds one bucket's cells to the key's fingerprint. Returns the next bucket's position.
-    public func addFingerprints(from position: UInt64, key clusterKey: (UInt64, UInt64), to sum: inout UInt128)
-        -> UInt64?
+    /// Adds some cells to the key's fingerprint. Returns the position of the next ones.
+    public func addFingerprints(from position: CellPosition, key clusterKey: (UInt64, UInt64), to sum: inout UInt128)
+        -> CellPosition?
     {
         let now = key.nowMilliseconds
-        return collection.pointee.storage.visit(position) { slot in
-            sum &+= slot.entry.fingerprint(collection.place(of: slot), at: now, key: clusterKey) ?? 0
+        return collection.visitCells(from: position, &key.partition.pointee.ownedBytes) { place, entry in
+            sum &+= entry.fingerprint(place, at: now, key: clusterKey) ?? 0
         }
     }
 }

@@ -8,8 +8,10 @@ import CRDT
 extension KeyHandle {
     /// The whole state of the cell in general form, whether it has expired or not.
     public var state: KeyState {
-        guard let entry = slot?.entry, !entry.isDeletedByDraft else { return KeyState() }
-        return partition.pointee.state(of: entry)
+        if let entry = slot?.entry { return entry.isDeletedByDraft ? KeyState() : partition.pointee.state(of: entry) }
+        var state = KeyState()
+        packedCell()?.withEntry { state = partition.pointee.state(of: $0) }
+        return state
     }
 
     /// Applies the operations as one write and appends its record. Returns false, and changes nothing, if they are
@@ -125,7 +127,7 @@ extension KeyHandle {
 
     /// The visible deadline; nil for none, or for a missing key.
     public var visibleDeadline: Int64? {
-        if let owner = shownCollection()?.entry { return owner.collection.deadline }
+        if let owner = shownCollection() { return owner.collection.deadline }
         if isBehindCollection { return nil }
         return state.deadline(at: nowMilliseconds)
     }

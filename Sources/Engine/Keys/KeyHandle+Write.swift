@@ -69,11 +69,9 @@ extension KeyHandle {
     @inline(__always)
     func write(_ record: PlainRecord, _ position: SlotPosition?, block: CountedBlock? = nil) -> Bool {
         let stamp = partition.pointee.stampForWrite(&context.pointee)
-        // Writes seen beyond the version vector must be listed in the record, which needs the general path.
-        if partition.pointee.holdsAhead || !partition.pointee.faults.isDisjoint(with: .lifetimeRules) {
+        guard partition.writesPlainRecords, apply(record, stamp, SeenAll(), position, block: block) else {
             return false
         }
-        guard apply(record, stamp, SeenAll(), position, block: block) else { return false }
         announceChange()
         append(record)
         return true

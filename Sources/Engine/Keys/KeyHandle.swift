@@ -131,7 +131,7 @@ extension KeyHandle {
         entry.access = context.pointee.access.touched(entry.access, &context.pointee.random)
     }
 
-    public var exists: Bool { liveEntry() != nil || isCollection }
+    public var exists: Bool { liveEntry() != nil || (collection == nil ? isCollection : packedCell() != nil) }
 
     /// As `exists`, counting as a read and an access: EXISTS, TOUCH.
     public func touch() -> Bool {
@@ -145,7 +145,7 @@ extension KeyHandle {
     }
 
     /// The key's visible entry, of any type.
-    var shownEntry: Entry? { liveEntry()?.entry ?? shownCollection()?.entry }
+    var shownEntry: Entry? { liveEntry()?.entry ?? shownCollection() }
 
     public var type: ValueType? { shownEntry?.valueType }
 
@@ -164,7 +164,7 @@ extension KeyHandle {
     /// The value, for a writing command. Counts no hit or miss.
     @inline(__always)
     public func peek() -> StringValue {
-        guard let position = liveEntry() else { return isCollection ? .wrongType : .missing }
+        guard let position = liveEntry() else { return isCollection ? .wrongType : packedCell()?.value ?? .missing }
         return value(of: position.entry)
     }
 
@@ -201,7 +201,7 @@ extension KeyHandle {
     /// The deadline in Unix milliseconds, or nil for none. The key must exist.
     public var deadlineMilliseconds: Int64? {
         if let live = liveEntry() { return deadline(of: live) }
-        return shownCollection()?.entry.collection.deadline
+        return shownCollection()?.collection.deadline
     }
 
     func deadline(of live: SlotPosition?) -> Int64? {
@@ -218,9 +218,16 @@ extension KeyHandle {
         public let isRaw: Bool
         public let footprintBytes: Int
         public let accessWord: UInt32
+        /// A packed element has no entry; `entry` is then that of its key.
+        public var isPacked = false
     }
 
     public func describe() -> Description? {
+        if let cell = packedCell(), let owner = collection?.pointee.owner {
+            return Description(
+                entry: owner, stamp: cell.stamp, deadlineMilliseconds: nil, isRaw: false,
+                footprintBytes: cell.name.count + cell.valueLength, accessWord: owner.access, isPacked: true)
+        }
         guard let entry = shownEntry else { return nil }
         return Description(
             entry: entry, stamp: entry.isDrafted ? partition.pointee.draftStamp : entry.stamp,

@@ -113,7 +113,7 @@ struct FrameMerger {
         let onlyRemoves = record.clears && !record.setsBase && !record.increments && record.lifetime == nil
         let findsNothing =
             onlyRemoves && record.resetCount == 0 && record.place.isInCollection
-            && partition.pointee.findCollection(of: record.place) == nil
+            && partition.pointee.owner(of: record.place) == nil
         guard findsNothing || applyToCell(record) else { return false }
         if onlyRemoves { partition.pointee.resurrectedKeys.hasRemoval = true }
         if record.clears, !frame.isCovered(by: partition.pointee.causal.receiver.versions) {
@@ -124,7 +124,24 @@ struct FrameMerger {
 
     @inline(__always)
     private func applyToCell(_ record: PlainRecord) -> Bool {
-        let key = partition.handle(record.place, context)
+        record.place.isInCollection
+            ? applyToElement(record) : apply(record, to: partition.handle(record.place, context))
+    }
+
+    @inline(never)
+    private func applyToElement(_ record: PlainRecord) -> Bool {
+        let collection = partition.collectionToChange(of: record.place, context)
+        if record.place.part == .element, let element = PackedElement(record.place.element, in: collection, partition),
+            element.apply(record, frame.stamp, frame)
+        {
+            element.announce(isThere: record.setsBase, context)
+            return true
+        }
+        return apply(record, to: partition.handle(record.place, in: collection, context))
+    }
+
+    @inline(__always)
+    private func apply(_ record: PlainRecord, to key: KeyHandle) -> Bool {
         guard key.apply(record, frame.stamp, frame, key.slot) else { return false }
         key.announceChange()
         return true
@@ -196,16 +213,17 @@ struct FrameMerger {
             partition.pointee.causal.receiver.pendingClears.insert(frame, ofDatabase: database)
         }
         var keys: [DatabaseKey] = []
-        var found: [UnsafeMutablePointer<Collection>] = []
+        var found: [Entry] = []
         var position: UInt64? = 0
         while let at = position {
             position = partition.pointee.tables[database].visit(at) { slot in
-                if slot.entry.kind == .collection { return found.append(slot.entry.collection) }
+                if slot.entry.kind == .collection { return found.append(slot.entry) }
                 keys.append(DatabaseKey(database: database, key: slot.entry.key.array))
             }
         }
         for key in keys { partition.pointee.mergeClear(key, frame, &context.pointee) }
-        for collection in found {
+        for owner in found {
+            let collection = owner.openCollection(database: database, &partition.pointee)
             CollectionClear(collection: collection, frame: frame).apply(&partition.pointee, &context.pointee)
         }
     }
@@ -229,7 +247,7 @@ struct FrameMerger {
         guard let decoded = decode(records) else { return .malformed }
         for record in decoded {
             if case .key(let key, _) = record, key.part != .whole,
-                key.withPlace({ isInSnapshot(partition.handle($0, context).slot) })
+                key.withPlace({ isInSnapshot(partition.handle($0, context).slot?.entry.stamp) })
             {
                 continue
             }
@@ -243,14 +261,22 @@ struct FrameMerger {
 
     /// Whether the snapshot took the cell after this frame was written, so that its settled value includes the frame.
     @inline(__always)
-    private func isInSnapshot(_ cell: SlotPosition?) -> Bool { (cell?.entry.stamp ?? .zero) >= frame.stamp }
+    private func isInSnapshot(_ written: Stamp?) -> Bool { written ?? .zero >= frame.stamp }
 
     /// Returns false, with nothing changed, if the record needs the general rules.
     @inline(__always)
     private func rewrite(_ record: PlainRecord) -> Bool {
         if record.place.part == .whole { return false }
+        if record.place.isInCollection, record.place.part == .element, rewritePacked(record) { return true }
         let key = partition.handle(record.place, context)
         let position = key.slot
-        return isInSnapshot(position) || key.apply(record, frame.stamp, SeenAll(), position)
+        return isInSnapshot(position?.entry.stamp) || key.apply(record, frame.stamp, SeenAll(), position)
+    }
+
+    @inline(never)
+    private func rewritePacked(_ record: PlainRecord) -> Bool {
+        let collection = partition.collectionToChange(of: record.place, context)
+        guard let element = PackedElement(record.place.element, in: collection, partition) else { return false }
+        return isInSnapshot(element.stamp) || element.apply(record, frame.stamp, SeenAll())
     }
 }

@@ -23,8 +23,8 @@ public struct History: Equatable, Sendable {
         for database in 0..<partition.databaseCount {
             var position: UInt64? = 0
             while let at = position {
-                position = partition.visitCells(database, from: at) { place, slot in
-                    guard let state = slot.entry.unsettledState else { return }
+                position = partition.visitCells(database, from: at) { place, entry in
+                    guard let state = entry.unsettledState else { return }
                     if place.part == .deadline, partition.isStandalone || state.modified <= partition.settleCut {
                         if state.lifetime.horizon(at: .min) != 0 { keptStrings += 1 }
                         return
@@ -32,7 +32,7 @@ public struct History: Equatable, Sendable {
                     if partition.collections.contestedCells.contains(DatabaseKey(place)) { return keptStrings += 1 }
                     let living = state.living(at: partition.settleCut.unixMilliseconds)
                     // If the rest has expired since, the key waits for the sweep as a plain one would.
-                    if state.modified <= partition.settleCut, living.cell.exists || slot.entry.hasDeadline,
+                    if state.modified <= partition.settleCut, living.cell.exists || entry.hasDeadline,
                         living != state || state.cell.isSaturated
                     {
                         keptStrings += 1

@@ -75,12 +75,12 @@ public struct Partition: ~Copyable {
 
     deinit {
         // Entries that own memory are freed one by one; the arena frees the rest.
-        collections.releaseAll(in: tables, databaseCount: databaseCount, pages)
+        collections.releaseAbandoned(pages)
         for database in 0..<databaseCount {
             if owningEntries > 0 {
                 var position: UInt64? = 0
                 while let at = position {
-                    position = tables[database].visit(at) { Self.releaseOwned($0.entry) }
+                    position = tables[database].visit(at) { Self.releaseOwned($0.entry, pages) }
                 }
             }
             tables[database].releaseArrays(pages)
@@ -151,6 +151,9 @@ public struct Partition: ~Copyable {
     #if DEBUG
         /// Disables rules, so that tests can show that each is needed.
         public mutating func leaveOut(_ faults: Faults) { causal.receiver.faults = faults }
+
+        /// Call while the partition is empty.
+        public mutating func setPacking(_ packing: Packing) { collections.packing = packing }
     #endif
 
     /// Call when the node gets its first peer. From then on a write is stable only once every member has applied it.
@@ -203,18 +206,18 @@ public struct Partition: ~Copyable {
     /// the next frame must not count as a write of that collection.
     @inline(__always)
     public mutating func closeEmptyDraft() {
-        if !collections.isEmpty { settleTouched(.zero) }
+        settleTouched(.zero)
     }
 
     // MARK: Entries
 
     /// Releases an entry's memory outside the arena, when the partition is destroyed.
-    static func releaseOwned(_ entry: Entry) {
+    static func releaseOwned(_ entry: Entry, _ pages: PageSource) {
         switch entry.kind {
         case .shared: entry.block.release()
         case .general: entry.general.release()
-        // See `release`.
-        case .bytes, .integer, .counter, .marked, .collection: break
+        case .collection: entry.releaseCollection(pages)
+        case .bytes, .integer, .counter, .marked: break
         }
     }
 
@@ -237,21 +240,23 @@ public struct Partition: ~Copyable {
 
     @inline(__always)
     mutating func free(_ entry: Entry) {
-        if Self.ownsMemory(entry) { freeOwned(entry) }
+        if Self.ownsMemory(entry) { return freeOwned(entry) }
         arena.free(entry.address, entry.allocatedBytes)
     }
 
     @inline(never)
     private mutating func freeOwned(_ entry: Entry) {
-        owningEntries -= 1
         switch entry.kind {
         case .shared:
             ownedBytes -= entry.block.footprintBytes
             entry.block.release()
         case .general: take(entry.general)
-        case .collection: entry.collection.release(&self)
+        case .collection:
+            if entry.isClosed { collections.count -= 1 } else { entry.collection.release(&self) }
+            return entry.freeOwner(&self)
         case .bytes, .integer, .counter, .marked: break
         }
+        freeShell(entry)
     }
 
     /// Frees the entry of a key that a write has removed entirely.
@@ -303,8 +308,9 @@ extension UnsafeMutablePointer<Partition> {
     public func prefetchBucket(database: Int, hash: UInt64) { pointee.tables[database].prefetchBucket(hash) }
 
     /// The table must not be replaced meanwhile. A small entry usually spans two cache lines, and an unsettled counter
-    /// always does.
+    /// always does. A closed collection is longer still.
     public func prefetchEntry(database: Int, hash: UInt64) {
-        pointee.tables[database].prefetchEntry(hash, secondLineOffset: pointee.isStandalone ? 48 : 64)
+        pointee.tables[database].prefetchEntry(
+            hash, secondLineOffset: pointee.isStandalone ? 48 : 64, isLong: !pointee.collections.isEmpty)
     }
 }

@@ -68,6 +68,7 @@ extension UnsafeMutablePointer<Partition> {
             index: pointee.index, replica: pointee.replica, databases: pointee.databaseCount,
             hashSeed: pointee.hashSeed, pages: pointee.pages)
         fresh.causal = CausalState(pointee.replica, isStandalone: pointee.isStandalone)
+        fresh.collections.packing = pointee.collections.packing
         deinitialize(count: 1)
         initialize(to: fresh)
     }

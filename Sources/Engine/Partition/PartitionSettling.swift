@@ -8,6 +8,7 @@ extension Partition {
         collections.retryContestedCells(at: settleCut, in: &unsettled)
         settleHistories(&context)
         settleCounters(&context)
+        if !collections.sharing.isEmpty { StampSharing.step(&self) }
         settleTouched(.zero)
         dropSpentResets(hasAllOwnWrites: false, &context)
         guard !isStandalone, momentMilliseconds > settleCut.unixMilliseconds + PruningPace.stallMilliseconds else {

@@ -44,8 +44,8 @@ extension Partition {
         if !collections.isEmpty, entry.isGone || entry.kind == .collection {
             // There may be several values under one name, of which readers see one.
             let hash = hash(of: entry.key)
-            if let shown = values(database, entry.key, hash).shownCollection(at: nowMilliseconds)?.entry {
-                return shown.address == entry.address ? shown.collection.pointee.type : nil
+            if let shown = values(database, entry.key, hash).shownCollection(at: nowMilliseconds) {
+                return shown.address == entry.address ? shown.valueType : nil
             }
             if entry.kind == .collection { return nil }
             if values(database, entry.key, hash).winner(at: nowMilliseconds)?.kind == .collection { return nil }

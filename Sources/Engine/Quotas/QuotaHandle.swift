@@ -32,7 +32,7 @@ public struct QuotaHandle {
     /// Nil if the key is not a quota.
     @inline(__always)
     public init?(_ key: KeyHandle, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64) {
-        guard let cells = key.shownCollection()?.entry.collection, cells.pointee.type == .quota else { return nil }
+        guard let cells = key.shownCollection()?.collection, cells.pointee.type == .quota else { return nil }
         self.init(anyKey: key, coordinator, steadyMilliseconds: steadyMilliseconds)
         if cells.pointee.isTouched || !account.share.hasRule { workOutShare() }
         guard account.share.hasRule else { return nil }

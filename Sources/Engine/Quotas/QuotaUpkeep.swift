@@ -112,8 +112,8 @@ extension UnsafeMutablePointer<Partition> {
     public func quotaLedgers(from position: UInt64) -> (keys: [DatabaseKey], next: UInt64?) {
         guard hasQuotaLedgers else { return ([], nil) }
         var keys: [DatabaseKey] = []
-        let next = pointee.visitCells(QuotaLedger.database, from: position) { place, slot in
-            guard !slot.entry.isGone, let database = place.element.raw.first, database < Limits.databasesMax else {
+        let next = pointee.visitCells(QuotaLedger.database, from: position) { place, entry in
+            guard !entry.isGone, let database = place.element.raw.first, database < Limits.databasesMax else {
                 return
             }
             let key = DatabaseKey(database: Int(database), key: place.key.array)

@@ -46,6 +46,7 @@ public struct GroupHandle {
     public func offer(limit: Int, _ turns: Turns?) -> Offer {
         var offer = Offer(progress: progress)
         var found: [(entry: StreamEntry, from: StreamID)] = []
+        var copies: StreamEntryCopies?
         // A span includes the ids between two entries, which were never used or were deleted. But if state transfer
         // delivered entries ahead of their frames, those ids may still be in flight.
         let isGapless = !stream.cells.key.partition.pointee.holdsAhead
@@ -59,7 +60,7 @@ public struct GroupHandle {
                 }
                 var from = gap.lowerBound
                 stream.cells.visit(open) { cell in
-                    let entry = StreamEntry(name: cell.name, value: stream.bytes(cell.value))
+                    let entry = stream.entry(cell, &copies)
                     // Sixteen consecutive entries share their turns, which keeps the spans few.
                     if turns?.isOurs(lot: entry.number >> 4, written: stream.cells.stamp(of: cell), at: nowMilliseconds)
                         ?? true

@@ -36,11 +36,12 @@ public struct StreamHandle {
         return place(of: prefix)..<place(of: behind)
     }
 
-    /// Visits each cell with the rest of its name and its value.
+    /// Visits each cell with the rest of its name and its value. Not for entries, which alone are packed.
     func forEachCell(under prefix: [UInt8], _ body: (ByteView, ByteView) -> Void) {
-        cells.visit(place(of: prefix)..<cells.count) { cell in
-            guard cell.name.raw.starts(with: prefix) else { return false }
-            body(cell.name.dropFirst(prefix.count), bytes(cell.value))
+        let ranks = cells.ranks
+        ranks.visitLoose(from: prefix.withView { ranks.looseCountBefore($0) }) { cell in
+            guard cell.key.raw.starts(with: prefix) else { return false }
+            body(cell.key.dropFirst(prefix.count), bytes(cells.key.value(of: cell)))
             return true
         }
     }
@@ -80,16 +81,18 @@ public struct StreamHandle {
 
     public var length: Int { cells.count - firstEntryPlace }
 
-    public func entry(at place: Int) -> StreamEntry {
-        let cell = cells.element(at: place)
-        return StreamEntry(name: cell.name, value: bytes(cell.value))
+    /// Copies a value that may have been spelled, so that the entry outlives the visit.
+    func entry(_ cell: CollectionElement, _ copies: inout StreamEntryCopies?) -> StreamEntry {
+        let value = bytes(cell.value)
+        guard value.count < PackedCell.scratchBytes else { return StreamEntry(name: cell.name, value: value) }
+        return StreamEntry(name: cell.name, copying: value, into: &copies)
     }
 
-    /// Visits each nonempty lane with its last entry and its positions.
+    /// Visits each nonempty lane with its last entry, whose fields must not be read, and its positions.
     func forEachLane(_ body: (_ last: StreamEntry, _ places: Range<Int>) -> Void) {
         var end = cells.count
-        while end > 0, StreamName.isOfEntry(cells.element(at: end - 1).name) {
-            let last = entry(at: end - 1)
+        while end > 0, case let cell = cells.element(at: end - 1), StreamName.isOfEntry(cell.name) {
+            let last = StreamEntry(name: cell.name, value: bytes(cell.value))
             let start = min(place(of: .zero, lane: last.lane), end - 1)
             body(last, start..<end)
             end = start
@@ -121,12 +124,13 @@ public struct StreamHandle {
         _ ids: ClosedRange<StreamID> = StreamID.zero...StreamID.max, limit: Int = .max, reversed: Bool = false
     ) -> [StreamEntry] {
         var (found, lanes) = ([StreamEntry](), 0)
+        var copies: StreamEntryCopies?
         forEachLane { last, places in
             let all = narrow(places, to: ids, last)
             if all.isEmpty || limit == 0 { return }
             lanes += 1
             cells.visit(reversed ? all.suffix(limit) : all.prefix(limit), reversed: reversed) {
-                found.append(StreamEntry(name: $0.name, value: bytes($0.value)))
+                found.append(entry($0, &copies))
                 return true
             }
         }
@@ -138,9 +142,9 @@ public struct StreamHandle {
     /// The merged ledger of all writers, including the current entries.
     public var ledger: StreamLedger {
         var ledger = StreamLedger()
-        cells.visit(0..<cells.count) { cell in
-            guard cell.name.raw.first == StreamName.ledger.rawValue else { return false }
-            ledger.formUnion(StreamLedger(bytes(cell.value)))
+        cells.ranks.visitLoose { cell in
+            guard cell.key.raw.first == StreamName.ledger.rawValue else { return false }
+            ledger.formUnion(StreamLedger(bytes(cells.key.value(of: cell))))
             return true
         }
         forEachLane { last, _ in ledger.note(last) }
@@ -152,7 +156,7 @@ public struct StreamHandle {
     /// `writesMore`: the command will write other cells, or remove this entry.
     public func add(_ id: StreamID, _ value: ByteView, writesMore: Bool) {
         if writesMore { cells.key.openDraft() }
-        StreamName.withEntry(id, lane: ownLane) { cells.elementToChange($0).set(.bytes(value)) }
+        StreamName.withEntry(id, lane: ownLane) { _ = cells.set($0, to: .bytes(value)) }
     }
 
     /// `areDeleted`: by XDEL, not by trimming.

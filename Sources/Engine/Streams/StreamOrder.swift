@@ -43,7 +43,8 @@ extension StreamHandle {
 
     private func stamp(of entry: StreamEntry) -> Stamp {
         StreamName.withEntry(entry.id, lane: entry.lane) { name in
-            guard let cell = cells.element(name).slot?.entry else { return .zero }
+            let element = cells.element(name)
+            guard let cell = element.slot?.entry else { return element.packedCell()?.stamp ?? .zero }
             return cell.isDrafted ? cells.key.partition.pointee.draftStamp : cell.stamp
         }
     }

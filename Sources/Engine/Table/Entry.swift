@@ -29,6 +29,7 @@ public struct Entry {
     private static let flagDrafted: UInt8 = 16
     private static let flagGone: UInt8 = 32
     private static let flagOrdered: UInt8 = 64
+    private static let flagClosed: UInt8 = 128
     private static let keyLengthWide = 65535
 
     @inline(__always)
@@ -102,6 +103,13 @@ public struct Entry {
     var isOrdered: Bool {
         get { flags & Self.flagOrdered != 0 }
         nonmutating set { flags = newValue ? flags | Self.flagOrdered : flags & ~Self.flagOrdered }
+    }
+
+    /// The entry is a collection's, and holds its cells instead of a pointer: see `ClosedCollection`.
+    @inline(__always)
+    var isClosed: Bool {
+        get { flags & Self.flagClosed != 0 }
+        nonmutating set { flags = newValue ? flags | Self.flagClosed : flags & ~Self.flagClosed }
     }
 
     /// The value is kept for a rollback. For other gone entries, the state itself shows that they are gone.
@@ -182,9 +190,9 @@ public struct Entry {
 
     /// Memory used by the entry and everything that it owns.
     public var footprintBytes: Int {
-        Arena.roundedUp(allocatedBytes) + (kind == .shared ? block.footprintBytes : 0)
+        if kind == .collection { return BlockMemory.footprint(ownerBytes) + (isClosed ? 0 : collection.footprintBytes) }
+        return Arena.roundedUp(allocatedBytes) + (kind == .shared ? block.footprintBytes : 0)
             + (kind == .general ? general.takeUnretainedValue().footprintBytes : 0)
-            + (kind == .collection ? collection.footprintBytes : 0)
     }
 
     @inline(__always)

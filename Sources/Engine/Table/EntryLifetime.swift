@@ -19,7 +19,12 @@ extension Entry {
     /// The oldest write still in the entry, or in any cell of a collection. Zero if settling has left no stamp, and
     /// `distantFuture` if only resets are left.
     var earliestStamp: Stamp {
-        kind == .collection ? collection.earliestStamp : unsettledState?.earliestStamp ?? stamp
+        guard isClosed else {
+            return kind == .collection ? collection.earliestStamp : unsettledState?.earliestStamp ?? stamp
+        }
+        var earliest = Stamp.distantFuture
+        forEachCell(database: 0) { earliest = min(earliest, $1.earliestStamp) }
+        return earliest
     }
 }
 
@@ -27,10 +32,10 @@ extension UnsafeMutablePointer<Collection> {
     /// Cached until the next change, because every sweep needs it for an expired collection that waits for a member.
     fileprivate var earliestStamp: Stamp {
         if !pointee.earliest.isZero, !pointee.isTouched { return pointee.earliest }
-        var earliest = Stamp.distantFuture
+        var earliest = pointee.storage.packed.earliestStamp ?? .distantFuture
         var position: UInt64? = 0
         while let at = position, !earliest.isZero {
-            position = pointee.storage.visit(at) { earliest = Swift.min(earliest, $0.entry.earliestStamp) }
+            position = pointee.storage.visitLoose(at) { earliest = Swift.min(earliest, $0.entry.earliestStamp) }
         }
         pointee.earliest = Swift.max(earliest, Stamp(rawValue: 1))
         return earliest

@@ -38,7 +38,7 @@ extension Entry {
     /// Whether the key is invisible at that time. An entry with history may outlive its deadline, or record only a DEL.
     func isExpired(at unixMilliseconds: Int64) -> Bool {
         if isDeletedByDraft { return true }
-        if kind == .collection { return collection.count == 0 || collection.isExpired(at: unixMilliseconds) }
+        if kind == .collection, !isClosed { return collection.count == 0 || collection.isExpired(at: unixMilliseconds) }
         if kind == .general { return !general.takeUnretainedValue().unhidden.exists(at: unixMilliseconds) }
         let hasEnded = hasDeadline && deadlineMilliseconds <= unixMilliseconds
         guard kind == .counter else { return hasEnded }

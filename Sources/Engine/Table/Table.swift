@@ -155,7 +155,7 @@ struct Table: ~Copyable {
 
     /// Prefetches the candidate entry for the hash. The bucket should be in cache by now.
     @inline(__always)
-    func prefetchEntry(_ hash: UInt64, secondLineOffset: Int) {
+    func prefetchEntry(_ hash: UInt64, secondLineOffset: Int, isLong: Bool = false) {
         guard let bucket = bucket(for: hash) else { return }
         let candidates = bucket.matches(Self.tag(hash))
         guard candidates != 0 else { return }
@@ -163,6 +163,10 @@ struct Table: ~Copyable {
         if let address = UnsafeRawPointer(bitPattern: bucket[slot] & ~7) {
             a2_prefetch_write(address)
             a2_prefetch_write(address + secondLineOffset)
+            guard isLong else { return }
+            a2_prefetch_read(address + secondLineOffset + 64)
+            a2_prefetch_read(address + secondLineOffset + 128)
+            a2_prefetch_read(address + secondLineOffset + 192)
         }
     }
 
@@ -272,8 +276,11 @@ struct Table: ~Copyable {
 
     private static func allocate(_ count: Int, _ pages: PageSource) -> UnsafeMutableRawPointer {
         let bytes = count * Bucket.bytes
+        // An opened collection allocates one bucket for its marks, and an aligned allocation takes several times as long.
         let buckets =
-            bytes >= 4096 ? pages.allocate(bytes) : UnsafeMutableRawPointer.allocate(byteCount: bytes, alignment: 64)
+            bytes >= 4096
+            ? pages.allocate(bytes)
+            : UnsafeMutableRawPointer.allocate(byteCount: bytes, alignment: count == 1 ? 16 : 64)
         a2_memory_zero(buckets, bytes)
         return buckets
     }

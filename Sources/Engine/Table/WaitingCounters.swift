@@ -48,6 +48,13 @@ struct WaitingCounters {
         compact()
         var counters: [Entry] = []
         line.removeAll { place in
+            if let owner = place.owner(in: partition), owner.isClosed {
+                // Its entry has the flag of the marks.
+                guard owner.waits, place.hash == partition.tables[0].deadlineHash else { return true }
+                owner.waits = false
+                counters.append(owner)
+                return false
+            }
             guard let table = place.table(in: partition) else { return true }
             let before = counters.count
             // With its flag cleared, the counter is not found again from a later place.
@@ -115,13 +122,18 @@ extension WaitingCounters.Place {
             keyHash: collection.map { handle.partition.pointee.hash(of: $0.pointee.owner.key) } ?? 0)
     }
 
-    /// Nil if the cell's collection no longer exists.
+    /// The entry of the cell's collection, if that still exists.
+    fileprivate func owner(in partition: borrowing Partition) -> Entry? {
+        if type == .string { return nil }
+        return partition.tables[Int(database)].find(keyHash) {
+            $0.valueType == type && partition.hash(of: $0.key) == keyHash
+        }?.entry
+    }
+
+    /// Nil if the cell's collection no longer exists, or is closed.
     func table(in partition: borrowing Partition) -> UnsafeMutablePointer<Table>? {
-        let table = partition.changeableTable(Int(database))
-        if type == .string { return table }
-        return table.pointee.find(keyHash) {
-            $0.kind == .collection && $0.collection.pointee.type == type && partition.hash(of: $0.key) == keyHash
-        }?.entry.collection.looseCells
+        if type == .string { return partition.changeableTable(Int(database)) }
+        return owner(in: partition).flatMap { $0.isClosed ? nil : $0.collection.looseCells }
     }
 
     fileprivate func waitingSlot(_ table: UnsafeMutablePointer<Table>, _ partition: borrowing Partition)
@@ -136,6 +148,9 @@ extension WaitingCounters.Place {
 
     /// Settles the cells that wait here. One that was written after the cut goes to the end of the queue.
     func settle(upTo cut: Stamp, _ partition: inout Partition, _ context: inout ExecutionContext) {
+        if let owner = owner(in: partition), owner.waits {
+            _ = owner.openCollection(database: Int(database), &partition)
+        }
         guard let table = table(in: partition) else { return }
         while let position = waitingSlot(table, partition) {
             position.entry.waits = false
@@ -162,7 +177,10 @@ extension WaitingCounters.Place {
         let name = context.text.view
         if let collection = partition.collection(of: table) {
             partition.touch(collection)
-            if hash != table.pointee.deadlineHash { collection.leaveOrder(name, hash, &partition.ownedBytes) }
+            if hash != table.pointee.deadlineHash {
+                collection.leaveOrder(name, hash, &partition.ownedBytes)
+                collection.pointee.packable.append(hash)
+            }
         }
         withUnsafeMutablePointer(to: &partition) { partition in
             withUnsafeMutablePointer(to: &context) { context in

@@ -29,7 +29,7 @@ struct WaitingKeys {
     /// Drops the cells that no longer have the general form.
     mutating func prune(in partition: borrowing Partition) {
         guard pruning.isDue(count: count, liveMax: partition.owningEntries) else { return }
-        let kept = order.filter { key in key.withPlace { partition.entry(at: $0)?.kind == .general } }
+        let kept = order.filter { key in key.withPlace { partition.looseEntry(at: $0)?.kind == .general } }
         (order, members, names) = ([], [], SharedKeyNames())
         for key in kept { insert(key) }
         pruning.note(kept: count)

@@ -75,6 +75,7 @@ public final class JoinWalk {
 
     /// Runs one slice, with the partition locked. Returns whether only `finish` is left.
     public func step(cellsMax: Int, _ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
+        defer { partition.pointee.closeEmptyDraft() }
         switch phase {
         case .beginning:
             known = partition.pointee.causal.stateContext
@@ -117,11 +118,16 @@ public final class JoinWalk {
             case .name: break
             case .general: differences.entries.append(place)
             case .plain(let plain):
-                let own = partition.pointee.entry(at: plain.place)
-                if own?.isSame(as: plain) == true { break }
+                var (isSame, isReplaced, isThere) = (false, false, false)
+                partition.pointee.withEntry(at: plain.place) { own in
+                    (isSame, isReplaced, isThere) = (
+                        own?.isSame(as: plain) == true, replaces(plain, own, slice), own != nil
+                    )
+                }
+                if isSame { break }
                 let isStaged =
-                    replaces(plain, own, slice)
-                    && collection(of: plain.place)?.stage(plain, at: place, over: own, context) == true
+                    isReplaced
+                    && collection(of: plain.place)?.stage(plain, at: place, replaces: isThere, context) == true
                 if !isStaged { differences.entries.append(place) }
             }
             (place.offset, place.bookmark) = (reader.offset, reader.bookmark)

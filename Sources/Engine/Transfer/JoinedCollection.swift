@@ -63,11 +63,11 @@ final class JoinedCollection {
 
     /// Returns whether the cell was staged.
     func stage(
-        _ plain: PlainEntry, at place: StatePlace, over own: Entry?, _ context: UnsafeMutablePointer<ExecutionContext>
+        _ plain: PlainEntry, at place: StatePlace, replaces: Bool, _ context: UnsafeMutablePointer<ExecutionContext>
     ) -> Bool {
-        guard staged.add(plain, context) != nil else { return false }
+        guard staged.add(plain, context) else { return false }
         differences.entries.append(place)
-        if own != nil { droppedCount += 1 }
+        if replaces { droppedCount += 1 }
         latestStaged.advance(to: plain.stamp)
         earliestStaged = min(earliestStaged, plain.stamp)
         return true

@@ -32,7 +32,7 @@ public struct KeyStates {
             name.withView { name in
                 _ = partition.values(database, name, partition.hash(of: name)).first { entry in
                     if entry.kind == .collection {
-                        entry.collection.forEachCell { $1.entry.export($0, to: &out) }
+                        entry.forEachCell(database: database) { $1.export($0, to: &out) }
                     } else {
                         entry.export(CellPlace(database: database, key: name), to: &out)
                     }

@@ -58,7 +58,7 @@ extension Partition {
     public mutating func corrupt(database: Int, key: ByteView, _ context: inout ExecutionContext) -> Bool {
         var isDone = false
         var place = CellPlace(database: database, key: key)
-        if let collection = values(database, key, hash(of: key)).shownCollection(at: context.nowMilliseconds)?.entry
+        if let collection = openValues(database, key, hash(of: key)).shownCollection(at: context.nowMilliseconds)?
             .collection
         {
             withHandle(place, &context) { key in

@@ -89,11 +89,11 @@ struct StateJoiner {
         for database in 0..<partition.pointee.databaseCount {
             var position: UInt64? = 0
             while let at = position, !hasUnknown {
-                position = partition.pointee.visitCells(database, from: at) { _, slot in
-                    if let state = slot.entry.unsettledState {
+                position = partition.pointee.visitCells(database, from: at) { _, entry in
+                    if let state = entry.unsettledState {
                         hasUnknown = hasUnknown || state.hasPart(isUnknown)
                     } else {
-                        hasUnknown = hasUnknown || isUnknown(slot.entry.stamp)
+                        hasUnknown = hasUnknown || isUnknown(entry.stamp)
                     }
                 }
             }
@@ -131,9 +131,13 @@ struct StateJoiner {
     mutating func join(_ entry: StateEntry, _ rule: StateJoin, _ settleCut: Stamp) {
         switch entry {
         case .plain(let entry):
-            let handle = partition.handle(entry.place, context)
             note(entry.place)
             if !head.context.versions.covers(entry.stamp) { seenAhead.advance(to: entry.stamp) }
+            let collection = entry.place.isInCollection ? partition.collectionToChange(of: entry.place, context) : nil
+            if let collection, joinsPacked(entry, collection, rule) { return }
+            let handle =
+                collection.map { partition.handle(entry.place, in: $0, context) }
+                ?? partition.handle(entry.place, context)
             if !takesShortWay(entry, handle, rule) { join(entry.state(settledUpTo: settleCut), handle, rule) }
         case .general(let place, let state):
             let handle = partition.handle(place, context)
@@ -161,12 +165,34 @@ struct StateJoiner {
         if let position = handle.slot {
             return position.entry.isSame(as: entry)
         }
+        return joinsAbsent(entry, rule) {
+            handle.insert(entry)
+            return true
+        }
+    }
+
+    /// The same for an element that need not be unpacked.
+    private mutating func joinsPacked(
+        _ entry: PlainEntry, _ collection: UnsafeMutablePointer<Collection>, _ rule: StateJoin
+    ) -> Bool {
+        guard let element = PackedElement(entry.place.element, in: collection, partition) else { return false }
+        if let stamp = element.stamp { return stamp == entry.stamp }
+        let context = context
+        return joinsAbsent(entry, rule) {
+            guard let cell = PackedCell(entry), element.put(cell) else { return false }
+            element.announce(isThere: true, context)
+            return true
+        }
+    }
+
+    @inline(__always)
+    private mutating func joinsAbsent(_ entry: PlainEntry, _ rule: StateJoin, insert: () -> Bool) -> Bool {
         if !rule.isDominated {
             guard isUnhindered else { return false }
             // Seen but absent, so it was removed here.
             if known.covers(entry.stamp) { return true }
         }
-        handle.insert(entry)
+        guard insert() else { return false }
         keysChanged += 1
         return true
     }
@@ -198,8 +224,8 @@ struct StateJoiner {
             var keyNames = SharedKeyNames()
             var position: UInt64? = 0
             while let at = position {
-                position = partition.pointee.visitCells(database, from: at) { place, slot in
-                    if head.leavesAlone(slot.entry) { return keptFrom = min(keptFrom, slot.entry.stamp) }
+                position = partition.pointee.visitCells(database, from: at) { place, entry in
+                    if head.leavesAlone(entry) { return keptFrom = min(keptFrom, entry.stamp) }
                     if !names.contains(StateExport.nameHash(place, salt: head.salt)) {
                         doubtful.append(keyNames.key(of: place))
                     }

@@ -1,0 +1,146 @@
+/// The blocks of a sequence in their order, with a Fenwick tree over their cell counts.
+///
+/// The blocks occupy consecutive slots of an array with room at both ends. Adding or removing a cell, and finding one by
+/// position, take logarithmic time. Adding or removing a block in the middle is linear in the number of blocks.
+import CIntrinsics
+
+struct BlockDirectory {
+    private struct Item {
+        var block: SequenceBlock
+        /// The block's, so that `sumUp` need not load the blocks.
+        var count: Int
+        /// The Fenwick tree's node. It is valid in unused slots too.
+        var sum: Int
+    }
+
+    /// Their number is a power of two.
+    private var items = UnsafeMutableBufferPointer<Item>(start: nil, count: 0)
+    private(set) var low = 0
+    private(set) var high = 0
+    /// Of all blocks.
+    private(set) var cellCount = 0
+    private var blockBytes = 0
+
+    @inline(__always) var isEmpty: Bool { low == high }
+    var footprintBytes: Int { blockBytes &+ items.count &* MemoryLayout<Item>.stride }
+
+    @inline(__always)
+    subscript(slot: Int) -> SequenceBlock { items[slot].block }
+
+    /// Accounts for a change of the block.
+    @inline(__always)
+    mutating func change(_ slot: Int, _ body: (inout SequenceBlock) -> Void) {
+        var block = items[slot].block
+        blockBytes &-= block.footprintBytes
+        body(&block)
+        blockBytes &+= block.footprintBytes
+        items[slot].block = block
+        add(block.count &- items[slot].count, at: slot)
+    }
+
+    @inline(__always)
+    private mutating func add(_ cells: Int, at slot: Int) {
+        cellCount &+= cells
+        items[slot].count &+= cells
+        var node = slot
+        while node < items.count {
+            items[node].sum &+= cells
+            node |= node &+ 1
+        }
+    }
+
+    /// The number of cells in the blocks before this one.
+    func cellCount(before slot: Int) -> Int {
+        var (sum, end) = (0, slot)
+        while end > 0 {
+            sum &+= items[end &- 1].sum
+            end &= end &- 1
+        }
+        return sum
+    }
+
+    /// The block with the cell at this position, and the cell's index there.
+    @inline(__always)
+    func find(_ place: Int) -> (slot: Int, index: Int) {
+        if place < items[low].count { return (low, place) }
+        let beforeLast = cellCount &- items[high &- 1].count
+        if place >= beforeLast { return (high &- 1, place &- beforeLast) }
+        var (slot, index, step) = (0, place, items.count / 2)
+        while step > 0 {
+            if items[slot + step - 1].sum <= index {
+                index -= items[slot + step - 1].sum
+                slot += step
+            }
+            step /= 2
+        }
+        return (slot, index)
+    }
+
+    /// Inserts a block before the one at `slot`. The slots of all blocks may change.
+    mutating func insert(_ block: SequenceBlock, at slot: Int) {
+        var slot = slot
+        if slot == low ? low == 0 : high == items.count {
+            let former = low
+            reallocate()
+            slot += low - former
+        }
+        let isInMiddle = slot != low && slot != high
+        if slot == low, low > 0 {
+            (low, slot) = (low - 1, slot - 1)
+        } else {
+            move(slot..<high, by: 1)
+            high += 1
+        }
+        (items[slot].block, items[slot].count) = (block, 0)
+        blockBytes += block.footprintBytes
+        add(block.count, at: slot)
+        if isInMiddle { sumUp() }
+    }
+
+    /// The caller owns the block. The slots of all others may change.
+    mutating func remove(at slot: Int) -> SequenceBlock {
+        let block = items[slot].block
+        blockBytes -= block.footprintBytes
+        add(-items[slot].count, at: slot)
+        if slot == low {
+            low += 1
+        } else {
+            move(slot + 1..<high, by: -1)
+            high -= 1
+            if slot != high { sumUp() }
+        }
+        if isEmpty {
+            items.deallocate()
+            self = BlockDirectory()
+        } else if (high - low) * 8 < items.count {
+            reallocate()
+        }
+        return block
+    }
+
+    private func move(_ slots: Range<Int>, by distance: Int) {
+        guard let first = items.baseAddress, !slots.isEmpty else { return }
+        a2_memory_move(
+            first + slots.lowerBound + distance, first + slots.lowerBound, slots.count * MemoryLayout<Item>.stride)
+    }
+
+    /// Centres the blocks in an array with room for another at each end; an empty directory gets room for one.
+    private mutating func reallocate() {
+        let (former, used) = (items, high - low)
+        var capacity = 1
+        while used > 0, capacity < used + used / 4 + 2 { capacity *= 2 }
+        items = .allocate(capacity: capacity)
+        let start = (capacity - used) / 2
+        for index in 0..<used { items.initializeElement(at: start + index, to: former[low + index]) }
+        former.deallocate()
+        (low, high) = (start, start + used)
+        sumUp()
+    }
+
+    private func sumUp() {
+        for slot in items.indices { items[slot].sum = slot >= low && slot < high ? items[slot].count : 0 }
+        for slot in items.indices where slot | (slot &+ 1) < items.count {
+            items[slot | (slot &+ 1)].sum &+= items[slot].sum
+        }
+    }
+}

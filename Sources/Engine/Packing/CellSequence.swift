@@ -1,0 +1,244 @@
+/// The packed cells of a list, or the packed entries of a stream, in the order of their names.
+///
+/// They need no table slot and no tree item. A search by name tries both ends first, where pushes and pops happen.
+import Base
+import CIntrinsics
+import CRDT
+
+struct CellSequence {
+    private var blocks = BlockDirectory()
+    private var templates = FieldTemplates()
+    private let isStream: Bool
+    private let packing: Packing
+
+    init(isStream: Bool, _ packing: Packing) { (self.isStream, self.packing) = (isStream, packing) }
+
+    @inline(__always) var count: Int { blocks.cellCount }
+    @inline(__always) var footprintBytes: Int { blocks.footprintBytes &+ templates.footprintBytes }
+
+    /// For a list that has exactly one.
+    @inline(__always)
+    var onlyBlock: SequenceBlock? { !isStream && blocks.high - blocks.low == 1 ? blocks[blocks.low] : nil }
+
+    /// The sequence must be empty.
+    mutating func adopt(_ block: SequenceBlock) { blocks.insert(block, at: 0) }
+
+    /// Returns whether nothing is left.
+    mutating func free(blocksMax: Int) -> Bool {
+        for _ in 0..<min(blocksMax, blocks.high - blocks.low) { blocks.remove(at: blocks.high - 1).free() }
+        if blocks.isEmpty { templates.removeAll() }
+        return blocks.isEmpty
+    }
+
+    // MARK: reading
+
+    /// The result of a search. Valid until the next change.
+    struct Spot {
+        fileprivate let name: SequenceName
+        fileprivate let slot: Int
+        /// The first cell that does not sort before the name. Nil after the last block.
+        fileprivate let cursor: SequenceBlock.Cursor?
+        /// Nil if there is no such cell.
+        let stamp: Stamp?
+    }
+
+    func locate(_ bytes: ByteView) -> Spot {
+        countVisit()
+        let name = SequenceName(bytes, isOfStream: isStream)
+        var (low, high) = (blocks.low, blocks.high - 1)
+        let order = blocks.isEmpty ? -1 : blocks[high].last.compare(to: name)
+        if order < 0 { return Spot(name: name, slot: blocks.high, cursor: nil, stamp: nil) }
+        if order == 0 {
+            let last = blocks[high].last
+            return Spot(name: name, slot: high, cursor: last, stamp: Stamp(rawValue: last.head.stamp))
+        }
+        var probe = low
+        while low < high {
+            if blocks[probe].last.compare(to: name) >= 0 { high = probe } else { low = probe + 1 }
+            probe = probe == blocks.low ? high - 1 : (low + high) / 2
+        }
+        let cursor = blocks[low].search(name)
+        let stamp = cursor.compare(to: name) == 0 ? Stamp(rawValue: cursor.head.stamp) : nil
+        return Spot(name: name, slot: low, cursor: cursor, stamp: stamp)
+    }
+
+    /// The number of cells that sort before the name.
+    func countBefore(_ name: ByteView) -> Int {
+        if isStream, name.isEmpty || name[0] < StreamName.entryMark { return 0 }
+        let spot = locate(name)
+        return spot.cursor.map { blocks.cellCount(before: spot.slot) + $0.index } ?? count
+    }
+
+    @inline(__always)
+    private func cell(_ cursor: SequenceBlock.Cursor, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell {
+        let head = cursor.head
+        var cell = PackedCell(name: head.name(body: cursor.body, scratch), stamp: Stamp(rawValue: head.stamp))
+        let nameBytes = head.prefix == 0 ? cell.name.count : 0
+        cell.text = ByteView(start: cursor.body + nameBytes, count: Int(head.bodyBytes) &- nameBytes)
+        if head.shape > 0xFFFF {
+            cell.text = templates.value(of: head, body: cell.text, scratch + SequenceName.bytesMax)
+        }
+        cell.id = UInt(bitPattern: cursor.body)
+        return cell
+    }
+
+    @inline(__always)
+    func cell(at spot: Spot, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell? {
+        spot.stamp == nil ? nil : spot.cursor.map { cell($0, scratch) }
+    }
+
+    func cell(at place: Int, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell {
+        precondition(place >= 0 && place < count, "cell \(place) of \(count)")
+        let (slot, index) = blocks.find(place)
+        return cell(blocks[slot].cursor(at: index), scratch)
+    }
+
+    @inline(__always)
+    private func visitCursors(_ places: Range<Int>, reversed: Bool, _ body: (SequenceBlock.Cursor) -> Bool) {
+        precondition(places.lowerBound >= 0 && places.upperBound <= count, "places \(places) of \(count)")
+        if places.isEmpty { return }
+        var (slot, index) = blocks.find(reversed ? places.upperBound - 1 : places.lowerBound)
+        var (cursor, left) = (blocks[slot].cursor(at: index), places.count)
+        index = reversed ? 0 : blocks[slot].count - 1
+        while body(cursor), left > 1 {
+            left &-= 1
+            if cursor.index != index {
+                if reversed { cursor.move(backwards: true) } else { cursor.move(backwards: false) }
+                continue
+            }
+            countVisit()
+            slot += reversed ? -1 : 1
+            (cursor, index) = reversed ? (blocks[slot].last, 0) : (blocks[slot].first, blocks[slot].count - 1)
+        }
+    }
+
+    /// Visits the cells at these positions until `body` returns false.
+    @inline(__always)
+    func visit(_ places: Range<Int>, reversed: Bool, _ body: (PackedCell) -> Bool) {
+        PackedCell.withScratch { scratch in visitCursors(places, reversed: reversed) { body(cell($0, scratch)) } }
+    }
+
+    /// Until `body` returns false.
+    func visitStamps(_ body: (Stamp) -> Bool) {
+        visitCursors(0..<count, reversed: false) { body(Stamp(rawValue: $0.head.stamp)) }
+    }
+
+    // MARK: changing
+
+    /// Adds or replaces the cell. Returns false, and changes nothing, if a block cannot hold it.
+    mutating func put(_ cell: PackedCell, at spot: Spot) -> Bool {
+        guard cell.kind == .text, !isStream || spot.name.prefix != 0 else { return false }
+        var head = spot.name.head(stamp: cell.stamp)
+        PackedCell.withScratch { scratch in
+            var (body, spot) = (cell.text, spot)
+            if spot.stamp != nil {
+                remove(at: spot)
+                spot = locate(cell.name)
+            }
+            if isStream {
+                body = templates.body(of: cell.text, &head, scratch)
+            } else if head.prefix == 0 {
+                a2_memory_copy(scratch, cell.name.start, cell.name.count)
+                a2_memory_copy(scratch + cell.name.count, body.start, body.count)
+                body = ByteView(start: scratch, count: cell.name.count + body.count)
+            }
+            head.bodyBytes = UInt32(truncatingIfNeeded: body.count)
+            while !insert(head, body, spot.slot, before: spot.cursor) { spot = locate(cell.name) }
+        }
+        return true
+    }
+
+    /// The lanes of a stream share no block, so that an entry is always added at the end of one.
+    @inline(__always)
+    private func hasRoom(_ slot: Int, _ head: CellHead) -> Bool {
+        let block = blocks[slot]
+        return block.count < packing.blockCellsMax
+            && block.content.count &+ Int(head.bodyBytes) <= packing.blockBytesMax
+            && (!isStream || block.first.head.prefix == head.prefix)
+    }
+
+    /// Returns false if it has split a full block instead, and the caller must search again.
+    @inline(__always)
+    private mutating func insert(_ head: CellHead, _ body: ByteView, _ slot: Int, before next: SequenceBlock.Cursor?)
+        -> Bool
+    {
+        let isBetweenBlocks = next?.index ?? 0 == 0
+        let appends = isBetweenBlocks && slot > blocks.low && hasRoom(slot - 1, head)
+        if appends || next != nil && hasRoom(slot, head) {
+            blocks.change(appends ? slot - 1 : slot) { $0.insert(head, body, before: appends ? nil : next) }
+            return true
+        }
+        if isBetweenBlocks { addBlock(head, body, at: slot) } else { split(slot) }
+        return isBetweenBlocks
+    }
+
+    @inline(never)
+    private mutating func addBlock(_ head: CellHead, _ body: ByteView, at slot: Int) {
+        for neighbour in max(slot - 1, blocks.low)..<min(slot + 1, blocks.high) {
+            blocks.change(neighbour) { $0.trim() }
+        }
+        let isFirst = slot == blocks.low && !blocks.isEmpty
+        blocks.insert(
+            SequenceBlock(
+                first: head, last: head, count: 1, content: body, roomBefore: isFirst ? 64 : 0,
+                roomAfter: isFirst ? 0 : 64), at: slot)
+    }
+
+    @inline(never)
+    private mutating func split(_ slot: Int) {
+        var second = blocks[slot]
+        blocks.change(slot) { second = $0.split() }
+        blocks.insert(second, at: slot + 1)
+    }
+
+    /// Removes the cell, if there is one.
+    mutating func remove(at spot: Spot) {
+        guard spot.stamp != nil, let cursor = spot.cursor else { return }
+        guard blocks[spot.slot].count > 1 else {
+            blocks.remove(at: spot.slot).free()
+            if blocks.isEmpty { templates.removeAll() }
+            return
+        }
+        blocks.change(spot.slot) { $0.remove(cursor) }
+        guard blocks[spot.slot].count * 2 < packing.blockCellsMax else { return }
+        if !joinIfSparse(spot.slot) { _ = joinIfSparse(spot.slot - 1) }
+    }
+
+    /// Joins the block with the next one if they fill at most three quarters of one.
+    @inline(__always)
+    private mutating func joinIfSparse(_ slot: Int) -> Bool {
+        guard slot >= blocks.low, slot + 1 < blocks.high else { return false }
+        let (block, next) = (blocks[slot], blocks[slot + 1])
+        guard (block.count + next.count) * 4 <= packing.blockCellsMax * 3,
+            (block.content.count + next.content.count) * 4 <= packing.blockBytesMax * 3,
+            !isStream || block.first.head.prefix == next.first.head.prefix
+        else { return false }
+        let index = slot - blocks.low
+        _ = blocks.remove(at: slot + 1)
+        blocks.change(blocks.low + index) { $0.join(next) }
+        return true
+    }
+
+    mutating func removeAll(where isRemoved: (Stamp) -> Bool, _ removed: (PackedCell) -> Void) {
+        var former = self
+        blocks = BlockDirectory()
+        PackedCell.withScratch { scratch in
+            former.visitCursors(0..<former.count, reversed: false) { cursor in
+                if isRemoved(Stamp(rawValue: cursor.head.stamp)) {
+                    removed(cell(cursor, scratch))
+                } else {
+                    let body = ByteView(start: cursor.body, count: Int(cursor.head.bodyBytes))
+                    _ = insert(cursor.head, body, blocks.high, before: nil)
+                }
+                return true
+            }
+        }
+        former.templates = FieldTemplates()
+        _ = former.free(blocksMax: .max)
+    }
+
+    /// All cells must have the stamp zero.
+    func setStamps(to stamp: Stamp) {
+        for slot in blocks.low..<blocks.high { blocks[slot].setStamps(to: stamp) }
+    }
+}

@@ -1,0 +1,215 @@
+/// A small collection inside its key's entry: one allocation and no `Collection`.
+///
+///     value = type(3 bits) and flags, [marks], cells as `PackedCells` encodes them
+///     marks = length(7 bits) and whether a stamp follows, [stamp(8)], the value of the `MarkedValue`
+///
+/// A closed collection has elements, all of them packed; it is the only value of its key; and it expires whole, at its
+/// entry's deadline, like a plain string. Walks read it as it is. Commands and frames *open* it, which copies the block and
+/// unpacks no cell, and the partition closes it again when they end.
+///
+/// The entry of every collection comes from `BlockMemory`, and moves only when a frame ends.
+import Base
+import CIntrinsics
+import CRDT
+
+struct ClosedCollection {
+    let owner: Entry
+
+    private static var flagMarks: UInt8 { 8 }
+    private static var flagWrittenHere: UInt8 { 16 }
+    private static var flagHistories: UInt8 { 32 }
+    private static var flagAwaitsSharing: UInt8 { 64 }
+    fileprivate static var marksBytesMax: Int { 127 }
+
+    @inline(__always) private var flags: UInt8 { owner.valueAddress.load(as: UInt8.self) }
+    @inline(__always) var type: ValueType { ValueType(rawValue: flags & 7) ?? .string }
+
+    @inline(__always)
+    private var parts: (marks: (stamp: Stamp, value: ByteView)?, cells: ByteView) {
+        let rest = owner.inlineBytes.dropFirst(1)
+        guard flags & Self.flagMarks != 0 else { return (nil, rest) }
+        let (start, length) = (rest[0] < 128 ? 1 : 9, Int(rest[0] & 127))
+        let stamp = start == 1 ? owner.stamp : Stamp(rawValue: rest.word64(at: 1))
+        return ((stamp, rest.slice(start, length)), rest.dropFirst(start + length))
+    }
+
+    /// Lends each cell as an entry.
+    func forEachCell(database: Int, _ body: (CellPlace, Entry) -> Void) {
+        let (marks, bytes) = parts
+        var place = CellPlace(database: database, key: owner.key, type: type, part: .deadline)
+        if let marks {
+            PackedCell(name: .empty, stamp: marks.stamp, text: marks.value).withEntry { entry in
+                entry.reshape(kind: .marked, valueLength: marks.value.count)
+                entry.waits = owner.waits
+                body(place, entry)
+            }
+        }
+        var cells = PackedCells(type, .standard, hashSeed: 0)
+        cells.decodeClosed(bytes, entryStamp: owner.stamp, hasValues: type != .set)
+        place.part = .element
+        cells.forEach { cell in
+            cell.withEntry {
+                place.element = $0.key
+                body(place, $0)
+            }
+        }
+        _ = cells.free()
+    }
+
+    /// The caller arranges for the collection to be closed or freed.
+    @inline(never)
+    func open(database: Int, _ partition: inout Partition) -> UnsafeMutablePointer<Collection> {
+        let (flags, type, (marks, cells)) = (flags, type, parts)
+        let collection = UnsafeMutablePointer<Collection>.allocate(type, database, owner, &partition)
+        collection.pointee.latest = owner.stamp
+        collection.pointee.isWrittenHere = flags & Self.flagWrittenHere != 0
+        collection.pointee.mayHaveHistories = flags & Self.flagHistories != 0
+        collection.pointee.awaitsSharing = flags & Self.flagAwaitsSharing != 0
+        collection.changePacked(&partition.ownedBytes) {
+            $0.decodeClosed(cells, entryStamp: owner.stamp, hasValues: type != .set)
+        }
+        if let marks {
+            let entry = partition.allocate(
+                kind: .marked, key: .empty, valueLength: marks.value.count, deadline: nil, stamp: marks.stamp, access: 0
+            )
+            a2_memory_copy(entry.valueAddress, marks.value.start, marks.value.count)
+            entry.waits = owner.waits
+            collection.insert(entry, collection.pointee.storage.marksHash, &partition)
+            collection.pointee.mayHaveMarks = true
+        }
+        collection.pointee.closedWord = owner.valueAddress.loadUnaligned(as: UInt64.self)
+        owner.collection = collection
+        return collection
+    }
+
+    /// Writes everything that precedes the cells.
+    fileprivate static func encodeHead(
+        of collection: UnsafeMutablePointer<Collection>, marks: Entry?, to out: inout UnsafeMutablePointer<UInt8>
+    ) {
+        out[0] = collection.pointee.type.rawValue | (marks == nil ? 0 : flagMarks)
+        if collection.pointee.isWrittenHere { out[0] |= flagWrittenHere }
+        if collection.pointee.mayHaveHistories { out[0] |= flagHistories }
+        if collection.pointee.awaitsSharing { out[0] |= flagAwaitsSharing }
+        out += 1
+        guard let marks else { return }
+        let hasStamp = marks.stamp != collection.pointee.owner.stamp
+        out[0] = UInt8(marks.storedValueLength) | (hasStamp ? 128 : 0)
+        UnsafeMutableRawPointer(out + 1).storeBytes(of: marks.stamp.rawValue, as: UInt64.self)
+        out += hasStamp ? 9 : 1
+        a2_memory_copy(out, marks.valueAddress, marks.storedValueLength)
+        out += marks.storedValueLength
+    }
+}
+
+extension Entry {
+    /// For the entry of a collection. It always has room for the pointer to the open one.
+    var ownerBytes: Int { allocatedBytes + max(8 - storedValueLength, 0) }
+
+    static func allocateOwner(
+        key: ByteView, valueLength: Int, deadline: Int64?, stamp: Stamp, access: UInt32, _ partition: inout Partition
+    ) -> Entry {
+        let bytes = bytesNeeded(key: key.count, value: max(valueLength, 8), deadline: deadline != nil)
+        let owner = Entry(address: BlockMemory.allocate(bytes))
+        owner.initialize(
+            kind: .collection, key: key, valueLength: valueLength, deadline: deadline, stamp: stamp, access: access)
+        partition.ownedBytes += BlockMemory.footprint(bytes)
+        partition.owningEntries += 1
+        return owner
+    }
+
+    /// Frees the entry, but not an open collection that it points to.
+    func freeOwner(_ partition: inout Partition) {
+        partition.ownedBytes -= BlockMemory.footprint(ownerBytes)
+        partition.owningEntries -= 1
+        BlockMemory.free(address, ownerBytes)
+    }
+
+    /// For the entry of a collection. A closed one stays open until the partition's next `settleTouched`.
+    @inline(__always)
+    func openCollection(database: Int, _ partition: inout Partition) -> UnsafeMutablePointer<Collection> {
+        guard isClosed else { return collection }
+        let collection = ClosedCollection(owner: self).open(database: database, &partition)
+        partition.collections.noteOpened(collection)
+        return collection
+    }
+
+    /// For the entry of a collection: visits its cells in their order, and lends an entry for each packed one.
+    func forEachCell(database: Int, _ body: (CellPlace, Entry) -> Void) {
+        if isClosed {
+            ClosedCollection(owner: self).forEachCell(database: database, body)
+        } else {
+            collection.forEachCell(body)
+        }
+    }
+}
+
+extension UnsafeMutablePointer<Collection> {
+    /// Closes a collection that was opened and has not been touched. Its entry still has the cells.
+    func closeUnchanged(_ partition: inout Partition) {
+        let owner = pointee.owner
+        owner.valueAddress.storeBytes(of: pointee.closedWord, as: UInt64.self)
+        owner.isClosed = true
+        freeShell(marks: marksCell?.entry, &partition)
+    }
+
+    /// The last step of a frame that has touched the collection: closes it if it qualifies.
+    @inline(__always)
+    func closeIfSmall(_ partition: inout Partition) {
+        if pointee.storage.packed.isClosable, close(&partition) { return }
+        if pointee.owner.storedValueLength > 8 { resizeOwner(valueLength: 8, &partition).collection = self }
+    }
+
+    @inline(never)
+    private func close(_ partition: inout Partition) -> Bool {
+        let marks = marksCell?.entry
+        guard pointee.storage.looseCount == (marks == nil ? 0 : 1), pointee.storage.packed.count > 0,
+            !pointee.isContested,
+            pointee.owner.effectiveDeadline ?? .max > pointee.latest.unixMilliseconds,
+            marks.map({ $0.kind == .marked && !$0.isGone && $0.storedValueLength <= ClosedCollection.marksBytesMax })
+                ?? true
+        else { return false }
+        removeUnusedPlaceholders(&partition.ownedBytes)
+        PackedCell.withScratch { head in
+            var out = head
+            ClosedCollection.encodeHead(of: self, marks: marks, to: &out)
+            let cells = pointee.storage.packed.encodeClosed(entryStamp: pointee.owner.stamp, to: &out)
+            let owner = resizeOwner(valueLength: out - head + cells.count, &partition)
+            a2_memory_copy(owner.valueAddress, head, out - head)
+            a2_memory_copy(owner.valueAddress + (out - head), cells.start, cells.count)
+            owner.isClosed = true
+            owner.waits = marks?.waits ?? false
+        }
+        freeShell(marks: marks, &partition)
+        return true
+    }
+
+    /// Returns the key's entry, whose value the caller writes.
+    private func resizeOwner(valueLength: Int, _ partition: inout Partition) -> Entry {
+        let old = pointee.owner
+        let needed = old.allocatedBytes - old.storedValueLength + Swift.max(valueLength, 8)
+        guard BlockMemory.footprint(needed) != BlockMemory.footprint(old.ownerBytes) else {
+            old.reshape(kind: .collection, valueLength: valueLength)
+            return old
+        }
+        let owner = Entry.allocateOwner(
+            key: old.key, valueLength: valueLength, deadline: old.effectiveDeadline, stamp: old.stamp,
+            access: old.access, &partition)
+        owner.isGone = old.isGone
+        ownerSlot(in: partition.changeableTable(pointee.database)).point(at: owner)
+        pointee.owner = owner
+        old.freeOwner(&partition)
+        return owner
+    }
+
+    /// Frees the open form. The marks must be its only loose cell.
+    private func freeShell(marks: Entry?, _ partition: inout Partition) {
+        if let marks { partition.free(marks) }
+        releaseOrder(&partition)
+        partition.ownedBytes -= Collection.bytes
+        pointee.storage.freeBlocksAndBuckets(&partition)
+        forgetLatestWrites()
+        forgetClearIndex()
+        deinitialize(count: 1)
+        deallocate()
+    }
+}

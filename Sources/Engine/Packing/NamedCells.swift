@@ -1,0 +1,389 @@
+/// The packed cells of a hash, set or sorted set.
+///
+/// A small collection is one block: a hash or set in the order of arrival, a sorted set in the order of its scores. A large
+/// hash or set has a block for each bucket, and grows and shrinks by linear hashing (Litwin, 1980). The bucket's number is
+/// the reversed prefix of the hash, so a bucket is a range of hashes as in `Table`, and one SCAN cursor serves both.
+import Base
+import CIntrinsics
+import CRDT
+
+struct NamedCells {
+    private(set) var small: NamedBlock?
+    /// Empty while the collection is small. The first `bucketCount` are in use.
+    private var buckets = UnsafeMutableBufferPointer<NamedBlock?>(start: nil, count: 0)
+    private var bucketCount = 1
+    /// Without placeholders.
+    private(set) var count = 0
+    private(set) var footprintBytes = 0
+    private let hashSeed: UInt64
+    private let type: ValueType
+    private let packing: Packing
+
+    init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64) {
+        (self.type, self.packing, self.hashSeed) = (type, packing, hashSeed)
+    }
+
+    @inline(__always) var isSmall: Bool { buckets.isEmpty }
+    @inline(__always) var placeholderCount: Int { isSmall ? (small?.count ?? 0) - count : 0 }
+
+    /// Takes over the block of a small collection without placeholders.
+    mutating func adopt(_ block: NamedBlock) {
+        (small, count, footprintBytes) = (block, block.count, block.footprintBytes)
+    }
+
+    /// Returns whether nothing is left. Nothing else may be called afterwards.
+    mutating func free(blocksMax: Int) -> Bool {
+        for _ in 0..<min(blocksMax, bucketCount) {
+            bucketCount -= 1
+            change(bucketCount) { $0.take()?.free() }
+        }
+        guard bucketCount == 0 else { return false }
+        resizeBuckets(to: 0)
+        return true
+    }
+
+    @inline(__always)
+    private subscript(bucket: Int) -> NamedBlock? { isSmall ? small : buckets[bucket] }
+
+    /// Accounts for the change of a block, and frees one that is left empty.
+    @inline(__always)
+    private mutating func change(_ bucket: Int, _ body: (inout NamedBlock?) -> Void) {
+        var block = self[bucket]
+        footprintBytes -= block?.footprintBytes ?? 0
+        body(&block)
+        if block?.count == 0 { block.take()?.free() }
+        footprintBytes += block?.footprintBytes ?? 0
+        if isSmall { small = block } else { buckets[bucket] = block }
+    }
+
+    // MARK: single cells
+
+    /// The result of a search. Valid until the next change.
+    struct Spot {
+        fileprivate let bucket: Int
+        /// Of the cell or its placeholder.
+        fileprivate let offset: Int?
+        /// Nil if there is no such cell.
+        let stamp: Stamp?
+
+        var isPlaceholder: Bool { offset != nil && stamp == nil }
+    }
+
+    /// `hash` is evaluated only for a large collection.
+    @inline(__always)
+    func locate(_ name: ByteView, _ hash: @autoclosure () -> UInt64) -> Spot {
+        let bucket = isSmall ? 0 : Self.bucket(of: hash(), among: bucketCount)
+        guard let block = self[bucket], let offset = block.find(name) else {
+            return Spot(bucket: bucket, offset: nil, stamp: nil)
+        }
+        return Spot(
+            bucket: bucket, offset: offset, stamp: block.isPlaceholder(at: offset) ? nil : block.stamp(at: offset))
+    }
+
+    @inline(__always)
+    func cell(at spot: Spot, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell? {
+        guard spot.stamp != nil, let offset = spot.offset else { return nil }
+        return self[spot.bucket]?.cell(at: offset, scratch)
+    }
+
+    /// Whether a small collection may have this many cells.
+    @inline(__always)
+    func fitsSmall(_ cellCount: Int) -> Bool {
+        if cellCount <= packing.smallCellsMax { return true }
+        return cellCount <= packing.smallFieldsMax
+            && (type == .hash || type == .set && small?.length ?? 0 <= packing.closedBytesMax)
+    }
+
+    /// Adds the cell, or replaces it or its placeholder. Returns false, and changes nothing, if a block cannot hold it.
+    mutating func put(_ cell: PackedCell, at spot: Spot) -> Bool {
+        guard cell.name.count <= NamedBlock.nameBytesMax, type != .set || cell.kind == .text && cell.text.isEmpty else {
+            return false
+        }
+        if spot.offset == nil, isSmall, !fitsSmall((small?.count ?? 0) + 1) {
+            if type == .sortedSet { return false }
+            becomeLarge()
+            return put(cell, at: locate(cell.name, keyHash(cell.name, seed: hashSeed)))
+        }
+        let (type, isFirst) = (type, count == 0)
+        change(spot.bucket) { stored in
+            var block = stored ?? NamedBlock(stamps: cell.stamp, hasValues: type != .set)
+            // A block of placeholders has no stamp yet.
+            if isFirst { block[stamp: 0] = cell.stamp }
+            block.put(cell, over: spot.offset, byScore: type == .sortedSet)
+            stored = block
+        }
+        if spot.stamp != nil { return true }
+        count += 1
+        if !isSmall, count > bucketCount * packing.bucketCellsMax { split() }
+        return true
+    }
+
+    /// Removes the cell or placeholder, if there is one.
+    mutating func remove(at spot: Spot) {
+        guard let offset = spot.offset else { return }
+        change(spot.bucket) { block in
+            guard let end = block?.end(ofCellAt: offset) else { return }
+            block?.replace(offset, end, with: .empty, cellsAdded: -1)
+        }
+        if spot.stamp != nil { count -= 1 }
+        shrinkIfSparse()
+    }
+
+    // MARK: placeholders
+
+    /// Whether clients see the order of arrival, so that loose cells need placeholders.
+    @inline(__always) var keepsPlaces: Bool { type == .hash && isSmall }
+
+    /// Leaves a placeholder in the place of the cell, or else at the end.
+    mutating func holdPlace(of name: ByteView, at spot: Spot) {
+        if spot.isPlaceholder { remove(at: spot) }
+        guard name.count <= NamedBlock.nameBytesMax, spot.stamp != nil || fitsSmall((small?.count ?? 0) + 1) else {
+            return
+        }
+        change(0) { stored in
+            var block = stored ?? NamedBlock(stamps: .zero, hasValues: true)
+            let cell = spot.stamp == nil ? nil : spot.offset
+            PackedCell.withScratch { out in
+                block.replace(
+                    cell ?? block.length, cell.map { block.end(ofCellAt: $0) } ?? block.length,
+                    with: ByteView(start: out, count: block.encodePlaceholder(name, to: out)),
+                    cellsAdded: cell == nil ? 1 : 0)
+            }
+            stored = block
+        }
+        if spot.stamp != nil { count -= 1 }
+    }
+
+    mutating func removePlaceholders(where isUnused: (ByteView) -> Bool) {
+        guard placeholderCount > 0, let block = small else { return }
+        PackedCell.withScratch { scratch in
+            change(0) { $0?.extract { block.isPlaceholder(at: $0) && isUnused(block.name(at: $0, scratch)) }?.free() }
+        }
+    }
+
+    // MARK: buckets
+
+    @inline(__always)
+    private static func bucket(of hash: UInt64, among count: Int) -> Int {
+        var bits = hash.byteSwapped
+        bits = bits >> 4 & 0x0F0F_0F0F_0F0F_0F0F | (bits & 0x0F0F_0F0F_0F0F_0F0F) << 4
+        bits = bits >> 2 & 0x3333_3333_3333_3333 | (bits & 0x3333_3333_3333_3333) << 2
+        bits = bits >> 1 & 0x5555_5555_5555_5555 | (bits & 0x5555_5555_5555_5555) << 1
+        let mask = Int.max &>> (count.leadingZeroBitCount &- 1)
+        let bucket = Int(truncatingIfNeeded: bits) & mask
+        return bucket < count ? bucket : bucket & mask >> 1
+    }
+
+    /// The bucket that was split to make this one.
+    private static func parent(of bucket: Int) -> Int { bucket & Int.max >> bucket.leadingZeroBitCount }
+
+    /// The hashes of the bucket that holds `position`.
+    func hashes(ofBucketWith position: UInt64) -> ClosedRange<UInt64> {
+        let depth = Int.bitWidth - 1 - bucketCount.leadingZeroBitCount
+        let unsplit = Self.bucket(of: position, among: 1 << depth)
+        let rest = UInt64.max >> UInt64(unsplit + 1 << depth < bucketCount ? depth + 1 : depth)
+        return position & ~rest...position | rest
+    }
+
+    mutating func becomeLarge() {
+        removePlaceholders { _ in true }
+        resizeBuckets(to: 4)
+        buckets[0] = small.take()
+        while count > bucketCount * packing.bucketCellsMax { split() }
+    }
+
+    private mutating func resizeBuckets(to capacity: Int) {
+        let former = buckets
+        buckets = capacity == 0 ? .init(start: nil, count: 0) : .allocate(capacity: capacity)
+        if !former.isEmpty { _ = buckets.initialize(fromContentsOf: former[..<bucketCount]) }
+        former.deallocate()
+        footprintBytes += (capacity - former.count) * MemoryLayout<NamedBlock?>.stride
+    }
+
+    private mutating func split() {
+        if bucketCount == buckets.count { resizeBuckets(to: bucketCount + bucketCount / 2) }
+        let (added, seed) = (bucketCount, hashSeed)
+        buckets[added] = nil
+        bucketCount += 1
+        guard let block = buckets[Self.parent(of: added)] else { return }
+        var moved: NamedBlock?
+        PackedCell.withScratch { scratch in
+            change(Self.parent(of: added)) {
+                moved = $0?.extract {
+                    Self.bucket(of: keyHash(block.name(at: $0, scratch), seed: seed), among: added + 1) == added
+                }
+            }
+        }
+        change(added) { $0 = moved }
+    }
+
+    private mutating func shrinkIfSparse() {
+        while bucketCount > 1, count * 3 < bucketCount * packing.bucketCellsMax {
+            bucketCount -= 1
+            guard let last = buckets[bucketCount] else { continue }
+            change(Self.parent(of: bucketCount)) { stored in
+                var block = stored ?? NamedBlock(stamps: last[stamp: 0], hasValues: last.hasValues)
+                PackedCell.withScratch { scratch in last.forEachOffset { block.append(last.cell(at: $0, scratch)) } }
+                stored = block
+            }
+            change(bucketCount) { $0.take()?.free() }
+        }
+        if buckets.count > 4 * bucketCount { resizeBuckets(to: max(2 * bucketCount, 4)) }
+    }
+
+    // MARK: many cells
+
+    /// Visits the cells and placeholders of the bucket that holds `position`, in their order.
+    @inline(__always)
+    func visitBucket(with position: UInt64, placeholder: (ByteView) -> Void, _ body: (PackedCell) -> Void) {
+        countVisit()
+        guard let block = self[isSmall ? 0 : Self.bucket(of: position, among: bucketCount)] else { return }
+        PackedCell.withScratch { scratch in
+            block.forEachOffset {
+                if block.isPlaceholder(at: $0) {
+                    placeholder(block.name(at: $0, scratch))
+                } else {
+                    body(block.cell(at: $0, scratch))
+                }
+            }
+        }
+    }
+
+    /// Until `body` returns false.
+    func visitStamps(_ body: (Stamp) -> Bool) {
+        var goesOn = true
+        for bucket in 0..<bucketCount {
+            countVisit()
+            guard let block = self[bucket] else { continue }
+            block.forEachOffset { if goesOn, !block.isPlaceholder(at: $0) { goesOn = body(block.stamp(at: $0)) } }
+            if !goesOn { return }
+        }
+    }
+
+    mutating func removeAll(where isRemoved: (Stamp) -> Bool, _ removed: (PackedCell) -> Void) {
+        for bucket in 0..<bucketCount {
+            guard let block = self[bucket] else { continue }
+            var taken: NamedBlock?
+            change(bucket) { taken = $0?.extract { !block.isPlaceholder(at: $0) && isRemoved(block.stamp(at: $0)) } }
+            guard let taken else { continue }
+            count -= taken.count
+            PackedCell.withScratch { scratch in taken.forEachOffset { removed(taken.cell(at: $0, scratch)) } }
+            taken.free()
+        }
+        shrinkIfSparse()
+    }
+
+    /// All cells must have the stamp zero.
+    func setStamps(to stamp: Stamp) {
+        for bucket in 0..<bucketCount { self[bucket]?[stamp: 0] = stamp }
+    }
+
+    /// There must be a cell.
+    func randomCell(_ random: inout SeededRandom, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell {
+        while true {
+            guard let block = self[random.below(bucketCount)] else { continue }
+            // Rejection sampling evens out the sizes of the buckets.
+            let index = random.below(max(block.count, isSmall ? 0 : 2 * count / bucketCount))
+            guard index < block.count else { continue }
+            var offset = block.firstOffset
+            for _ in 0..<index { offset = block.end(ofCellAt: offset) }
+            if !block.isPlaceholder(at: offset) { return block.cell(at: offset, scratch) }
+        }
+    }
+
+    /// Gives the members of a small set that are at or below `cut` the latest such stamp of their replica.
+    mutating func shareStamps(upTo cut: Stamp) {
+        guard type == .set, let block = small else { return }
+        var (latest, spentBytes) = (VersionVector(), 0)
+        block.forEachOffset { offset in
+            guard block.stamp(at: offset) <= cut else { return }
+            latest.advance(to: block.stamp(at: offset))
+            spentBytes += block.stampBytes(at: offset)
+        }
+        guard spentBytes * 16 > block.length else { return }
+        let stamps = latest.stamps.sorted(by: >).prefix(NamedBlock.stampsMax)
+        var shared = NamedBlock(stamps: stamps[0], Array(stamps.dropFirst()), hasValues: false)
+        var cells = ByteBuffer(capacity: block.length + 8 * block.count + 16)
+        PackedCell.withScratch { scratch in
+            block.forEachOffset { offset in
+                var cell = block.cell(at: offset, scratch)
+                if cell.stamp <= cut { cell.stamp = latest[cell.stamp.replica] }
+                cells.commit(shared.encode(cell, to: cells.writable))
+            }
+        }
+        shared.replace(shared.length, shared.length, with: cells.view, cellsAdded: block.count)
+        change(0) {
+            $0?.free()
+            $0 = shared
+        }
+    }
+}
+
+// MARK: the order of a sorted set
+
+extension NamedBlock {
+    /// A sorted set has few enough members that their offsets fit the scratch memory.
+    @inline(__always)
+    private func withOffsets<Result>(_ body: (UnsafeMutablePointer<UInt32>) -> Result) -> Result {
+        precondition(count < PackedCell.scratchBytes / 4, "a sorted set of \(count) members in one block")
+        return PackedCell.withScratch { scratch in
+            let offsets = UnsafeMutableRawPointer(scratch).assumingMemoryBound(to: UInt32.self)
+            var index = 0
+            forEachOffset {
+                offsets[index] = UInt32(truncatingIfNeeded: $0)
+                index &+= 1
+            }
+            offsets[index] = UInt32(truncatingIfNeeded: length)
+            return body(offsets)
+        }
+    }
+
+    /// The number of leading members that satisfy `isBefore`, and the offset of the next. Parsing a score is expensive, so
+    /// the search is binary.
+    func search(_ isBefore: (PackedCell) -> Bool) -> (count: Int, offset: Int) {
+        withOffsets { offsets in
+            var (low, high) = (0, count)
+            while low < high {
+                let middle = (low + high) / 2
+                // Only the names of a set need scratch memory.
+                if isBefore(cell(at: Int(offsets[middle]), bytes)) { low = middle + 1 } else { high = middle }
+            }
+            return (low, Int(offsets[low]))
+        }
+    }
+
+    /// Visits the members at these positions until `body` returns false.
+    func visit(_ places: Range<Int>, reversed: Bool, _ body: (PackedCell) -> Bool) {
+        withOffsets { offsets in
+            for step in 0..<places.count {
+                let index = reversed ? places.upperBound - 1 - step : places.lowerBound + step
+                if !body(cell(at: Int(offsets[index]), bytes)) { return }
+            }
+        }
+    }
+
+    fileprivate mutating func put(_ cell: PackedCell, over former: Int?, byScore: Bool) {
+        PackedCell.withScratch { out in
+            let new = ByteView(start: out, count: encode(cell, to: out))
+            if let former {
+                replace(former, end(ofCellAt: former), with: byScore ? .empty : new, cellsAdded: byScore ? -1 : 0)
+                if !byScore { return }
+            }
+            var offset = length
+            if byScore {
+                let rank = cell.score.orderedBits
+                offset = search { $0.precedes(rank: rank, name: cell.name) }.offset
+            }
+            replace(offset, offset, with: new, cellsAdded: 1)
+        }
+    }
+}
+
+extension PackedCell {
+    /// The order of a sorted set, as `OrderedItem` has it.
+    @inline(__always)
+    func precedes(rank: UInt64, name other: ByteView) -> Bool {
+        let own = score.orderedBits
+        return own == rank ? name < other : own < rank
+    }
+}

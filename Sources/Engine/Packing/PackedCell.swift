@@ -1,0 +1,145 @@
+/// The terms of packing. A *packed* cell is bytes in a block; a *loose* cell has an `Entry` in its collection's table.
+///
+/// Only plain cells are packed: a name, a value and one stamp, settled or not. No record, state or digest reveals the form,
+/// so nodes with different limits work together.
+import Base
+import CIntrinsics
+import CRDT
+
+/// The size limits of blocks.
+public enum Packing: UInt8, CaseIterable, Sendable {
+    case standard
+    /// For tests: a few cells reach every limit.
+    case tiny
+    /// Every cell stays loose.
+    case off
+
+    /// A small set or sorted set is one block, which is searched linearly. The counts are Redis' defaults.
+    var smallCellsMax: Int { self == .tiny ? 2 : 128 }
+    /// The same for a hash, and for a set of up to `closedBytesMax`, as one of integers is.
+    var smallFieldsMax: Int { self == .tiny ? 3 : 512 }
+    /// The highest mean number of cells in the buckets of a large hash or set.
+    var bucketCellsMax: Int { self == .tiny ? 1 : 12 }
+    var blockCellsMax: Int { self == .tiny ? 4 : 128 }
+    var blockBytesMax: Int { self == .tiny ? 64 : 4096 }
+    /// Name and value together. With a header they fit `PackedCell.scratchBytes`.
+    var cellBytesMax: Int { self == .tiny ? 40 : 960 }
+    /// The cells that a key's entry can hold: see `ClosedCollection`.
+    var closedBytesMax: Int { self == .tiny ? 64 : 4096 }
+}
+
+/// A decoded cell. Its views point into a block, or into the scratch memory in which they were spelled.
+struct PackedCell {
+    enum Kind: UInt8 {
+        case text
+        /// Text that spells `number`.
+        case digits
+        /// The result of increments: an entry of kind `integer`.
+        case integer
+    }
+
+    var name: ByteView
+    var stamp: Stamp
+    var kind = Kind.text
+    var text = ByteView.empty
+    var number: Int64 = 0
+    /// The cell's address in its block.
+    var id: UInt = 0
+
+    /// The most that the compiler puts on the stack.
+    static var scratchBytes: Int { 1024 }
+
+    @inline(__always)
+    static func withScratch<Result>(_ body: (UnsafeMutablePointer<UInt8>) -> Result) -> Result {
+        withUnsafeTemporaryAllocation(byteCount: 1024, alignment: 8) { buffer in
+            guard let start = buffer.baseAddress else { preconditionFailure("no scratch memory") }
+            return body(start.assumingMemoryBound(to: UInt8.self))
+        }
+    }
+
+    @inline(__always)
+    var value: StringValue { kind == .text ? .bytes(text) : .integer(number) }
+
+    /// For a member of a sorted set.
+    var score: Double { kind == .text ? Double(text: text) ?? 0 : Double(number) }
+
+    /// The length of the value in an entry.
+    var valueLength: Int {
+        switch kind {
+        case .text: text.count
+        case .digits: decimalLength(number)
+        case .integer: 8
+        }
+    }
+
+    var entryKind: Entry.Kind { kind == .integer ? .integer : .bytes }
+
+    func writeValue(to entry: Entry) {
+        switch kind {
+        case .text: a2_memory_copy(entry.valueAddress, text.start, text.count)
+        case .digits: _ = writeDecimal(number, to: entry.valueAddress.assumingMemoryBound(to: UInt8.self))
+        case .integer: entry.integer = number
+        }
+    }
+
+    /// Lends the cell as a temporary entry, so that export and digests have one code path.
+    func withEntry(_ body: (Entry) -> Void) {
+        Self.withScratch { scratch in
+            let entry = Entry(address: UnsafeMutableRawPointer(scratch))
+            entry.initialize(
+                kind: entryKind, key: name, valueLength: valueLength, deadline: nil, stamp: stamp, access: 0)
+            writeValue(to: entry)
+            body(entry)
+        }
+    }
+}
+
+extension PackedCell {
+    /// Nil unless the entry is plain, and has nothing that a block would lose.
+    @inline(__always)
+    init?(_ entry: Entry) {
+        guard entry.kind == .bytes || entry.kind == .integer, !entry.mayBeHidden, !entry.isDrafted, !entry.isRaw else {
+            return nil
+        }
+        self.init(name: entry.key, stamp: entry.stamp)
+        if entry.kind == .bytes { text = entry.inlineBytes } else { (kind, number) = (.integer, entry.integer) }
+    }
+
+    /// The same for a cell of a state.
+    init?(_ plain: PlainEntry) {
+        guard plain.deadline == nil, !plain.isRaw else { return nil }
+        self.init(name: plain.place.element, stamp: plain.stamp, text: plain.value)
+        if let integer = plain.integer { (kind, number) = (.integer, integer) }
+    }
+}
+
+/// Blocks come from malloc. `Arena` never gives a free block to another size class, so collections that grow in turn would
+/// leave one behind in every class.
+enum BlockMemory {
+    /// The size of malloc's chunk for this many bytes.
+    @inline(__always)
+    static func footprint(_ bytes: Int) -> Int { max((bytes &+ 23) & ~15, 32) }
+
+    /// The block has room for every length with the same footprint.
+    @inline(__always)
+    static func allocate(_ bytes: Int) -> UnsafeMutableRawPointer {
+        guard let block = a2_memory_allocate(footprint(bytes) &- 8) else { preconditionFailure("out of memory") }
+        return block
+    }
+
+    @inline(__always)
+    static func free(_ block: UnsafeMutableRawPointer, _ bytes: Int) {
+        if movesAlways { a2_memory_zero(block, bytes) }
+        a2_memory_free(block)
+    }
+
+    /// A debug build moves a block at every write and erases the old one, so that tests notice a view that outlives a write.
+    @inline(__always)
+    static var movesAlways: Bool {
+        #if DEBUG
+            true
+        #else
+            false
+        #endif
+    }
+}

@@ -1,0 +1,266 @@
+/// The packed cells of one collection, in the layout of its type. This and the layouts know nothing of partitions or merging.
+import Base
+import CIntrinsics
+import CRDT
+
+struct PackedCells: ~Copyable {
+    enum Layout: UInt8 {
+        /// All cells are loose: in a large sorted set, a quota, or a system database.
+        case none
+        case named
+        case sequence
+    }
+
+    private(set) var layout: Layout
+    let packing: Packing
+    var named: NamedCells
+    var sequence: CellSequence
+    /// The highest stamps in ascending order, once `latestStamp` was needed; otherwise empty.
+    private var latest: [Stamp] = []
+    private static var latestCount: Int { 4096 }
+
+    init(_ type: ValueType, _ packing: Packing, hashSeed: UInt64) {
+        self.packing = packing
+        named = NamedCells(type, packing, hashSeed: hashSeed)
+        sequence = CellSequence(isStream: type == .stream, packing)
+        switch packing == .off ? .string : type {
+        case .hash, .set, .sortedSet: layout = .named
+        case .list, .stream: layout = .sequence
+        case .string, .quota: layout = .none
+        }
+    }
+
+    @inline(__always) var count: Int { named.count &+ sequence.count }
+    @inline(__always) var footprintBytes: Int { named.footprintBytes &+ sequence.footprintBytes }
+    /// Whether all cells are in one block that is searched by name.
+    @inline(__always) var isSmall: Bool { layout == .named && named.isSmall }
+
+    /// Frees some blocks, and returns whether nothing is left. Nothing else may be called afterwards.
+    mutating func free(blocksMax: Int = .max) -> Bool {
+        layout == .sequence ? sequence.free(blocksMax: blocksMax) : named.free(blocksMax: blocksMax)
+    }
+
+    /// There must be no cells.
+    mutating func stopPacking() {
+        precondition(count == 0, "cells left in blocks")
+        layout = .none
+    }
+
+    // MARK: single cells
+
+    /// The result of a search. Valid until the next change.
+    enum Spot {
+        case named(NamedCells.Spot)
+        case sequence(CellSequence.Spot)
+
+        /// Nil if there is no such cell.
+        @inline(__always)
+        var stamp: Stamp? {
+            switch self {
+            case .named(let spot): spot.stamp
+            case .sequence(let spot): spot.stamp
+            }
+        }
+    }
+
+    @inline(__always)
+    func locate(_ name: ByteView, _ hash: @autoclosure () -> UInt64) -> Spot {
+        layout == .sequence ? .sequence(sequence.locate(name)) : .named(named.locate(name, hash()))
+    }
+
+    @inline(__always)
+    func cell(at spot: Spot, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell? {
+        switch spot {
+        case .named(let spot): named.cell(at: spot, scratch)
+        case .sequence(let spot): sequence.cell(at: spot, scratch)
+        }
+    }
+
+    /// Adds or replaces the cell, whose views must not point into a block. Returns false, and changes nothing, if it must be
+    /// loose.
+    @inline(__always)
+    mutating func put(_ cell: PackedCell, at spot: Spot) -> Bool {
+        guard layout != .none, cell.name.count &+ cell.text.count <= packing.cellBytesMax else { return false }
+        let isPut =
+            switch spot {
+            case .named(let spot): named.put(cell, at: spot)
+            case .sequence(let spot): sequence.put(cell, at: spot)
+            }
+        if isPut, !latest.isEmpty { noteStamps(added: cell.stamp, removed: spot.stamp) }
+        return isPut
+    }
+
+    @inline(__always)
+    mutating func remove(at spot: Spot) {
+        switch spot {
+        case .named(let spot): named.remove(at: spot)
+        case .sequence(let spot): sequence.remove(at: spot)
+        }
+        if !latest.isEmpty { noteStamps(added: nil, removed: spot.stamp) }
+    }
+
+    /// Makes way for a loose cell of that name.
+    mutating func vacate(_ name: ByteView, at spot: Spot) {
+        guard case .named(let place) = spot, named.keepsPlaces else { return remove(at: spot) }
+        named.holdPlace(of: name, at: place)
+        if !latest.isEmpty { noteStamps(added: nil, removed: spot.stamp) }
+    }
+
+    // MARK: many cells
+
+    /// Until `body` returns false.
+    func visitStamps(_ body: (Stamp) -> Bool) {
+        if layout == .sequence { sequence.visitStamps(body) } else { named.visitStamps(body) }
+    }
+
+    func hasStamp(where matches: (Stamp) -> Bool) -> Bool {
+        var isFound = false
+        visitStamps {
+            isFound = matches($0)
+            return !isFound
+        }
+        return isFound
+    }
+
+    /// Nil if there are no cells.
+    var earliestStamp: Stamp? {
+        var earliest = Stamp.distantFuture
+        visitStamps {
+            earliest = min(earliest, $0)
+            return true
+        }
+        return count == 0 ? nil : earliest
+    }
+
+    /// Visits all cells in their order.
+    func forEach(_ body: (PackedCell) -> Void) {
+        guard layout == .named else {
+            return sequence.visit(0..<sequence.count, reversed: false) {
+                body($0)
+                return true
+            }
+        }
+        var position: UInt64 = 0
+        repeat {
+            named.visitBucket(with: position, placeholder: { _ in }, body)
+            position = named.hashes(ofBucketWith: position).upperBound &+ 1
+        } while position != 0
+    }
+
+    /// Visits the cells of a list, stream or sorted set at these positions, until `body` returns false.
+    @inline(__always)
+    func visit(_ places: Range<Int>, reversed: Bool, _ body: (PackedCell) -> Bool) {
+        if layout == .sequence { return sequence.visit(places, reversed: reversed, body) }
+        named.small?.visit(places, reversed: reversed, body)
+    }
+
+    mutating func removeAll(where isRemoved: (Stamp) -> Bool, _ removed: (PackedCell) -> Void) {
+        guard hasStamp(where: isRemoved) else { return }
+        latest = []
+        if layout == .sequence {
+            sequence.removeAll(where: isRemoved, removed)
+        } else {
+            named.removeAll(where: isRemoved, removed)
+        }
+    }
+
+    /// All cells must have the stamp zero.
+    mutating func setStamps(to stamp: Stamp) {
+        latest = []
+        if layout == .sequence { sequence.setStamps(to: stamp) } else { named.setStamps(to: stamp) }
+    }
+
+    /// See `StampSharing`.
+    mutating func shareStamps(upTo cut: Stamp) {
+        latest = []
+        named.shareStamps(upTo: cut)
+    }
+
+    // MARK: the latest write, which decides a type conflict
+
+    /// Zero if there are no cells. One scan serves thousands of writes.
+    mutating func latestStamp() -> Stamp {
+        if let stamp = latest.last { return stamp }
+        var stamps: [Stamp] = []
+        visitStamps {
+            stamps.append($0)
+            return true
+        }
+        latest = Array(stamps.sorted().suffix(Self.latestCount))
+        return latest.last ?? .zero
+    }
+
+    @inline(never)
+    private mutating func noteStamps(added: Stamp?, removed: Stamp?) {
+        func indexAfter(_ stamp: Stamp, in stamps: [Stamp]) -> Int {
+            var (low, high) = (0, stamps.count)
+            while low < high {
+                let middle = (low + high) / 2
+                if stamps[middle] <= stamp { low = middle + 1 } else { high = middle }
+            }
+            return low
+        }
+        if let added, added >= latest[0] { latest.insert(added, at: indexAfter(added, in: latest)) }
+        if let removed, removed >= latest[0] { latest.remove(at: indexAfter(removed, in: latest) - 1) }
+        if latest.count > 2 * Self.latestCount { latest.removeFirst(Self.latestCount) }
+    }
+
+    // MARK: inside a key's entry
+    //
+    //     cells    = named | sequence
+    //     named    = count · 8 + (4: the first stamp is the entry's, and left out) + stamps − 1, then the block's bytes
+    //     sequence = count, link from the entry's stamp to the first cell, link from that to the last, then the block's bytes
+    //     count    = one byte below 128; otherwise two
+
+    /// Whether the cells are one block that fits a key's entry.
+    @inline(__always)
+    var isClosable: Bool {
+        let length = layout == .sequence ? sequence.onlyBlock?.content.count : named.small?.length
+        return length ?? .max <= packing.closedBytesMax
+    }
+
+    /// Writes the beginning of the encoding to `out`, and returns the rest.
+    func encodeClosed(entryStamp: Stamp, to out: inout UnsafeMutablePointer<UInt8>) -> ByteView {
+        func write(count: Int) {
+            out[0] = UInt8(truncatingIfNeeded: count < 128 ? count : count | 128)
+            out[1] = UInt8(count >> 7)
+            out += count < 128 ? 1 : 2
+        }
+        if let block = named.small {
+            let omitted = block[stamp: 0] == entryStamp ? 8 : 0
+            write(count: block.count << 3 | omitted / 2 | (block.stampCount - 1))
+            return ByteView(start: block.bytes + omitted, count: block.length - omitted)
+        }
+        guard let block = sequence.onlyBlock else { preconditionFailure("closing cells that are not one block") }
+        write(count: block.count)
+        Self.origin(entryStamp).writeLink(to: block.first.head, &out)
+        block.first.head.writeLink(to: block.last.head, &out)
+        return block.content
+    }
+
+    /// There must be no cells yet.
+    mutating func decodeClosed(_ bytes: ByteView, entryStamp: Stamp, hasValues: Bool) {
+        var at = UnsafeMutablePointer(mutating: bytes.start)
+        let end = at + bytes.count
+        let count = at[0] < 128 ? Int(at[0]) : Int(at[0] & 127) | Int(at[1]) << 7
+        at += at[0] < 128 ? 1 : 2
+        guard layout == .sequence else {
+            let omitted = (count & 4) * 2
+            let block = NamedBlock(
+                length: omitted + (end - at), count: count >> 3, stampCount: count & 3 + 1, hasValues: hasValues)
+            block[stamp: 0] = entryStamp
+            a2_memory_copy(block.bytes + omitted, at, end - at)
+            return named.adopt(block)
+        }
+        var first = Self.origin(entryStamp)
+        first.follow(&at, backwards: false)
+        var last = first
+        last.follow(&at, backwards: false)
+        sequence.adopt(
+            SequenceBlock(
+                first: first, last: last, count: count, content: ByteView(start: at, count: end - at), roomBefore: 64,
+                roomAfter: 64))
+    }
+
+    private static func origin(_ stamp: Stamp) -> CellHead { CellHead(stamp: stamp.rawValue) }
+}

@@ -1,0 +1,107 @@
+/// Writes one element straight to its block, without an entry. This is the path of single-element commands outside a draft, of
+/// peers' frames, of log replay and of state transfer.
+///
+/// It has no merge rule of its own: it asks `PlainRecord.replaces`, as `KeyHandle.apply` does. In every other case the caller
+/// unpacks the cell and uses a `KeyHandle`.
+import Base
+import CRDT
+
+struct PackedElement {
+    private let collection: UnsafeMutablePointer<Collection>
+    private let partition: UnsafeMutablePointer<Partition>
+    private let name: ByteView
+    private let spot: PackedCells.Spot
+
+    /// Nil if the cell is loose, or must be. The collection must have been touched. Valid for one write.
+    @inline(__always)
+    init?(
+        _ name: ByteView, in collection: UnsafeMutablePointer<Collection>, _ partition: UnsafeMutablePointer<Partition>
+    ) {
+        guard collection.pointee.storage.packed.layout != .none, collection.pointee.flaggedHorizon == 0,
+            collection.pointee.storage.looseCount == 0
+                || collection.pointee.storage.find(name, collection.pointee.storage.hash(of: name)) == nil
+        else { return nil }
+        spot = collection.pointee.storage.packed.locate(name, collection.pointee.storage.hash(of: name))
+        if case .named(let spot) = spot, spot.isPlaceholder { return nil }
+        (self.collection, self.partition, self.name) = (collection, partition, name)
+    }
+
+    /// Nil if there is no such cell.
+    @inline(__always) var stamp: Stamp? { spot.stamp }
+
+    /// Returns false, and changes nothing, if the cell must be loose.
+    @inline(__always)
+    func put(_ cell: PackedCell) -> Bool {
+        guard collection.changePacked(&partition.pointee.ownedBytes, { $0.put(cell, at: spot) }) else { return false }
+        if stamp == nil { partition.pointee.resurrectedKeys.noteInsert(cell.stamp) }
+        return true
+    }
+
+    /// Applies a record written at `written`. Returns false, and changes nothing, if that needs an entry.
+    @inline(__always)
+    func apply<Author: Observation>(_ record: PlainRecord, _ written: Stamp, _ author: borrowing Author) -> Bool {
+        guard record.isSetOrDelete, record.deadline == nil, record.replaces(stamp, written, author, partition) else {
+            return false
+        }
+        if record.setsBase { return put(PackedCell(name: name, stamp: written, text: record.value)) }
+        guard let stamp else { return true }
+        partition.pointee.resurrectedKeys.noteVanishing(stamp)
+        collection.changePacked(&partition.pointee.ownedBytes) { $0.remove(at: spot) }
+        return true
+    }
+
+    /// Like `KeyHandle.announceChange`.
+    @inline(__always)
+    func announce(isThere: Bool, _ context: UnsafeMutablePointer<ExecutionContext>) {
+        let database = collection.pointee.database
+        guard partition.pointee.isListenedTo(database, &context.pointee),
+            !isThere || collection.pointee.writes != .renewals
+        else { return }
+        partition.pointee.announce(
+            database, collection.pointee.owner.key, removing: isThere ? nil : collection.pointee.type, &context.pointee)
+    }
+
+    /// A client's SET of the cell, or its DEL for nil. Returns false, and changes nothing, if that needs an entry.
+    @inline(__always)
+    func write(_ value: ByteView?, _ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
+        var record = PlainRecord(
+            CellPlace(
+                database: collection.pointee.database, key: collection.pointee.owner.key, type: collection.pointee.type,
+                part: .element, element: name))
+        if let value { record.set(value, deadline: nil) } else { record.clears = true }
+        guard partition.writesPlainRecords, apply(record, partition.pointee.stampForWrite(&context.pointee), SeenAll())
+        else { return false }
+        announce(isThere: value != nil, context)
+        record.append(to: &context.pointee.records)
+        return true
+    }
+}
+
+extension CollectionHandle {
+    /// Sets the value of an element, and clears its deadline. Returns whether the element is new.
+    @discardableResult
+    public func set(_ name: ByteView, to value: NewValue, isNews: Bool = true) -> Bool {
+        noteWrite(isNews: isNews)
+        if !key.drafts, case .bytes(let text) = value, let packed = PackedElement(name, in: collection, key.partition),
+            packed.write(text, key.context)
+        {
+            return packed.stamp == nil
+        }
+        let element = elementToChange(name, isNews: isNews)
+        let isNew = element.liveEntry() == nil
+        element.set(value)
+        return isNew
+    }
+}
+
+extension KeyHandle {
+    /// The element, if it is packed. Spelled parts are valid until the next such call.
+    @inline(never)
+    func packedCell() -> PackedCell? {
+        guard let collection, collection.pointee.storage.packed.count > 0,
+            !name.isEmpty || hash != collection.pointee.storage.marksHash
+        else { return nil }
+        let spot = collection.pointee.storage.packed.locate(name, hash)
+        return collection.pointee.storage.packed.cell(at: spot, context.pointee.namedScratch)
+    }
+}

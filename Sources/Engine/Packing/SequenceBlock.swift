@@ -1,0 +1,221 @@
+/// A block of consecutive cells of a list or of one lane of a stream. It is never empty.
+///
+///     block = header, free space, body link body … link body, free space
+///
+/// The header has the heads of the first and last cell, and links read in both directions, so both ends cost no scan.
+import Base
+import CIntrinsics
+import CRDT
+
+struct SequenceBlock {
+    private struct Header {
+        var first: CellHead
+        var last: CellHead
+        var start: UInt16
+        var end: UInt16
+        var capacity: UInt16
+        var count: UInt16
+    }
+
+    /// A cell of the block.
+    struct Cursor {
+        var head: CellHead
+        var body: UnsafeMutablePointer<UInt8>
+        var index: Int
+
+        @inline(__always) var endOfBody: UnsafeMutablePointer<UInt8> { body + Int(head.bodyBytes) }
+        @inline(__always) func compare(to name: SequenceName) -> Int { head.compare(body: body, to: name) }
+
+        /// The neighbour must exist.
+        @inline(__always)
+        mutating func move(backwards: Bool) {
+            if !backwards { body = endOfBody }
+            head.follow(&body, backwards: backwards)
+            if backwards { body -= Int(head.bodyBytes) }
+            index &+= backwards ? -1 : 1
+        }
+    }
+
+    private var header: UnsafeMutablePointer<Header>
+
+    /// `content` is the bodies and links from `first` to `last`.
+    init(first: CellHead, last: CellHead, count: Int, content: ByteView, roomBefore: Int, roomAfter: Int) {
+        let capacity = roomBefore + content.count + roomAfter
+        header = BlockMemory.allocate(MemoryLayout<Header>.size + capacity).assumingMemoryBound(to: Header.self)
+        header.initialize(
+            to: Header(
+                first: first, last: last, start: UInt16(roomBefore), end: UInt16(roomBefore + content.count),
+                capacity: UInt16(capacity), count: UInt16(count)))
+        a2_memory_copy(start, content.start, content.count)
+    }
+
+    func free() { BlockMemory.free(header, MemoryLayout<Header>.size + capacity) }
+
+    @inline(__always)
+    private var bytes: UnsafeMutablePointer<UInt8> {
+        UnsafeMutableRawPointer(header + 1).assumingMemoryBound(to: UInt8.self)
+    }
+
+    @inline(__always) private var start: UnsafeMutablePointer<UInt8> { bytes + Int(header.pointee.start) }
+    @inline(__always) private var end: UnsafeMutablePointer<UInt8> { bytes + Int(header.pointee.end) }
+    @inline(__always) private var capacity: Int { Int(header.pointee.capacity) }
+    @inline(__always) var count: Int { Int(header.pointee.count) }
+    @inline(__always) var content: ByteView { ByteView(start: start, count: end - start) }
+    @inline(__always) var footprintBytes: Int { BlockMemory.footprint(MemoryLayout<Header>.size &+ capacity) }
+    @inline(__always) var first: Cursor { Cursor(head: header.pointee.first, body: start, index: 0) }
+
+    @inline(__always)
+    var last: Cursor {
+        Cursor(head: header.pointee.last, body: end - Int(header.pointee.last.bodyBytes), index: count &- 1)
+    }
+
+    func cursor(at index: Int) -> Cursor {
+        var cursor = index * 2 < count ? first : last
+        while cursor.index < index { cursor.move(backwards: false) }
+        while cursor.index > index { cursor.move(backwards: true) }
+        return cursor
+    }
+
+    /// The first cell that does not sort before the name. The last cell must not.
+    func search(_ name: SequenceName) -> Cursor {
+        var cursor = first
+        if cursor.compare(to: name) >= 0 { return cursor }
+        let (low, high) = (cursor.head, header.pointee.last)
+        let isNearEnd =
+            name.prefix == high.prefix
+            && (name.prefix != low.prefix || name.major &- low.major > high.major &- name.major)
+        guard isNearEnd else {
+            repeat { cursor.move(backwards: false) } while cursor.compare(to: name) < 0
+            return cursor
+        }
+        cursor = last
+        while cursor.compare(to: name) > 0 { cursor.move(backwards: true) }
+        if cursor.compare(to: name) < 0 { cursor.move(backwards: false) }
+        return cursor
+    }
+
+    // MARK: changing
+
+    /// Replaces the bytes from `low` to `high` with a gap, and returns the gap. May move the block.
+    @inline(__always)
+    private mutating func makeGap(
+        _ low: UnsafeMutablePointer<UInt8>, _ high: UnsafeMutablePointer<UInt8>, bytes gap: Int, atFront: Bool
+    ) -> UnsafeMutablePointer<UInt8> {
+        let growth = gap &- (high - low)
+        if BlockMemory.movesAlways || growth > (atFront ? start - bytes : bytes + capacity - end) {
+            return moveWithGap(low, high, gap, atFront: atFront)
+        }
+        if atFront {
+            header.pointee.start = UInt16(truncatingIfNeeded: start - bytes &- growth)
+            return start
+        }
+        if high != end { a2_memory_move(low + gap, high, end - high) }
+        header.pointee.end = UInt16(truncatingIfNeeded: end - bytes &+ growth)
+        return low
+    }
+
+    @inline(never)
+    private mutating func moveWithGap(
+        _ low: UnsafeMutablePointer<UInt8>, _ high: UnsafeMutablePointer<UInt8>, _ gap: Int, atFront: Bool
+    ) -> UnsafeMutablePointer<UInt8> {
+        let (former, before, after) = (self, low - start, end - high)
+        let growth = gap - (high - low)
+        var (roomBefore, roomAfter) = (start - bytes, bytes + capacity - end)
+        if growth > (atFront ? roomBefore : roomAfter) {
+            // More pushes follow one at an end. An insert in the middle may stay the only one.
+            let room = growth + (atFront || after == 0 ? min(content.count + 32, 1024) : content.count / 16)
+            (roomBefore, roomAfter) = atFront ? (room, 0) : (0, room)
+        }
+        if atFront { roomBefore -= growth } else { roomAfter -= growth }
+        self = SequenceBlock(
+            first: first.head, last: last.head, count: count, content: content.slice(0, before),
+            roomBefore: roomBefore, roomAfter: gap + after + roomAfter)
+        a2_memory_copy(end + gap, high, after)
+        header.pointee.end += UInt16(gap + after)
+        former.free()
+        return start + before
+    }
+
+    /// Inserts a cell before `next`, or at the end.
+    mutating func insert(_ head: CellHead, _ body: ByteView, before next: Cursor?) {
+        var previous = next == nil ? last : next?.index == 0 ? nil : next
+        if next != nil { previous?.move(backwards: true) }
+        PackedCell.withScratch { links in
+            var out = links
+            previous?.head.writeLink(to: head, &out)
+            let firstLink = out - links
+            if let next { head.writeLink(to: next.head, &out) }
+            let gap = makeGap(
+                previous?.endOfBody ?? start, next?.body ?? end, bytes: out - links &+ body.count,
+                atFront: previous == nil)
+            for index in 0..<firstLink { gap[index] = links[index] }
+            a2_memory_copy(gap + firstLink, body.start, body.count)
+            for index in firstLink..<out - links { gap[body.count &+ index] = links[index] }
+        }
+        if previous == nil { header.pointee.first = head }
+        if next == nil { header.pointee.last = head }
+        header.pointee.count += 1
+    }
+
+    /// The block must have another cell.
+    mutating func remove(_ cell: Cursor) {
+        var (previous, next) = (cell, cell)
+        if cell.index == 0 {
+            next.move(backwards: false)
+            _ = makeGap(start, next.body, bytes: 0, atFront: true)
+            header.pointee.first = next.head
+        } else if cell.index == count - 1 {
+            previous.move(backwards: true)
+            _ = makeGap(previous.endOfBody, end, bytes: 0, atFront: false)
+            header.pointee.last = previous.head
+        } else {
+            previous.move(backwards: true)
+            next.move(backwards: false)
+            PackedCell.withScratch { link in
+                var out = link
+                previous.head.writeLink(to: next.head, &out)
+                a2_memory_copy(
+                    makeGap(previous.endOfBody, next.body, bytes: out - link, atFront: false), link, out - link)
+            }
+            if content.count * 2 < capacity { trim() }
+        }
+        header.pointee.count -= 1
+    }
+
+    /// Gives up the free space.
+    mutating func trim() {
+        guard capacity - content.count >= 16 else { return }
+        let former = self
+        self = SequenceBlock(
+            first: first.head, last: last.head, count: count, content: content, roomBefore: 0, roomAfter: 0)
+        former.free()
+    }
+
+    /// Moves the second half of the cells into a new block.
+    mutating func split() -> SequenceBlock {
+        var cell = cursor(at: count / 2)
+        let second = SequenceBlock(
+            first: cell.head, last: last.head, count: count - cell.index,
+            content: ByteView(start: cell.body, count: end - cell.body), roomBefore: 0, roomAfter: 0)
+        cell.move(backwards: true)
+        (header.pointee.last, header.pointee.count) = (cell.head, UInt16(cell.index + 1))
+        header.pointee.end = UInt16(cell.endOfBody - bytes)
+        trim()
+        return second
+    }
+
+    /// Appends the cells of the next block, and frees it.
+    mutating func join(_ next: SequenceBlock) {
+        insert(next.first.head, next.content, before: nil)
+        header.pointee.last = next.last.head
+        header.pointee.count += UInt16(next.count - 1)
+        next.free()
+        trim()
+    }
+
+    /// All cells must have the stamp zero. Their links then stay as they are.
+    func setStamps(to stamp: Stamp) {
+        header.pointee.first.setStamp(stamp)
+        header.pointee.last.setStamp(stamp)
+    }
+}

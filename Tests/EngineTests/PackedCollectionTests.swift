@@ -1,0 +1,108 @@
+/// Collections in blocks: their memory, their order, and walks that pause while cells change their form.
+import Base
+import CRDT
+import Testing
+
+@testable import Engine
+
+extension PartitionBench {
+    fileprivate func change(_ type: ValueType, drafts: Bool = false, _ body: (CollectionHandle) -> Void) {
+        context.pointee.drafts = drafts
+        with([107]) { $0.makeCollection(type).map(body) }
+        _ = commit()
+    }
+
+    fileprivate func add(_ number: Int, to type: ValueType) {
+        change(type) { cells in
+            Array("\(number)".utf8).withView { text in
+                switch type {
+                case .list: cells.push(.bytes(text), number % 3 == 0 ? .left : .right)
+                case .set: _ = cells.add(text)
+                default: cells.set(text, to: .bytes(text))
+                }
+            }
+        }
+    }
+
+    fileprivate var owner: Entry? {
+        [107].withView { partition.pointee.values(0, $0, partition.pointee.hash(of: $0)).anyCollection?.entry }
+    }
+}
+
+@Suite struct PackedCollectionTests {
+    @Test(
+        "A small collection is one allocation, also after a read", arguments: [ValueType.hash, .set, .sortedSet, .list])
+    func closes(type: ValueType) {
+        let bench = PartitionBench()
+        bench.partition.pointee.startCounting()
+        for number in 0..<20 { bench.add(number, to: type) }
+        bench.with([107]) { $0.setDeadline(milliseconds: bench.now + 1000) }
+        _ = bench.commit()
+        let bytes = bench.partition.pointee.footprintBytes
+        #expect(bench.with([107]) { $0.peekCollection()?.count } == 20)
+        #expect(bench.partition.pointee.arena.liveBytes < 100, "a read has unpacked cells")
+        _ = bench.commit()
+        #expect(bench.owner?.isClosed == true && bench.owner?.footprintBytes ?? .max < 260)
+        #expect(bench.partition.pointee.footprintBytes == bytes && bench.partition.wrongMemory == nil)
+    }
+
+    @Test("A field keeps its place while it is a counter, and moves to the end once it was removed")
+    func fieldOrder() {
+        let bench = PartitionBench()
+        bench.partition.pointee.startCounting()
+        for number in [3, 1, 2] { bench.add(number, to: .hash) }
+        bench.change(.hash) { _ = try? $0.elementToChange(ByteView("3")).increment(by: 1) }
+        bench.change(.hash, drafts: true) { hash in
+            _ = hash.remove(ByteView("1"))
+            for name in [ByteView("0"), ByteView("1"), ByteView("2")] { hash.set(name, to: .bytes(.empty)) }
+        }
+        var names: [String] = []
+        bench.with([107]) { $0.peekCollection()?.forEach { names.append($0.name.string) } }
+        #expect(names == ["3", "2", "0", "1"])
+    }
+
+    @Test("Settled members share a stamp, but not across an expiry horizon", arguments: [false, true])
+    func sharing(hasHorizon: Bool) {
+        let bench = PartitionBench()
+        bench.partition.pointee.startCounting()
+        for number in 0..<20 {
+            bench.now += 10
+            bench.add(number, to: .set)
+        }
+        if hasHorizon {
+            bench.with([107]) { $0.setDeadline(milliseconds: bench.now + 1) }
+            _ = bench.commit()
+        }
+        let cut = Stamp(
+            tick: bench.partition.pointee.latestOwnStamp.tick + 1 << 20, replica: bench.partition.pointee.replica)
+        bench.partition.pointee.adopt(cut: cut, settleCut: cut, fences: VersionVector())
+        bench.partition.pointee.settleWhatIsStable(&bench.context.pointee)
+        var stamps: Set<Stamp> = []
+        bench.owner?.forEachCell(database: 0) { if $0.part == .element { stamps.insert($1.stamp) } }
+        #expect(stamps.count == (hasHorizon ? 20 : 1))
+    }
+
+    @Test("A paused walk visits each lasting cell once", arguments: [ValueType.hash, .list], 0..<4 as Range<UInt64>)
+    func pausedWalk(type: ValueType, seed: UInt64) {
+        let bench = PartitionBench(seed: seed)
+        var random = SeededRandom(seed: seed)
+        bench.partition.pointee.setPacking(.tiny)
+        bench.partition.pointee.leaveOut(.takesLargePaths)
+        for number in 0..<40 { bench.add(number, to: type) }
+        var lasting: [[UInt8]] = []
+        bench.owner?.forEachCell(database: 0) { place, _ in lasting.append(place.element.array) }
+        var (cursor, visits, added) = (CellCursor(), [[UInt8]: Int](), 0)
+        while !cursor.isAtEnd(bench.partition) {
+            cursor.step(bench.partition) { place, _ in visits[place.element.array, default: 0] += 1 }
+            // A long value is loose, and a short one packed.
+            let value = [UInt8](repeating: 120, count: random.below(2) * 50)
+            let name = lasting[random.below(lasting.count)]
+            bench.change(type) { cells in
+                name.withView { name in value.withView { _ = cells.set(name, to: .bytes($0)) } }
+            }
+            added += 1
+            if added < 40 { bench.add(100 + added, to: type) }
+        }
+        #expect(lasting.allSatisfy { visits[$0] == 1 } && bench.partition.wrongMemory == nil, "seed \(seed)")
+    }
+}
