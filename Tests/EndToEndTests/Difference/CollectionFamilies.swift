@@ -31,7 +31,7 @@ let hashFamilies: [CommandFamily] = [
     .exact(8) { words($0.choose(["HEXISTS", "HSTRLEN"])) + [$0.key(), $0.member()] },
     .exact(20) { words("HINCRBY") + [$0.key(), $0.member(), $0.integer(-100...100)] },
     .compared(10, .float) { words("HINCRBYFLOAT") + [$0.key(), $0.member(), $0.float()] },
-    .compared(12, .unordered) { words($0.choose(["HGETALL", "HKEYS", "HVALS"])) + [$0.key()] },
+    .exact(12) { words($0.choose(["HGETALL", "HKEYS", "HVALS"])) + [$0.key()] },
     .compared(3, .type) { words("HRANDFIELD") + [$0.key()] },
     .compared(3, .unordered) { words("HRANDFIELD") + [$0.key()] + words("100") },
     .compared(3, .shape) {
@@ -45,7 +45,8 @@ extension CommandGenerator {
     /// Few, so that sets have something in common.
     mutating func member() -> [UInt8] {
         switch random.below(20) {
-        case 0: value()
+        // A longer field has no fixed place in its hash.
+        case 0: Array(value().prefix(255))
         case 1..<8: number(random.below(12))
         default: letters(1 + random.below(2))
         }

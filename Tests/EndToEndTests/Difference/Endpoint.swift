@@ -27,7 +27,9 @@ final class Endpoint {
         observer.close()
         observer = try server.connect(protocolVersion: protocolVersion)
         connections = try (0..<2).map { _ in try server.connect(protocolVersion: protocolVersion) }
-        for command in [["FLUSHALL"], ["SELECT", Endpoint.observerDatabase]] {
+        // Redis keeps the order of a hash's fields only while all its values are short.
+        let keepsOrder = ["CONFIG", "SET", "hash-max-listpack-value", "1000000"]
+        for command in [keepsOrder, ["FLUSHALL"], ["SELECT", Endpoint.observerDatabase]] {
             let reply = try observer.call(bytes: command.map { Array($0.utf8) })
             guard reply == .ok else { throw TestSupportError("\(server.kind.rawValue): \(command): \(reply)") }
         }

@@ -107,8 +107,13 @@ struct IntendedDifference: Sendable {
             commands: "OBJECT REFCOUNT, MEMORY USAGE", difference: "Any integer.",
             reason: "They describe the server's own memory layout."),
         IntendedDifference(
-            commands: "HGETALL, HKEYS, HVALS, SMEMBERS", difference: "The order is unspecified, also for a small key.",
-            reason: "Redis promises none, and regions add elements in different orders."),
+            commands: "SMEMBERS", difference: "The order is unspecified, also for a small set.",
+            reason: "Redis promises none, and regions add members in different orders."),
+        IntendedDifference(
+            commands: "HGETALL, HKEYS, HVALS on a node with peers",
+            difference:
+                "Nodes may list the fields that several regions added, or that a repair brought, in different orders.",
+            reason: "A small hash keeps the order in which its fields arrived at the node."),
         IntendedDifference(
             commands: "ZINCRBY on a node with peers",
             difference: "A sum between 1e-6 and 0.1 is rounded to 17 decimals.",
