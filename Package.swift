@@ -5,7 +5,8 @@ import PackageDescription
 /// The layers, bottom up. An arrow means "may import"; Tests/TidyTests enforces it, because SwiftPM does not.
 ///
 ///     a2 → Server Bench Console Offline Manual
-///     Server → Core Storage Options TLS     Offline → Core Storage Client     Storage → Replication OS Consensus
+///     Server → Migration Storage        Offline → Migration Storage       Storage → Replication OS Consensus
+///     Migration → Core Client
 ///     Bench → Client Options            Console → Commands Client CEdit   Client → RESP OS Options TLS
 ///     Server Bench → GRPC → RESP CHTTP2   Server → CYAML   A2Client → Client
 ///     OS → Base CLinux                  TLS → OS COpenSSL
@@ -105,16 +106,22 @@ let package = Package(
         .target(name: "CEdit", linkerSettings: [.linkedLibrary("edit")]),
         module("Console", ["Base", "RESP", "OS", "Options", "NodeState", "Commands", "Client", "CEdit"]),
         module(
+            "Migration",
+            [
+                "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "RDB", "Commands", "Core", "OS",
+                "Options", "TLS", "Client",
+            ]),
+        module(
             "Offline",
             [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "RDB", "Commands", "Core", "OS",
-                "Options", "Storage", "TLS", "Client", "Consensus",
+                "Options", "Storage", "TLS", "Client", "Consensus", "Migration",
             ]),
         module(
             "Server",
             [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
-                "Storage", "TLS", "CLinux", "Consensus", "CYAML", "GRPC",
+                "Storage", "TLS", "CLinux", "Consensus", "CYAML", "GRPC", "Migration",
             ]),
         .executableTarget(
             name: "a2",
@@ -146,7 +153,7 @@ let package = Package(
             "OfflineTests",
             [
                 "Base", "CRDT", "Replication", "RESP", "Engine", "NodeState", "Commands", "Core", "OS", "Options",
-                "Storage", "Client", "Offline", "TestSupport",
+                "Storage", "Client", "Offline", "TestSupport", "RDB",
             ]),
         tests("ConsensusTests", ["Base", "Consensus", "Storage", "Simulator", "TestSupport"]),
         tests("GRPCTests", ["Base", "RESP", "GRPC", "TestSupport"]),

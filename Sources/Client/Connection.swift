@@ -64,6 +64,8 @@ public final class Connection {
 
     public var isOpen: Bool { transport.isOpen }
 
+    public var isEncrypted: Bool { transport.tls != nil }
+
     public func close() { transport.close() }
 
     /// Whether HELLO has named this version of Redis or a later one.
@@ -183,6 +185,23 @@ public final class Connection {
             if let reply = try parsed() { return reply }
         }
         return nil
+    }
+
+    /// For a connection that no longer carries replies, as after PSYNC: appends the bytes that have arrived, and returns
+    /// whether there were any. Commands are then sent with `sendUnanswered`.
+    public func receiveBytes(into buffer: inout ByteBuffer) throws(ClientError) -> Bool {
+        let count = buffer.count
+        transport.takeInput(into: &buffer)
+        if buffer.count > count { return true }
+        try requireOpen()
+        guard try translating(transport.fill) else { return false }
+        transport.takeInput(into: &buffer)
+        return true
+    }
+
+    public func sendUnanswered(_ arguments: [[UInt8]]) throws(ClientError) {
+        transport.append(arguments)
+        try flush()
     }
 
     /// Unsolicited messages since the last call, oldest first.

@@ -8,7 +8,10 @@ public struct ShardNode: Sendable, Equatable {
     public let hostname: String?
     /// This node gave the reply.
     public let isMyself: Bool
-    public let hasSlots: Bool
+    /// Its slots and ranges of slots, as in "0-5460". A slot that is being moved has a further word in brackets.
+    public let slots: [String]
+
+    public var hasSlots: Bool { !slots.isEmpty }
 
     /// Leaves out nodes without an address. Empty for an error reply.
     public static func all(in reply: ReplyValue) -> [ShardNode] {
@@ -19,7 +22,7 @@ public struct ShardNode: Sendable, Equatable {
             return ShardNode(
                 address: bracketed(fields[1].prefix { $0 != "@" }),
                 hostname: hostname.flatMap { $0.isEmpty ? nil : String($0) },
-                isMyself: fields[2].hasPrefix("myself"), hasSlots: fields.count > 8)
+                isMyself: fields[2].hasPrefix("myself"), slots: fields.dropFirst(8).map(String.init))
         }
     }
 

@@ -158,6 +158,12 @@ public final class Transport {
         }
     }
 
+    /// Moves the bytes that `fill` has read and no reply has consumed.
+    func takeInput(into buffer: inout ByteBuffer) {
+        buffer.append(incoming.view)
+        incoming.removeAll()
+    }
+
     private func lost(_ result: Int) -> Failure {
         failed(result == 0 ? .closedByServer : .broken(reason: tls?.failure ?? Self.reason(result)))
     }

@@ -88,9 +88,26 @@ public final class Node: Sendable {
 
     /// The error that a client's write gets; nil while clients may write.
     public var shutGate: WriteGate? { gates.withLock { $0.first?.gate } }
-    /// The same without the disk's reason, which is the last.
-    public var writeGate: WriteGate? { gates.withLock { $0.first?.reason == .disk ? nil : $0.first?.gate } }
+    /// The same for the node's own writes and those of the system databases, which continue while it follows a Redis.
+    public var systemGate: WriteGate? { gate(before: .following) }
+    /// The same without the disk's reason.
+    public var writeGate: WriteGate? { gate(before: .disk) }
+
+    private func gate(before reason: WriteGate.Reason) -> WriteGate? {
+        gates.withLock { $0.first.flatMap { $0.reason < reason ? $0.gate : nil } }
+    }
+
     public var diskGate: WriteGate? { self[gate: .disk] }
+
+    /// Call whenever the stored source may have changed, with its partition locked.
+    public func adoptSource(_ stored: StoredSource) {
+        let order = stored.order
+        // Before the gate opens: see `Audience.keepsExpired`.
+        listeners.audience.keepsExpired = order != nil && stored.hasPosition
+        guard cluster.source.adopt(order) else { return }
+        self[gate: .following] = order.map { _ in WriteGate("READONLY You can't write against a read only replica.") }
+        process.onSourceChange()
+    }
 
     /// Whether everything before this position of the backlog would survive a crash.
     public func isOnDisk(_ position: UInt64) -> Bool {

@@ -19,6 +19,8 @@ public struct WriteGate: Sendable, Equatable {
         case starting
         /// The log cannot be written. Owner: `LogPump`.
         case disk
+        /// The cluster follows a Redis, whose commands are the only writes. Owner: `Node.adoptSource`.
+        case following
     }
 
     /// The error reply, code first.

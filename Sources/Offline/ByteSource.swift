@@ -2,7 +2,6 @@
 /// and a false length allocates no more than the input has.
 import Base
 import OS
-import RDB
 
 final class ByteSource {
     /// For messages.
@@ -14,16 +13,12 @@ final class ByteSource {
     private var isAtEndOfInput: Bool
     /// Bytes consumed so far.
     private(set) var offset = 0
-    /// CRC-64 of the bytes consumed so far.
-    private(set) var checksum: UInt64 = 0
-    private let keepsChecksum: Bool
 
     private static let chunkBytes = 256 * 1024
 
     /// `path` may be `-` for standard input.
-    init(path: String, keepsChecksum: Bool = false) throws(ToolFailure) {
+    init(path: String) throws(ToolFailure) {
         name = path == "-" ? "standard input" : path
-        self.keepsChecksum = keepsChecksum
         isAtEndOfInput = false
         buffer = ByteBuffer(capacity: Self.chunkBytes)
         if path == "-" {
@@ -42,7 +37,6 @@ final class ByteSource {
         self.name = name
         descriptor = nil
         ownsDescriptor = false
-        keepsChecksum = false
         isAtEndOfInput = true
         buffer = ByteBuffer(capacity: bytes.count)
         buffer.append(bytes)
@@ -68,7 +62,6 @@ final class ByteSource {
     }
 
     private func advance(_ count: Int) {
-        if keepsChecksum { checksum = crc64(buffer.view.slice(0, count), continuing: checksum) }
         buffer.consume(count)
         offset += count
     }
@@ -86,15 +79,6 @@ final class ByteSource {
         return byte
     }
 
-    func littleEndian<Word: FixedWidthInteger>(_ type: Word.Type) throws(ToolFailure) -> Word {
-        let size = MemoryLayout<Word>.size
-        guard try fill(size) else { throw truncated }
-        var reader = ByteReader(buffer.view)
-        let word = reader.littleEndian(Word.self)
-        advance(size)
-        return word
-    }
-
     /// Up to `count` bytes that are buffered, without consuming them; fewer only at the end.
     func peek(_ count: Int) throws(ToolFailure) -> [UInt8] {
         _ = try fill(count)
@@ -109,25 +93,11 @@ final class ByteSource {
 
     func consume(_ count: Int) { advance(count) }
 
-    /// Appends the next `count` bytes.
-    func read(_ count: Int, into output: inout ByteBuffer) throws(ToolFailure) {
-        var left = count
-        while left > 0 {
-            guard try fill(1) else { throw truncated }
-            let part = min(left, buffer.count)
-            output.append(buffer.view.slice(0, part))
-            advance(part)
-            left -= part
-        }
-    }
-
-    func skip(_ count: Int) throws(ToolFailure) {
-        var left = count
-        while left > 0 {
-            guard try fill(1) else { throw truncated }
-            let part = min(left, buffer.count)
-            advance(part)
-            left -= part
-        }
+    /// Returns the number of bytes read; 0 at the end.
+    func read(into bytes: UnsafeMutablePointer<UInt8>, count: Int) throws(ToolFailure) -> Int {
+        let part = try fill(1) ? min(count, buffer.count) : 0
+        bytes.update(from: buffer.view.start, count: part)
+        advance(part)
+        return part
     }
 }

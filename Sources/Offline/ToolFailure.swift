@@ -17,5 +17,6 @@ public struct ToolFailure: Error, Equatable, CustomStringConvertible {
     /// Refused by a server, or a check that did not pass.
     static func refused(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.negative, text) }
     static func unreachable(_ text: String) -> ToolFailure { ToolFailure(ExitStatus.network, text) }
+    static func client(_ error: ClientError) -> ToolFailure { ToolFailure(error.exitStatus, error.description) }
     static func system(_ error: SystemError) -> ToolFailure { ToolFailure(error.exitStatus, error.description) }
 }

@@ -9,7 +9,8 @@ public enum DumpPayload {
     public static let versionWritten: UInt16 = 10
     /// The version written for a hash with field deadlines.
     public static let versionOfFieldDeadlines: UInt16 = 12
-    public static let versionMax: UInt16 = 12
+    /// From here on, a version means Valkey's numbering of the types.
+    public static let versionOfValkey: UInt16 = 80
     public static let footerBytes = 10
 
     public static func make(_ value: ByteView) -> ByteBuffer {
@@ -26,12 +27,18 @@ public enum DumpPayload {
         payload.append(littleEndian: crc64(payload.view))
     }
 
-    /// The payload without its footer; nil if the version or checksum is invalid.
+    /// The payload must have a `body`.
+    public static func isOfValkey(_ payload: ByteView) -> Bool {
+        var footer = ByteReader(payload.dropFirst(payload.count - footerBytes))
+        return footer.littleEndian(UInt16.self) >= versionOfValkey
+    }
+
+    /// The payload without its footer; nil if the checksum is wrong. Any version is tried, because a new one usually
+    /// only adds types, and the reader refuses a type that it does not know.
     public static func body(of payload: ByteView) -> ByteView? {
         guard payload.count >= footerBytes else { return nil }
         let bodyBytes = payload.count - footerBytes
-        var footer = ByteReader(payload.dropFirst(bodyBytes))
-        guard footer.littleEndian(UInt16.self) <= versionMax else { return nil }
+        var footer = ByteReader(payload.dropFirst(bodyBytes + 2))
         return footer.littleEndian(UInt64.self) == crc64(payload.slice(0, bodyBytes + 2))
             ? payload.slice(0, bodyBytes) : nil
     }

@@ -59,13 +59,14 @@ public struct RDBCollectionForm: Sendable {
         case 13: (type, layout) = (.hash, .packed(.ziplist))
         case 16: (type, layout) = (.hash, .packed(.listpack))
         case 15, 19, 21: (type, layout) = (.stream, .stream(typeByte))
+        case 26 where !isValkey, 27 where !isValkey: (type, layout) = (.stream, .stream(typeByte))
         default: return nil
         }
     }
 
     /// The same for a DUMP payload, which may also hold a type that only a2 has. The parts of such a type are plain strings.
-    public init?(dumpTag: UInt8) {
-        if let form = Self(dumpTag) {
+    public init?(dumpTag: UInt8, isValkey: Bool) {
+        if let form = Self(dumpTag, isValkey: isValkey) {
             self = form
         } else if let own = ValueType.allCases.first(where: { $0 != .string && $0.rules.dumpTag == dumpTag }) {
             (type, layout) = (own, .strings)
@@ -253,6 +254,18 @@ extension RDBCollectionForm {
                     append(name, $0, deadlines[parts[index]], after: earliest, to: &output)
                 }
             }
+        }
+    }
+
+    /// The same as Valkey reads it since 9.0.
+    public static func append(
+        valkeyFields parts: [[UInt8]], _ deadlines: [[UInt8]: Int64], to output: inout ByteBuffer
+    ) {
+        output.append(22 as UInt8)
+        RDBString.append(length: parts.count / 2, to: &output)
+        for index in stride(from: 0, to: parts.count, by: 2) {
+            for part in parts[index...index + 1] { part.withView { RDBString.append($0, to: &output) } }
+            output.append(littleEndian: deadlines[parts[index]] ?? -1)
         }
     }
 

@@ -1,8 +1,11 @@
-/// Converts an RDB stream (types 15, 19 and 21) to cells. Its entries go into lane 0, which belongs to no replica.
+/// Converts an RDB stream (types 15, 19, 21, 26 and 27) to cells. Its entries go into lane 0, which belongs to no replica.
 ///
 ///     stream   = nodes (first id, listpack)…, length, top, [first id, highest deleted, added], groups…
 ///     listpack = living, deleted, fields…, 0, then (flags, id less the first, [count, fields and] values, length)…
 ///     group    = name, last delivered, [entries read], pending (id, time, deliveries)…, consumers (name, times, ids)…
+///
+/// Type 27 ends each group with the ids that XNACK has released. Types 26 and 27 end with the state of idempotent XADD:
+/// duration, size, producers (name, records (idempotent id, id)…)…, and two counters.
 import Base
 import CRDT
 
@@ -46,7 +49,30 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
             let name = try string()
             guard names.insert(name).inserted, try readGroup(name, &cells) else { return false }
         }
+        if type >= 26 { try readIdempotence(&cells) }
         return isWhole
+    }
+
+    private mutating func readIdempotence(_ cells: inout NameList) throws(Failure) {
+        let limits = IdempotenceLimits(
+            durationSeconds: Int(clamping: try number()), recordsMax: Int(clamping: try number()))
+        // Redis' defaults need no cell.
+        if limits != IdempotenceLimits(durationSeconds: 100, recordsMax: 100) {
+            append(limits, as: IdempotenceLimits.name, &cells)
+        }
+        var names: Set<[UInt8]> = []
+        for _ in 0..<(try number()) {
+            let producer = try string()
+            for _ in 0..<(try number()) {
+                let record = IdempotentAdd(producer: producer, idempotentID: try string(), entry: try id())
+                guard names.insert(record.lookupName).inserted, !cells.hasOverflowed else { return isWhole = false }
+                append(IdempotentAdd.Target(record.entry), as: record.lookupName, &cells)
+                record.orderName.withView { cells.append($0) }
+                cells.append(.empty)
+            }
+        }
+        let counts = IdempotenceCounts(added: try number(), duplicates: try number())
+        if counts.added > 0 || counts.duplicates > 0 { append(counts, as: IdempotenceCounts.name(lane: 0), &cells) }
     }
 
     private mutating func readNode(_ packed: ByteView, first: StreamID, _ cells: inout NameList) -> Bool {
@@ -118,6 +144,13 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
                 claim.consumer = consumer
                 append(claim, as: StreamName.pending.prefix(name, then: id), &cells)
             }
+        }
+        for _ in 0..<(type >= 27 ? try number() : 0) {
+            let id = try bytes(StreamID.byteCount)
+            guard let claim = claims.removeValue(forKey: id), !cells.hasOverflowed else { return false }
+            append(
+                StreamClaim.released(node: 0, deliveries: claim.deliveries),
+                as: StreamName.pending.prefix(name, then: id), &cells)
         }
         return claims.isEmpty
     }

@@ -39,6 +39,7 @@ private func run(_ words: [String]) -> Int32 {
         case "bench": return BenchMain.run(arguments)
         case "inspect": return InspectMain.run(arguments)
         case "snapshot": return SnapshotMain.run(arguments)
+        case "migrate": return MigrateMain.run(arguments)
         case "cluster": return ClusterMain.run(arguments)
         case "certificates": return CertificatesMain.run(arguments)
         case "generate": return try generate(arguments)

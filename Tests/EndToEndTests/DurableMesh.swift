@@ -47,7 +47,7 @@ final class DurableMesh {
     }
 
     private func start(_ number: Int, data: String, port: Int, peerPort: Int) throws -> ChildProcess {
-        let seed = number == 0 ? 1 : 0
+        let seed = number == 0 ? min(1, ports.count - 1) : 0
         lives += 1
         return try ChildProcess(
             try TestEnvironment.a2Binary(),

@@ -4,6 +4,7 @@ import CRDT
 import Commands
 import Foundation
 import NodeState
+import RDB
 import TestSupport
 import Testing
 
@@ -16,24 +17,22 @@ private func dump(_ body: [UInt8], magic: String = "REDIS0011") -> [UInt8] {
     bytes(magic) + body + [0xFF] + [UInt8](repeating: 0, count: 8)
 }
 
-private func read(_ dump: [UInt8]) throws(ToolFailure) -> [String] {
-    try dump.withView { (view) throws(ToolFailure) in
-        let reader = try RDBReader(ByteSource(view, name: "dump"))
-        var found: [String] = []
-        while let item = try reader.next() {
-            let name = reader.name.view.string
-            switch item {
-            case .string:
-                found.append("\(reader.database) \(name)=\(reader.value.view.string) \(reader.deadline ?? -1)")
-            case .collection(let type, _):
-                var parts: [String] = []
-                reader.parts.forEach { parts.append($0.string) }
-                found.append("\(reader.database) \(name) \(type.name) \(parts.joined(separator: ","))")
-            case .skipped(let type): found.append("\(reader.database) \(name) \(type)")
-            }
+private func read(_ dump: [UInt8]) throws(RDBFailure) -> [String] {
+    let reader = try RDBReader(dump.withView { RDBInput($0, name: "dump") })
+    var found: [String] = []
+    while let item = try reader.next() {
+        let name = "\(reader.database) \(reader.name.string)"
+        switch item {
+        case .string: found.append("\(name)=\(reader.value.string) \(reader.deadline ?? -1)")
+        case .collection(let type, _):
+            var parts: [String] = []
+            NameList.forEach(in: reader.value) { parts.append($0.string) }
+            found.append("\(name) \(type.name) \(parts.joined(separator: ","))")
+        case .empty(let type): found.append("\(name) empty \(type.name)")
+        case .unsupported(let type): found.append("\(name) \(type)")
         }
-        return found
     }
+    return found
 }
 
 private func string(_ text: String) -> [UInt8] { [UInt8(text.utf8.count)] + bytes(text) }
@@ -98,18 +97,14 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         #expect(try read(dump(body, magic: magic)) == ["0 k \(name)", "0 behind=v -1"])
     }
 
-    @Test("What is no dump, or one of a version to come, is refused in words")
+    @Test("What is no dump, or has a type to come, is refused in words")
     func refusals() {
         func refusal(_ bytes: [UInt8]) -> String {
-            do throws(ToolFailure) {
-                return "\(try read(bytes))"
-            } catch {
-                #expect(error.status == 5)
-                return error.description
-            }
+            do throws(RDBFailure) { return "\(try read(bytes))" } catch { return error.description }
         }
         #expect(refusal(bytes("hello, world")) == "dump is not an RDB file of Redis or Valkey")
-        #expect(refusal(dump([], magic: "REDIS0099")).contains("version 99, but this build reads up to 12"))
+        #expect(refusal(dump([], magic: "REDIS0099")) == "[]")
+        #expect(refusal(dump([28] + string("k"), magic: "REDIS0014")).contains("the key \"k\" is an array"))
         #expect(refusal(dump([8] + string("k"))).contains("a value of type 8, which this build does not know"))
         #expect(refusal(dump([0] + string("k") + [0xC4])).contains("unknown encoding 4"))
         // Gigabytes that are not there are never made room for.
@@ -135,23 +130,11 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
         try writer.finish()
         let good = [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
         let expected = ["0 a=12 -1", "3 b=\(String(repeating: "xyz", count: 300)) 1900000000000", "3 = -1"]
-        func readFile() throws -> [String] {
-            let reader = try RDBReader(ByteSource(path: path, keepsChecksum: true))
-            var found: [String] = []
-            while try reader.next() != nil {
-                found.append(
-                    "\(reader.database) \(reader.name.view.string)=\(reader.value.view.string) \(reader.deadline ?? -1)"
-                )
-            }
-            #expect(reader.isChecksummed)
-            return found
-        }
-        #expect(try readFile() == expected)
+        #expect(try read(good) == expected)
         for index in good.indices {
             var damaged = good
             damaged[index] ^= 1
-            try Data(damaged).write(to: URL(fileURLWithPath: path))
-            #expect(throws: ToolFailure.self, "byte \(index)") { _ = try readFile() }
+            #expect(throws: RDBFailure.self, "byte \(index)") { _ = try read(damaged) }
         }
     }
 
@@ -173,9 +156,9 @@ private let otherTypes: [(type: UInt8, value: [UInt8], name: String, magic: Stri
                 default: if body.count > 1 { body.remove(at: random.below(body.count)) }
                 }
             }
-            do throws(ToolFailure) { _ = try read(dump(body)) } catch {
+            do throws(RDBFailure) { _ = try read(dump(body)) } catch {
                 refused += 1
-                #expect(error.status == 5, "seed \(seed), round \(round): \(error)")
+                #expect(error.kind != .unreadable, "seed \(seed), round \(round): \(error)")
             }
         }
         #expect(refused > rounds / 4)

@@ -86,6 +86,7 @@ import Testing
             "Sources/NodeState/Statistics/LoopStatistics.swift":
                 "atomics; only the pointer to them is unknown to the compiler",
             "Sources/Engine/Partition/Partition.swift": "addresses of partitions, which are lent under locks",
+            "Sources/Migration/Serving/ReplicaLink.swift": "a loop hands it to one thread and keeps no reference",
             "Sources/OS/HugePages.swift": "guarded by its lock",
             "Sources/OS/Lock.swift": "a pthread mutex behind a pointer that never changes",
             "Sources/Replication/Backlog/LargeFrames.swift": "bytes that nobody changes any more",

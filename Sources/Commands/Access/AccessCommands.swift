@@ -162,7 +162,7 @@ private func aclSetUser(_ call: inout Invocation) throws(CommandError) {
 private func aclDeleteUser(_ call: inout Invocation) throws(CommandError) {
     let names = call.arguments.words[2...]
     if names.contains(User.standardName) { throw .fixed("ERR The 'default' user cannot be removed") }
-    if call.node.users.file == nil, let gate = call.node.shutGate { throw .built(gate.text) }
+    if call.node.users.file == nil, let gate = call.node.systemGate { throw .built(gate.text) }
     var count = 0
     for name in names where !call.node.users.facts(of: name).isEmpty {
         if call.node.users[name] != nil { count += 1 }
@@ -289,7 +289,7 @@ extension Invocation {
         let life = facts == [.deleted] ? node.users.facts(of: name).life : node.users.nextLife(of: name)
         let facts = facts.map { $0.inLife(life) }
         guard node.users.file == nil else { return node.users.set(Set(facts), of: name) }
-        if let gate = node.shutGate { throw .built(gate.text) }
+        if let gate = node.systemGate { throw .built(gate.text) }
         let former = node.users.facts(of: name)
         let gone = former.subtracting(facts).map { $0.member(of: name) }.sorted { $0.lexicographicallyPrecedes($1) }
         let set = try collectionToFill(of: usersKey, .set)

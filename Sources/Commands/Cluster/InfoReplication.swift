@@ -31,7 +31,7 @@ extension InfoReport {
     private var presentPeers: [ClusterReport.Peer] { cluster.peers.filter(\.isPresent) }
 
     /// Sanitizes text supplied by peers, because ",", "=" and line breaks are separators in INFO.
-    private func word(_ text: String) -> String {
+    func word(_ text: String) -> String {
         String(text.map { $0 == "," || $0 == "=" || $0.isWhitespace || $0.asciiValue ?? 32 < 32 ? "_" : $0 })
     }
 
@@ -39,14 +39,15 @@ extension InfoReport {
 
     var replication: Fields {
         let followers = node.followers(cluster)
-        var fields: Fields = [("role", "master"), ("connected_slaves", "\(followers.count)")]
+        let replicas = node.listeners.replicas.reports
+        var fields = role + [("connected_slaves", "\(followers.count + replicas.count)")]
         for (number, follower) in followers.enumerated() {
             let (host, port) = follower.peer.hostAndPort
             let lagSeconds = (follower.peer.silentMilliseconds ?? 0) / 1000
             fields.append(
                 ("slave\(number)", "ip=\(host),port=\(port),state=online,offset=\(follower.offset),lag=\(lagSeconds)"))
         }
-        return fields + [
+        return fields + lines(of: replicas, firstNumber: followers.count) + [
             ("master_failover_state", "no-failover"), ("master_replid", node.identity.runID),
             ("master_replid2", String(repeating: "0", count: 40)), ("master_repl_offset", "\(node.backlog.end)"),
             ("second_repl_offset", "-1"), ("repl_backlog_active", "1"),

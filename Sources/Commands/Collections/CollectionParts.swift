@@ -55,12 +55,22 @@ extension CollectionHandle {
 
 extension RDBCollectionForm {
     /// Appends a hash in which some fields have deadlines.
-    static func append(fieldsOf hash: CollectionHandle, to output: inout ByteBuffer) {
+    public static func append(fieldsOf hash: CollectionHandle, to output: inout ByteBuffer) {
         var earliest = Int64.max
         hash.forEach { earliest = min(earliest, $0.deadlineMilliseconds ?? .max) }
         beginFields(hash.count, earliest, to: &output)
         hash.forEach { field in
             field.withBytes { append(field.name, $0, field.deadlineMilliseconds, after: earliest, to: &output) }
         }
+    }
+}
+
+extension KeyHandle {
+    /// Replaces the key's value with a collection of these parts. False if the key cannot take that type.
+    public func replace(with type: ValueType, _ parts: ByteView, partsPerElement: Int, deadline: Int64?) -> Bool {
+        guard let collection = replace(withEmpty: type) else { return false }
+        collection.fill(with: parts, partsPerElement: partsPerElement)
+        if let deadline { setDeadline(milliseconds: deadline) }
+        return true
     }
 }

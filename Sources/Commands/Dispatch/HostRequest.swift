@@ -30,6 +30,8 @@ public enum HostRequest {
     case shutdown(ShutdownMode)
     /// CONFIG REWRITE.
     case rewriteConfiguration
+    /// SYNC and PSYNC: the connection leaves its loop for a thread that serves a Redis replica.
+    case serveReplica
 }
 
 /// Waits until `peerCount` peers have all writes made so far, or until the timeout.

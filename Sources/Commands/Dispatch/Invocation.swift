@@ -65,7 +65,14 @@ public struct Invocation: ~Copyable {
     }
 
     @inline(__always)
-    public var nowMilliseconds: Int64 { context.pointee.nowMilliseconds }
+    public var nowMilliseconds: Int64 { context.pointee.wallMilliseconds }
+
+    /// Whether a key with this deadline would be expired at once. Never for the command of a followed Redis.
+    @inline(__always)
+    func hasPassed(_ deadline: Int64) -> Bool { deadline <= context.pointee.nowMilliseconds }
+
+    /// The command comes from the Redis server that the cluster follows.
+    var replaysPrimary: Bool { context.pointee.replaysPrimary }
 
     var hasPreparedStore: Bool { context.pointee.preparedStore != nil }
 

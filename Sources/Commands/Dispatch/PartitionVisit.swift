@@ -2,6 +2,7 @@
 import Base
 import CRDT
 import Engine
+import NodeState
 
 public struct PartitionVisit {
     public let partition: UnsafeMutablePointer<Partition>
@@ -20,10 +21,13 @@ public struct PartitionVisit {
     var accessClock: AccessClock { context.pointee.access }
 
     func randomNumber(below bound: Int) -> Int { context.pointee.random.below(bound) }
-    func keyCount(database: Int) -> Int { partition.pointee.count(database: database) }
+    public func keyCount(database: Int) -> Int { partition.pointee.count(database: database) }
     func add(to survey: inout KeyspaceSurvey) { survey.add(partition.pointee) }
 
-    func key(_ name: ByteView, database: Int) -> KeyHandle {
+    /// The partition must be `StoredSource.partition`.
+    public var storedSource: StoredSource { StoredSource(partition, context) }
+
+    public func key(_ name: ByteView, database: Int) -> KeyHandle {
         KeyHandle(
             partition: partition, context: context, database: database, hash: partition.pointee.hash(of: name),
             name: name)
@@ -36,14 +40,14 @@ public struct PartitionVisit {
             database: database, at: place, nowMilliseconds: context.pointee.nowMilliseconds, body)
     }
 
-    func flush(_ databases: Range<Int>) {
+    public func flush(_ databases: Range<Int>) {
         for database in databases { partition.pointee.flush(database: database, &context.pointee) }
         context.pointee.announcements.append(.flushed(partition: partition.pointee.index))
     }
 
     /// Visits the live keys from a position to the end of its bucket. Returns the position of the next bucket.
     @inline(__always)
-    func visitKeys(_ database: Int, from position: UInt64, _ body: (WalkedKey) -> Void) -> UInt64? {
+    public func visitKeys(_ database: Int, from position: UInt64, _ body: (WalkedKey) -> Void) -> UInt64? {
         partition.pointee.visitKeys(
             database: database, from: position, nowMilliseconds: context.pointee.nowMilliseconds, body)
     }

@@ -130,7 +130,7 @@ private func expire(_ call: inout Invocation, _ time: FieldTime) throws(CommandE
             call.reply.integer(0)
             continue
         }
-        let isGone = hash.end(field, at: deadline, call.nowMilliseconds)
+        let isGone = hash.end(field, at: deadline)
         event = isGone ? "hdel" : "hexpire"
         call.reply.integer(isGone ? 2 : 1)
     }
@@ -144,8 +144,8 @@ extension CollectionHandle {
     }
 
     /// Sets the field's deadline, or deletes the field and returns true if the deadline has passed.
-    fileprivate func end(_ field: KeyHandle, at deadline: Int64, _ now: Int64) -> Bool {
-        if deadline <= now { return remove(field.name) }
+    fileprivate func end(_ field: KeyHandle, at deadline: Int64) -> Bool {
+        if deadline <= key.nowMilliseconds { return remove(field.name) }
         field.setDeadline(milliseconds: deadline)
         return false
     }
@@ -220,7 +220,7 @@ private func getAndExpire(_ call: inout Invocation) throws(CommandError) {
         switch expiry {
         case .none, .keep: break
         case .persist: if field.persist() { event = "hpersist" }
-        case .at(let deadline): event = hash.end(field, at: deadline, call.nowMilliseconds) ? "hdel" : "hexpire"
+        case .at(let deadline): event = hash.end(field, at: deadline) ? "hdel" : "hexpire"
         }
     }
 }
@@ -243,12 +243,12 @@ private func setAndExpire(_ call: inout Invocation) throws(CommandError) {
         switch setting.expiry {
         case .none, .persist: field.set(call.arguments.value(index + 1))
         case .keep: field.set(call.arguments.value(index + 1), deadline: .keep)
-        case .at(let deadline) where deadline > call.nowMilliseconds:
+        case .at(let deadline) where !call.hasPassed(deadline):
             field.set(call.arguments.value(index + 1), deadline: .at(milliseconds: deadline))
         case .at: _ = hash.remove(field.name)
         }
     }
     call.notify(.hash, "hset")
-    if case .at(let deadline) = setting.expiry { hash.notify(deadline > call.nowMilliseconds ? "hexpire" : "hdel") }
+    if case .at(let deadline) = setting.expiry { hash.notify(!call.hasPassed(deadline) ? "hexpire" : "hdel") }
     call.reply.integer(1)
 }

@@ -149,7 +149,7 @@ private func expire(_ call: inout Invocation, _ unit: TimeUnit, isRelative: Bool
     guard key.exists, conditions.allow(deadline, after: key.deadlineMilliseconds) else {
         return call.reply.integer(0)
     }
-    if deadline <= call.nowMilliseconds {
+    if call.hasPassed(deadline) {
         key.deleteAndNotify()
     } else {
         key.setDeadline(milliseconds: deadline)

@@ -45,7 +45,9 @@ let payloadCommands: [Command] = [
 
 extension DumpPayload {
     /// Decodes the value in a verified body. Like Redis, it ignores trailing bytes.
-    static func read(_ body: ByteView, for call: borrowing Invocation) throws(CommandError) -> RestoredValue {
+    static func read(_ body: ByteView, isValkey: Bool, for call: borrowing Invocation) throws(CommandError)
+        -> RestoredValue
+    {
         var reader = ByteReader(body)
         var expandableBytes = call.valueBytesMax
         let refusal = RequestMemory(call.node).refusal
@@ -61,7 +63,7 @@ extension DumpPayload {
             try readString(into: &value)
             return .string(value)
         }
-        guard let form = RDBCollectionForm(dumpTag: type) else { throw badFormat }
+        guard let form = RDBCollectionForm(dumpTag: type, isValkey: isValkey) else { throw badFormat }
         var parts = call.boundedList()
         let isWhole = try form.read(into: &parts) { () throws(CommandError) in
             guard let length = RDBString.readLength(&reader) else { throw badFormat }
@@ -166,14 +168,14 @@ private func restore(_ call: inout Invocation) throws(CommandError) {
     guard let body = DumpPayload.body(of: call.arguments[3]) else {
         throw .fixed("ERR DUMP payload version or checksum are wrong")
     }
-    let value = try DumpPayload.read(body, for: call)
+    let value = try DumpPayload.read(body, isValkey: DumpPayload.isOfValkey(call.arguments[3]), for: call)
     var deadline: Int64?
     if lifetime > 0 {
         let sum = lifetime.addingReportingOverflow(options.isAbsolute ? 0 : call.nowMilliseconds)
         // Int64.max means "never" in a record. On overflow the deadline wraps as in Redis, so the key is expired.
         deadline = min(sum.partialValue, .max - 1)
     }
-    if let deadline, deadline <= call.nowMilliseconds {
+    if let deadline, call.hasPassed(deadline) {
         key.deleteAndNotify()
     } else {
         try key.write(value, deadline: deadline, for: call)
@@ -202,9 +204,9 @@ extension KeyHandle {
             if let deadline { setDeadline(milliseconds: deadline) } else { _ = persist() }
         case .string(let bytes): set(.bytes(bytes.view), deadline: deadline.map { .at(milliseconds: $0) } ?? .none)
         case .collection(let type, let partsPerElement, let parts):
-            guard let collection = replace(withEmpty: type) else { throw .wrongType }
-            collection.fill(with: parts.view, partsPerElement: partsPerElement)
-            if let deadline { setDeadline(milliseconds: deadline) }
+            guard replace(with: type, parts.view, partsPerElement: partsPerElement, deadline: deadline) else {
+                throw .wrongType
+            }
         }
     }
 }

@@ -18,7 +18,8 @@ let serverCommands: [Command] = [
         handler: monitor),
     Command(
         name: "ROLE", arity: 1, flags: [.noScript, .loading, .stale, .fast],
-        summary: "Replies master, as every node does, with this node's replication offset and its connected peers.",
+        summary:
+            "Replies master with this node's replication offset and its connected peers, or slave on a node that follows a Redis server.",
         since: "2.8.12", group: "server", complexity: "O(N) for N peers.",
         conflict: "every node is a master and accepts writes", categories: "@admin @dangerous", handler: role),
     Command(
@@ -102,6 +103,7 @@ private func lolwut(_ call: inout Invocation) throws(CommandError) {
 
 @Sendable
 private func role(_ call: inout Invocation) throws(CommandError) {
+    if call.replyRoleOfFollower() { return }
     let report = call.node.cluster.withLock { $0 }
     let followers = call.node.followers(report)
     call.reply.array(3)

@@ -116,7 +116,7 @@ private func load(_ call: inout Invocation) throws(CommandError) {
     let text = call.arguments[2]
     let script = try Script(text, ScriptHash(of: text))
     _ = try call.lua.compile(script, generation: 0)
-    if call.node.shutGate != nil || call.node.memory.isOverLimit {
+    if call.node.systemGate != nil || call.node.memory.isOverLimit {
         // A node that refuses writes still runs read-only scripts.
         call.node.scripts.remember(script)
     } else if call.loadedScript(script.hash) == nil {
@@ -131,7 +131,7 @@ private func load(_ call: inout Invocation) throws(CommandError) {
 private func flush(_ call: inout Invocation) throws(CommandError) {
     let isKnown = call.arguments.count == 2 || call.arguments.isWord(2, "async") || call.arguments.isWord(2, "sync")
     guard call.arguments.count <= 3, isKnown else { throw .fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option") }
-    if let gate = call.node.shutGate { throw .built(gate.text) }
+    if let gate = call.node.systemGate { throw .built(gate.text) }
     call.key(.scripts).delete()
     call.node.scripts.removeAll()
     call.noteChangeOfCode()

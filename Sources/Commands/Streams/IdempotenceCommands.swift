@@ -62,7 +62,7 @@ extension Invocation {
     }
 
     /// Only a Redis primary sends IDMP with an explicit id. It has already decided that the entry is no duplicate.
-    var acceptsExplicitIdempotentID: Bool { false }
+    var acceptsExplicitIdempotentID: Bool { replaysPrimary }
 }
 
 @Sendable

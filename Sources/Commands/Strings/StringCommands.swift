@@ -123,7 +123,7 @@ private func setWithOptions(_ call: inout Invocation) throws(CommandError) {
 extension Invocation {
     @inline(__always)
     func set(_ key: KeyHandle, toArgument index: Int, deadline change: DeadlineChange) {
-        if case .at(let deadline) = change, deadline <= nowMilliseconds {
+        if case .at(let deadline) = change, hasPassed(deadline) {
             // Already expired, so delete. Writing it would be wrong, because a write made after a deadline survives it.
             key.announce()
             key.delete()
@@ -259,7 +259,7 @@ private func getExpiring(_ call: inout Invocation) throws(CommandError) {
     case .seconds, .milliseconds, .unixSeconds, .unixMilliseconds:
         let deadline = try option.deadline(call)
         try call.replyValue(key, value)
-        if deadline <= call.nowMilliseconds {
+        if call.hasPassed(deadline) {
             key.deleteAndNotify()
         } else {
             key.setDeadline(milliseconds: deadline)

@@ -13,6 +13,8 @@ extension Executor {
     public mutating func isOutOfMemory() -> Bool {
         guard node.memory.isOverLimit else { return false }
         if keyspaces.scope != nil { return node.memory.isFullForStrongKeys }
+        // Only the primary may remove keys.
+        if node[gate: .following] != nil { return true }
         let policy = node.memory.evictionPolicy
         // Do not attribute an eviction to the current client.
         let client = writer.take()

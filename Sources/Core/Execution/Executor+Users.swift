@@ -1,4 +1,4 @@
-/// Reads the stored ACL users, and the catalog of strong keyspaces beside them, when they change.
+/// Reads the stored ACL users, the catalog of strong keyspaces and the followed Redis server when they change.
 import Commands
 import Engine
 import NodeState
@@ -8,6 +8,7 @@ extension Executor {
     public func loadUsers() {
         locking.acquire(StoredUsers.partition)
         readUsers()
+        readSource()
         locking.release(StoredUsers.partition)
     }
 
@@ -15,6 +16,14 @@ extension Executor {
     func rereadSystemDatabases() {
         node.scripts.noteChange()
         readUsers()
+        readSource()
+    }
+
+    /// The partition must be locked.
+    func readSource() {
+        let partition = partitions[StoredSource.partition]
+        guard keyspaces.scope == nil, partition.pointee.databaseCount > StoredUsers.database else { return }
+        node.adoptSource(StoredSource(partition, context))
     }
 
     /// The partition must be locked.

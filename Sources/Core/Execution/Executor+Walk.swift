@@ -41,8 +41,9 @@ extension Executor {
         writeAmendments(index)
         let mayWrite = !partitions[index].pointee.isStandalone && takesWrites
         // DEBUG SET-ACTIVE-EXPIRE 0 leaves expired keys where they are; no reader sees them either way.
+        // A node that is still loading does not know whether its cluster follows a Redis, and must keep them.
         let sweeps =
-            node.memory.sweepsExpired.load(ordering: .relaxed)
+            node.memory.sweepsExpired.load(ordering: .relaxed) && !node.isLoading
             && partitions[index].pointee.sweepExpired(bucketsMax: bucketsMax, mayWrite: mayWrite, &context.pointee)
         removeSelected(index)
         partitions[index].pointee.settleWhatIsStable(&context.pointee)

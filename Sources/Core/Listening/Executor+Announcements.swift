@@ -20,7 +20,10 @@ extension Executor {
         // Invalidate caches first, so that a subscriber reading on a message does not find the old value cached.
         for announcement in context.pointee.announcements {
             switch announcement {
-            case .written(StoredUsers.database, _): readUsers()
+            case .written(StoredUsers.database, let key):
+                if key.withView(StoredSource.hasKey) { readSource() } else { readUsers() }
+            case .changed(let database, let key, let type, let element):
+                node.listeners.replicas.note(WaitedKey(database: database, name: key), type: type, element: element)
             case .written(StoredCode.database, _): node.scripts.noteChange()
             case .written(QuotaLedger.database, let key):
                 if !node.quotas.isUsed.load(ordering: .relaxed) { node.quotas.isUsed.store(true, ordering: .relaxed) }
@@ -32,6 +35,7 @@ extension Executor {
                 listeners.forgetTrackers(node)
                 for key in listeners.queues.keys { listeners.askToLook(at: key, node.clientEvents) }
                 hasFlushed = true
+                node.listeners.replicas.noteFlush()
                 if partition == Slots.partitionCount - 1 { tellOfFlush() }
             case .event, .message: break
             }
@@ -44,7 +48,7 @@ extension Executor {
                     Topic(isSharded ? .shardChannel : .channel, channel), payload, position: node.backlog.end)
                 node.listeners.channels.deliver(publication)
                 node.listeners.interest.send(publication)
-            case .written, .flushed: break
+            case .written, .changed, .flushed: break
             }
         }
         context.pointee.announcements.removeAll(keepingCapacity: context.pointee.announcements.count < 1024)
@@ -58,7 +62,7 @@ extension Executor {
         if partitions[partition].pointee.hasWaiters, !hasServed {
             node.listeners[partition].askToLook(at: key, node.clientEvents)
         }
-        if node.listeners.audience.hearsAllWrites.load(ordering: .relaxed) {
+        if node.listeners.audience[.tracking] {
             node.listeners.tracking.broadcast(key.name, writtenBy: writer, node.clientEvents)
         }
     }

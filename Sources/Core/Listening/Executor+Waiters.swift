@@ -72,6 +72,8 @@ extension Executor {
             listeners.stalled.remove(key)
             guard queue.first != nil else { continue }
             for waiter in queue.waiters where !waiter.isClaimed {
+                // The primary has served its own blocked clients, and sends their pops.
+                if context.pointee.replaysPrimary, waiter.command.hasWrites { continue }
                 let type = type(of: key)
                 if type == nil, !queue.hasReaders { break }
                 if waiter.type != type, waiter.type != .stream { continue }

@@ -102,6 +102,7 @@ final class KeyspaceScope {
             case .written(let database, let name):
                 let key = WaitedKey(database: database, name: name)
                 if !hasServed, listeners.queues[key] != nil { changedKeys.append(key) }
+            case .changed: break
             case .flushed: changedKeys += listeners.queues.keys.sorted { $0.name.lexicographicallyPrecedes($1.name) }
             case .event(let name, _, let database, let key):
                 let events = context.pointee.audience.events

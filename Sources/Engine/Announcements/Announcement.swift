@@ -9,6 +9,9 @@ import Synchronization
 public enum Announcement {
     /// A frame or a peer's state has written the key, or the key has expired.
     case written(database: Int, key: [UInt8])
+    /// The same in more detail, while Redis replicas are connected. `type` is set if only one cell of a collection
+    /// has changed: the element, or without one the collection's deadline.
+    case changed(database: Int, key: [UInt8], type: ValueType?, element: [UInt8]?)
     /// A FLUSHDB was applied to the partition.
     case flushed(partition: Int)
     /// A keyspace notification.
@@ -19,7 +22,7 @@ public enum Announcement {
     /// Whether it survives a rollback of the draft: a key that has expired meanwhile stays expired.
     public var outlastsUndo: Bool {
         switch self {
-        case .written: true
+        case .written, .changed: true
         case .event(_, let kind, _, _): kind == .expired
         case .flushed, .message: false
         }
@@ -29,10 +32,38 @@ public enum Announcement {
 /// Node-wide listener settings. Any thread may change them; writers read them under their partition lock.
 public final class Audience: Sendable {
     private let eventBits = Atomic<UInt16>(0)
-    /// A client tracks with BCAST.
-    public let hearsAllWrites = Atomic<Bool>(false)
+    private let hearers = Atomic<UInt8>(0)
+    private let keeps = Atomic<Bool>(false)
+
+    /// The listeners that need every write, whatever its key.
+    public enum Hearer: UInt8, Sendable {
+        /// A client tracks with BCAST.
+        case tracking = 1
+        case redisReplicas = 2
+    }
 
     public init() {}
+
+    @inline(__always)
+    var hearsAllWrites: Bool { hearers.load(ordering: .relaxed) != 0 }
+
+    public subscript(hearer: Hearer) -> Bool {
+        get { hearers.load(ordering: .relaxed) & hearer.rawValue != 0 }
+        set {
+            if newValue {
+                hearers.bitwiseOr(hearer.rawValue, ordering: .sequentiallyConsistent)
+            } else {
+                hearers.bitwiseAnd(~hearer.rawValue, ordering: .sequentiallyConsistent)
+            }
+        }
+    }
+
+    /// The cluster follows a Redis, which may have extended a deadline that has passed here. Expired data stays hidden
+    /// but is not freed. Clients must not write meanwhile: a standalone node's write expects the slot to be free.
+    public var keepsExpired: Bool {
+        get { keeps.load(ordering: .acquiring) }
+        set { keeps.store(newValue, ordering: .releasing) }
+    }
 
     @inline(__always)
     public var events: KeyEvents {
@@ -51,7 +82,7 @@ extension Partition {
     @inline(__always)
     mutating func collectsWrites(_ database: Int, _ context: inout ExecutionContext) -> Bool {
         hasWaiters || hasTrackers || database >= Limits.databasesMax
-            || context.audience.hearsAllWrites.load(ordering: .relaxed)
+            || context.audience.hearsAllWrites
     }
 
     /// Visits the keys of the collections that the current frame has changed so far.
@@ -65,6 +96,7 @@ extension Partition {
     ) {
         sweep.lookedMilliseconds = context.nowMilliseconds
         if collectsWrites(database, &context) {
+            context.announceToReplicas(database, key)
             context.announcements.append(.written(database: database, key: key.array))
         }
         context.notify(ofFields ? .hash : .expired, ofFields ? "hexpired" : "expired", database, key)
@@ -83,13 +115,27 @@ extension Partition {
     /// `removing` is set if the write only removed from the key's value of that type.
     @inline(never)
     mutating func announce(
-        _ database: Int, _ key: ByteView, removing type: ValueType? = nil, _ context: inout ExecutionContext
+        _ database: Int, _ key: ByteView, removing type: ValueType? = nil, cell: CellPlace? = nil,
+        _ context: inout ExecutionContext
     ) {
         if !watches.isEmpty { watches.markWritten(database: database, key: key, removing: type) }
         guard collectsWrites(database, &context) else { return }
         // The cells of one collection are consecutive.
-        if case .written(database, let last) = context.announcements.last, last.withView({ $0 == key }) { return }
-        context.announcements.append(.written(database: database, key: key.array))
+        var written: Announcement?
+        if case .written(database, let last) = context.announcements.last, last.withView({ $0 == key }) {
+            written = context.announcements.popLast()
+        }
+        context.announceToReplicas(database, key, cell)
+        context.announcements.append(written ?? .written(database: database, key: key.array))
+    }
+}
+
+extension ExecutionContext {
+    fileprivate mutating func announceToReplicas(_ database: Int, _ key: ByteView, _ cell: CellPlace? = nil) {
+        guard audience[.redisReplicas] else { return }
+        let cell = cell?.isInCollection == true ? cell : nil
+        let element = cell?.part == .element ? cell?.element.array : nil
+        announcements.append(.changed(database: database, key: key.array, type: cell?.type, element: element))
     }
 }
 
@@ -98,8 +144,13 @@ extension KeyHandle {
     @inline(__always)
     public func announce() {
         if partition.pointee.isListenedTo(database, &context.pointee), collection?.pointee.writes != .renewals {
-            partition.pointee.announce(database, place.key, &context.pointee)
+            announceCell(removing: nil)
         }
+    }
+
+    @inline(never)
+    private func announceCell(removing type: ValueType?) {
+        partition.pointee.announce(database, place.key, removing: type, cell: place, &context.pointee)
     }
 
     /// Like `announce`, for a write that may have left an absent key absent, such as the second of two concurrent DELs
@@ -114,6 +165,6 @@ extension KeyHandle {
     private func announceWhetherThere() {
         let isThere = slot.map { !$0.entry.isExpired(at: context.pointee.nowMilliseconds) } ?? false
         if isThere || place.part == .deadline && slot != nil { return announce() }
-        partition.pointee.announce(database, place.key, removing: place.type, &context.pointee)
+        announceCell(removing: place.type)
     }
 }

@@ -83,7 +83,7 @@ extension CollectionHandle {
         var text: [UInt8] = []
         spell(sum) { text = $0.array }
         // Increments have 17 decimals. A sum with more would replicate as a new score and overwrite a concurrent one.
-        guard !key.isStandalone, Self.roundedScores ~= sum.magnitude,
+        guard !key.isStandalone, !key.context.pointee.replaysPrimary, Self.roundedScores ~= sum.magnitude,
             let rounded = text.withView({ Amount(rounding: $0) })?.text
         else {
             member.draftIncrementFloat(to: text)

@@ -62,7 +62,8 @@ extension Partition {
         // A command that only reads a hash leaves it as it is.
         let collection = collection(of: table)
         if let collection, !collection.pointee.isTouched { return }
-        guard !position.entry.isDrafted, causal.mayReclaim(position.entry, context.nowMilliseconds),
+        guard !position.entry.isDrafted, !context.audience.keepsExpired,
+            causal.mayReclaim(position.entry, context.nowMilliseconds),
             !keepsExpired(
                 of: collection?.pointee.owner ?? position.entry, collection?.pointee.database ?? table - tables)
         else { return }

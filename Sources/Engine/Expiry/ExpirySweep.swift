@@ -35,6 +35,7 @@ final class ExpirySweep {
         _ partition: inout Partition, bucketsMax: Int, mayWrite: Bool = false, _ context: inout ExecutionContext
     ) -> Bool {
         let now = context.nowMilliseconds
+        if context.audience.keepsExpired { return false }
         if mayWrite { partition.removal.selectOrphans(partition, at: now) }
         if !isUnderWay {
             guard partition.earliestDeadlineMilliseconds <= now else { return false }

@@ -1,10 +1,14 @@
 /// Per-loop execution state: the time, a random generator, scratch buffers and counters. It is passed to whichever
 /// partition is being worked on, so that partitions stay small and the buffers stay in cache.
 import Base
+import CRDT
 
 public struct ExecutionContext: ~Copyable {
     /// Unix milliseconds, read once per loop iteration, so it is the same for every command of a batch.
-    public var nowMilliseconds: Int64 = 0
+    /// Deadlines are compared with it.
+    public var nowMilliseconds: Int64 = 0 { didSet { wallMilliseconds = nowMilliseconds } }
+    /// The time of stamps, stream ids and relative TTLs. It differs only after `replayPrimary`.
+    public private(set) var wallMilliseconds: Int64 = 0
     /// The records of the frame being drafted.
     public var records = ByteBuffer(capacity: 4096)
     /// A large record of this frame was not written, because the node has neither peers nor a log.
@@ -54,6 +58,15 @@ public struct ExecutionContext: ~Copyable {
         self.audience = audience
         self.random = random
     }
+
+    /// Sets the clock for the commands of a Redis primary, to which nothing is expired: the primary has decided that
+    /// the key exists, and sends a DEL when it expires. To the merge rules this is a node whose stamps lead its clock.
+    public mutating func replayPrimary(at unixMilliseconds: Int64) {
+        nowMilliseconds = Lifetime.longAgo
+        wallMilliseconds = unixMilliseconds
+    }
+
+    public var replaysPrimary: Bool { nowMilliseconds != wallMilliseconds }
 
     /// Bytes of APPEND, SETRANGE and PFADD that the draft keeps for its records.
     public var draftedPatchBytes: Int { draft.patchBytes.count }

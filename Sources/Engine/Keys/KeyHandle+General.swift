@@ -18,6 +18,7 @@ extension KeyHandle {
     /// invalid for the current value.
     @discardableResult
     func compose(_ operations: [KeyOperation], keepsEpoch: Bool = false) -> Bool {
+        _ = partition.pointee.stampForWrite(&context.pointee)
         var author = partition.pointee.causal.author(at: context.pointee.nowMilliseconds)
         author.keepsEpoch = keepsEpoch
         if let collection, place.part == .element { author.horizon = collection.pointee.flaggedHorizon }
@@ -156,7 +157,11 @@ extension KeyState {
         )
         let position = handle.slot
         let isMarks = handle.collection != nil && handle.place.part == .deadline
-        let isHeld = !isStandalone && !isMarks && (handle.decidesContest(state) || handle.isBehindHorizon)
+        let isHeld =
+            !isStandalone && !isMarks
+            && (handle.decidesContest(state) || handle.isBehindHorizon
+                || handle.context.pointee.audience.keepsExpired
+                    && state.effectiveDeadline ?? .max <= settleCut.unixMilliseconds)
         if isMarks {
             state.settleMarks(isStandalone ? state.modified : settleCut, expiredBy: isStandalone ? .min : nil)
         } else if isStandalone {

@@ -62,7 +62,7 @@ extension KeyHandle {
     func isOvertaken(_ entry: Entry) -> Bool {
         entry.hasDeadline
             && entry.deadlineMilliseconds
-                <= partition.pointee.causal.nextStamp(at: context.pointee.nowMilliseconds).unixMilliseconds
+                <= partition.pointee.causal.nextStamp(at: context.pointee.wallMilliseconds).unixMilliseconds
     }
 
     /// Applies a local write. Returns false if the general path is needed, which then uses the same stamp.

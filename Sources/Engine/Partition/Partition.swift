@@ -189,7 +189,7 @@ public struct Partition: ~Copyable {
     /// The current frame's stamp. The frame's first write generates it.
     @inline(__always)
     mutating func stampForWrite(_ context: inout ExecutionContext) -> Stamp {
-        causal.stampForWrite(at: context.nowMilliseconds)
+        causal.stampForWrite(at: context.wallMilliseconds)
     }
 
     /// Closes the draft after its frame has been written.

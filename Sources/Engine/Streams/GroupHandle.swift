@@ -7,7 +7,7 @@ public struct GroupHandle {
     public let name: [UInt8]
     public let start: GroupStart
 
-    private var nowMilliseconds: Int64 { stream.cells.key.nowMilliseconds }
+    private var nowMilliseconds: Int64 { stream.cells.key.context.pointee.wallMilliseconds }
 
     // MARK: delivered entries
 
@@ -224,7 +224,7 @@ extension StreamHandle {
     public func startGroup(_ name: ByteView, at id: StreamID, entriesRead: Int64) {
         var start = GroupStart(id, top: ledger.top, entriesRead: entriesRead)
         if let former = group(name) {
-            start.epoch = max(former.start.epoch &+ 1, UInt64(clamping: cells.key.nowMilliseconds))
+            start.epoch = max(former.start.epoch &+ 1, UInt64(clamping: cells.key.context.pointee.wallMilliseconds))
             removeCells(under: StreamName.progress.prefix(former.name))
         } else {
             // Remove what other regions wrote concurrently with the destruction of an earlier group of this name.

@@ -13,9 +13,7 @@ public struct CommandRights: Equatable, Sendable {
 
     /// Unimplemented commands that ACL rules written for Redis may name.
     private static let commandsOfRedis: Set = [
-        "asking", "failover", "migrate", "pfdebug", "pfselftest", "psync", "replconf",
-        "replicaof",
-        "restore-asking", "slaveof", "swapdb", "sync",
+        "asking", "failover", "migrate", "pfdebug", "pfselftest", "restore-asking", "swapdb",
     ]
 
     init(_ table: CommandTable) { (self.table, rows) = (table, [Bool](repeating: false, count: table.rowCount)) }

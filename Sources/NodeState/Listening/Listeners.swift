@@ -9,11 +9,13 @@ public struct Listeners: ~Copyable, Sendable {
     public let interest = PeerInterest()
     public let channels: ChannelTable
     public let tracking: TrackingTable
+    public let replicas: RedisReplicas
     @usableFromInline let byPartition: [PartitionListeners]
 
     init(_ partitions: PartitionArray, _ clientEvents: ClientEvents) {
         channels = ChannelTable(clientEvents, interest)
         tracking = TrackingTable(audience)
+        replicas = RedisReplicas(audience)
         byPartition = (0..<Slots.partitionCount).map { PartitionListeners(partitions[$0]) }
     }
 

@@ -80,7 +80,7 @@ public final class TrackingTable: Sendable {
             }
             for prefix in prefixes ?? [] { state.prefixes[prefix, default: []].append(tracker) }
             if prefixes == nil { state.clients.remove(client) } else { state.clients.insert(client) }
-            audience.hearsAllWrites.store(!state.prefixes.isEmpty, ordering: .relaxed)
+            audience[.tracking] = !state.prefixes.isEmpty
         }
     }
 

@@ -5,6 +5,7 @@ public struct ClusterStatus: ~Copyable, Sendable {
     private let report = Guarded(ClusterReport())
     public let acknowledgements = PeerAcknowledgements()
     public let keyspaces = KeyspaceDirectory()
+    public let source = SourceStatus()
 
     public func withLock<Result: Sendable>(_ body: (inout ClusterReport) -> Result) -> Result {
         report.withLock { body(&$0) }

@@ -38,6 +38,8 @@ public struct Session: ~Copyable {
     public var isNoEvict = false
     public var isNoTouch = false
     public var strong = StrongSession()
+    /// Set by REPLCONF, for the SYNC or PSYNC that follows.
+    public var syncRequest = SyncRequest()
     /// Commands must take the slow path, for example because of MULTI, a reply mode, a missing AUTH or MONITOR.
     public var needsSlowPath: Bool
 

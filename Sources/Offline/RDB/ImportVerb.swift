@@ -8,6 +8,7 @@ import Engine
 import NodeState
 import OS
 import Options
+import RDB
 import Storage
 
 /// A key being imported.
@@ -24,10 +25,11 @@ struct ImportedKey {
     /// The item that the reader has just read; nil if a2 skips it.
     init?(_ item: RDBItem, _ reader: RDBReader, database: Int, name: ByteView, deadline: Int64?) {
         switch item {
-        case .skipped: return nil
-        case .string: (type, value, partsPerElement) = (.string, reader.value.view, 1)
-        case .collection(let found, let count): (type, value, partsPerElement) = (found, reader.parts.view, count)
+        case .empty, .unsupported: return nil
+        case .string: (type, partsPerElement) = (.string, 1)
+        case .collection(let found, let count): (type, partsPerElement) = (found, count)
         }
+        value = reader.value
         self.database = database
         self.name = name
         self.deadline = deadline
@@ -78,6 +80,8 @@ struct ImportReport {
     var expired = 0
     /// By type.
     private(set) var skipped: [String: Int] = [:]
+    /// The first few keys of the skipped ones, for the operator to find them.
+    private(set) var skippedKeys: [String] = []
     var facts: [(name: String, value: String)] = []
 
     /// Redis drops empty collections too when it loads a dump.
@@ -85,6 +89,30 @@ struct ImportReport {
 
     mutating func skip(_ type: String, count: Int = 1) {
         if count > 0 { skipped[type, default: 0] += count }
+    }
+
+    mutating func skip(_ type: String, named name: ByteView, database: Int) {
+        skip(type)
+        if skippedKeys.count < 10 { skippedKeys.append("\(name.quoted) in database \(database): \(type)") }
+    }
+
+    /// Counts the item that the reader has just read. Returns it unless it has expired or a2 cannot store it.
+    mutating func admit(
+        _ item: RDBItem, _ reader: RDBReader, database: Int, deadline given: Int64?, _ rules: ImportRules
+    ) -> ImportedKey? {
+        if case .empty(let type) = item { skip("empty \(type.name)") }
+        var problem = database < Limits.databasesMax ? nil : "key in a database above \(Limits.databasesMax - 1)"
+        if case .unsupported(let type) = item { problem = type }
+        if let problem {
+            skip(problem, named: reader.name, database: database)
+            return nil
+        }
+        let (isPast, deadline) = rules.deadline(given)
+        guard let key = ImportedKey(item, reader, database: database, name: reader.name, deadline: deadline) else {
+            return nil
+        }
+        if isPast { expired += 1 } else { keys += 1 }
+        return isPast ? nil : key
     }
 }
 
@@ -129,6 +157,7 @@ enum ImportVerb {
     static func run(_ tool: Tool) throws -> Int32 {
         let from = try tool.operand(0, "FILE")
         let rules = ImportRules(tool)
+        if tool.has("check") { return try SourceCheck.run(from, tool) }
         let source: any ImportSource =
             NodeAccess.isNode(from)
             ? try LiveRedis(try NodeAccess.connect(from, tool.arguments), rules, tool) : RDBFile(from, rules, tool)
@@ -155,8 +184,13 @@ enum ImportVerb {
         if output != nil {
             report = try ImportedSnapshot(source, rules, tool).write(to: try tool.output(isText: false))
         }
+        if let server = source as? LiveRedis {
+            if server.shards.count > 1 { tool.note("read \(server.shards.count) shards of a Redis Cluster") }
+            tool.note(
+                "not copied: writes made during the import, ACL users and cached scripts; a2 migrate misses no writes")
+        }
         print(report, writer, output, tool)
-        return report.isComplete ? status : ExitStatus.negative
+        return report.isComplete || tool.has("skip-unsupported") ? status : ExitStatus.negative
     }
 
     private static func write(
@@ -178,6 +212,7 @@ enum ImportVerb {
 
     private static func print(_ report: ImportReport, _ writer: NodeWriter?, _ output: String?, _ tool: Tool) {
         for (type, count) in report.skipped.sorted(by: { $0.key < $1.key }) { tool.warn("skipped \(count): \(type)") }
+        for key in report.skippedKeys { tool.warn("skipped the key \(key)") }
         if !report.isComplete {
             tool.warn(
                 "the import is incomplete: a2 cannot read or store the skipped items; copy them another way before retiring the source"
@@ -228,37 +263,31 @@ struct RDBFile: ImportSource {
     func forEachKey(
         _ report: inout ImportReport, _ body: (ImportedKey) throws(ToolFailure) -> Void
     ) throws(ToolFailure) {
-        let reader = try RDBReader(try ByteSource(path: path, keepsChecksum: true))
+        let source = try ByteSource(path: path)
+        var readFailure: ToolFailure?
+        let input = RDBInput(name: source.name) { (bytes, count) throws(RDBFailure) in
+            do throws(ToolFailure) { return try source.read(into: bytes, count: count) } catch {
+                readFailure = error
+                throw RDBFailure(.unreadable, error.description)
+            }
+        }
+        func reading<Value>(_ step: () throws(RDBFailure) -> Value) throws(ToolFailure) -> Value {
+            do { return try step() } catch { throw readFailure ?? .corrupt(error.description) }
+        }
+        let reader = try reading { () throws(RDBFailure) in try RDBReader(input) }
         let progress = Progress(tool, "reading \(path)")
-        while let item = try reader.next() {
-            try take(item, reader, &report, body)
-            progress.show("\(report.keys) keys, \(String(humanBytes: reader.source.offset))")
+        while let item = try reading(reader.next) {
+            guard rules.wants(reader.name),
+                let key = report.admit(item, reader, database: reader.database, deadline: reader.deadline, rules)
+            else { continue }
+            try body(key)
+            progress.show("\(report.keys) keys, \(String(humanBytes: input.offset))")
         }
         progress.end()
-        for (name, count) in reader.passedOver { report.skip(name, count: count) }
-        if rules.wants(StoredCode.libraries.key) { try ImportedKey.show(reader.libraries, body) }
+        let libraries = reader.libraries.compactMap { $0.withView { try? LibraryText($0) } }
+        report.skip("function library", count: reader.libraries.count - libraries.count)
+        report.skip("module data", count: reader.moduleRecords)
+        if rules.wants(StoredCode.libraries.key) { try ImportedKey.show(libraries, body) }
         report.facts = reader.facts
-    }
-
-    private func take(
-        _ item: RDBItem, _ reader: RDBReader, _ report: inout ImportReport,
-        _ body: (ImportedKey) throws(ToolFailure) -> Void
-    ) throws(ToolFailure) {
-        guard rules.wants(reader.name.view) else { return }
-        if case .skipped(let name) = item { return report.skip(name) }
-        let (isPast, deadline) = rules.deadline(reader.deadline)
-        guard
-            let key = ImportedKey(
-                item, reader, database: reader.database, name: reader.name.view, deadline: deadline)
-        else { return }
-        guard reader.database < Limits.databasesMax else {
-            return report.skip("key in a database above \(Limits.databasesMax - 1)")
-        }
-        if isPast {
-            report.expired += 1
-            return
-        }
-        report.keys += 1
-        try body(key)
     }
 }

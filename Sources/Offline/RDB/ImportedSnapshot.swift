@@ -75,6 +75,20 @@ struct ImportedSnapshot {
         return report
     }
 
+    /// The memory that a node would use for the keys.
+    func usedBytes(_ report: inout ImportReport) throws(ToolFailure) -> Int {
+        let sections = try gather(0..<Slots.partitionCount, &report)
+        var context = ExecutionContext(random: SeededRandom(seed: 1))
+        let partition = UnsafeMutablePointer<Partition>.allocate(capacity: 1)
+        defer { partition.deallocate() }
+        return (0..<Slots.partitionCount).reduce(0) { sum, index in
+            partition.initialize(to: Partition(index: index, replica: replica, hashSeed: 1))
+            defer { partition.deinitialize(count: 1) }
+            _ = sections.finish(index, stamp).withView { partition.pointee.reload($0, &context) }
+            return sum + partition.pointee.usedBytes
+        }
+    }
+
     /// Runs of partitions that each fit the bound.
     private func ranges() throws(ToolFailure) -> [Range<Int>] {
         guard source.isRepeatable else { return [0..<Slots.partitionCount] }

@@ -1,5 +1,5 @@
 /// `a2 snapshot diff`: two snapshots, data directories or running nodes, key by key. Only one partition of each is in
-/// memory at a time.
+/// memory at a time. `ValueDiff` takes over if one side is Redis.
 import Base
 import CRDT
 import Engine
@@ -8,8 +8,10 @@ import Options
 
 enum DiffVerb {
     static func run(_ tool: Tool) throws -> Int32 {
-        let first = try SnapshotOpening.anything(try tool.operand(0, "FILE"), tool)
-        let second = try SnapshotOpening.anything(try tool.operand(1, "FILE"), tool)
+        let sides = try (0..<2).map { try ComparedSide(try tool.operand($0, "FILE"), tool) }
+        guard case .snapshot(let first) = sides[0], case .snapshot(let second) = sides[1] else {
+            return try ValueDiff.run(sides[0], sides[1], tool)
+        }
         let limit = try tool.arguments.integer("limit", in: 1...Int.max) ?? .max
         var comparison = Comparison(
             glob: Array((tool.value("key") ?? "*").utf8), comparesMeta: tool.has("meta"), limit: limit)

@@ -166,7 +166,11 @@ enum ExportVerb {
         }
         for line in losses.lines { tool.note(line) }
         let isComplete = writer.librariesLeftOut == 0 && losses.fieldDeadlines == 0
-        if !isComplete { tool.warn("the dump is incomplete: --rdb-version 12 holds functions and the TTLs of fields") }
+        if !isComplete {
+            tool.warn(
+                "the dump is incomplete: --rdb-version 12 holds functions and the TTLs of fields, as does 80 for Valkey"
+            )
+        }
         tool.note("an RDB file contains no replication metadata (timestamps and version vectors)")
         if path != "-" {
             if tool.isJSON {

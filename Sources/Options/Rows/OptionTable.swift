@@ -17,6 +17,7 @@ public enum Option: Int, CaseIterable, Sendable {
     case maxmemory, maxmemoryPolicy, maxmemorySamples, lfuLogFactor, lfuDecayTime, backlogBytes
     case dataDir, fsync, snapshotAfterBytes, snapshotKeep, snapshotKeepHours, snapshotKeepDiskPercent
     case logSegmentBytes, repairFromPeers
+    case replicaof, masteruser, masterauth, tlsReplication
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold
     case quotaWait, quotaIsolation, strong, strongTimeout
@@ -45,6 +46,7 @@ public enum Option: Int, CaseIterable, Sendable {
         "maxmemory", "maxmemory-policy", "maxmemory-samples", "lfu-log-factor", "lfu-decay-time", "window-bytes",
         "data-dir", "fsync", "snapshot-after-bytes", "snapshot-keep", "snapshot-keep-hours",
         "snapshot-keep-disk-percent", "log-segment-bytes", "repair-from-peers",
+        "replicaof", "masteruser", "masterauth", "tls-replication",
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
         "quota-wait", "quota-isolation", "strong", "strong-timeout",
@@ -61,10 +63,12 @@ public enum OptionTable {
 
     /// In the order of `Option`, which is also the order of help and of the generated file.
     public static let rows: [OptionRow] =
-        identityRows + networkRows + peerRows + securityRows + tlsRows + memoryRows + persistenceRows + otherRows
+        identityRows + networkRows + peerRows + securityRows + tlsRows + memoryRows + persistenceRows + sourceRows
+        + otherRows
 
     public static let sections = [
-        "identity", "network", "peers", "security", "tls", "memory", "persistence", "server", "monitoring", "logging",
+        "identity", "network", "peers", "security", "tls", "memory", "persistence", "source", "server", "monitoring",
+        "logging",
     ]
 
     /// The row a flag, key or parameter names: by its name or Redis' name for it, whatever the case.
@@ -303,6 +307,22 @@ public enum OptionTable {
             .repairFromPeers, section: "persistence", .flag, "no", commandLineOnly: true,
             "Start despite a corrupt log: discard it from the corrupt position on, and fetch the missing "
                 + "writes from peers."),
+    ]
+
+    private static let sourceRows = [
+        OptionRow(
+            .replicaof, section: "source", .text, "", alias: "slaveof",
+            "Redis server to follow, as HOST:PORT or 'HOST PORT'. Runs REPLICAOF at startup, unless the cluster "
+                + "has keys or already follows a server."),
+        OptionRow(
+            .masteruser, section: "source", .text, "", changeable: true,
+            "User that REPLICAOF authenticates as. It needs PSYNC, REPLCONF, PING, INFO and CLUSTER NODES."),
+        OptionRow(
+            .masterauth, section: "source", .text, "", changeable: true, secret: true,
+            "Password that REPLICAOF sends to the Redis server."),
+        OptionRow(
+            .tlsReplication, section: "source", .flag, "no", changeable: true,
+            "Let REPLICAOF connect with TLS. The server is verified against tls-ca-cert-file, or the system's CAs."),
     ]
 
     private static let otherRows = [

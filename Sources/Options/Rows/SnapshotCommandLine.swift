@@ -101,7 +101,8 @@ extension Subcommand {
         ])
 
     private static let snapshotDiff = Subcommand(
-        "diff", "Compare two snapshots, data directories or running nodes.", operands: "A B", operandsMin: 2,
+        "diff", "Compare two snapshots, data directories, running nodes or Redis servers.", operands: "A B",
+        operandsMin: 2,
         operandsMax: 2,
         flags: [
             CommandFlag("key", value: "GLOB", "Only keys that match this pattern."),
@@ -111,7 +112,10 @@ extension Subcommand {
         ] + SharedFlags.credentials,
         description:
             "A and B are each a snapshot file, a data directory, or a node given as HOST:PORT or a URI. A "
-            + "line starts with - for a key only in A, + for a key only in B, and ~ for a key that differs.",
+            + "line starts with - for a key only in A, + for a key only in B, and ~ for a key that differs. "
+            + "Either may also be a running Redis server, any node of a Redis Cluster, or an RDB file. Then values "
+            + "and TTLs are compared, but not the idle times and delivery counts of streams, which Redis does not "
+            + "replicate either. Keys that differ between two running servers are read again before they count.",
         examples: [
             ("a2 snapshot diff monday.a2s tuesday.a2s", "list the keys that changed between two snapshots"),
             ("a2 snapshot diff today.a2s localhost:6379 --values", "show the changes on a node since a snapshot"),
@@ -140,13 +144,18 @@ extension Subcommand {
                 "counter-keys", value: "GLOB", isRepeatable: true,
                 "Import numbers under matching keys as counters, so that imports from several regions add up."),
             CommandFlag("node-id", value: "N", "Node id to record in the snapshot. Default: 1."),
+            CommandFlag(
+                "check",
+                "Write nothing. Report the commands, types and settings of a running server that a2 lacks, and "
+                    + "estimate the memory that a2 needs."),
+            CommandFlag("skip-unsupported", "Exit with status 0 even if keys had to be skipped."),
             CommandFlag("cluster", value: "NAME", "Cluster name to record in the snapshot. Default: a2."),
         ] + into + SharedFlags.credentials,
         description:
             "Reads an RDB file (- for standard input), or a running server (HOST:PORT or a URI) with SCAN and "
             + "DUMP. For a Redis Cluster, name any node, and all primaries are read. Keys keep their TTLs. If a "
             + "key or a function library has to be skipped, the rest is imported and the exit status is 1. Stop "
-            + "all writers before you import from a running server, or their writes may be missed.",
+            + "all writers before you import from a running server, or their writes may be missed; a2-migrate(1) does not miss them.",
         examples: [
             ("a2 snapshot import-rdb dump.rdb -o from-redis.a2s", "convert an RDB file to a snapshot"),
             ("a2 snapshot import-rdb old:6379 --into localhost:6379", "copy a running Redis server into a node"),
@@ -157,7 +166,9 @@ extension Subcommand {
         operandsMin: 1, operandsMax: 1,
         flags: [
             output,
-            CommandFlag("rdb-version", words: ["9", "10", "11", "12"], "RDB version. Default: 10."),
+            CommandFlag(
+                "rdb-version", words: ["9", "10", "11", "12", "80"], "RDB version; 80 is that of Valkey 9. Default: 10."
+            ),
         ] + SharedFlags.credentials,
         description:
             "Data that the RDB file cannot hold is reported on standard error. The exit status is 1 if the "

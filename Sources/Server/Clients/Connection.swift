@@ -19,6 +19,8 @@ struct Connection: ~Copyable {
     var tls: TLSStream?
     /// Nil for RESP, which `Batch` parses in place and whose replies need no translation.
     private(set) var clientProtocol: (any ProtocolDriver)?
+    /// Takes over the socket when the loop has dropped the connection.
+    var successor: ((Int32, TLSStream?) -> Void)?
     /// Nil on the plain port, and once the handshake is over.
     var handshake: HandshakeStage?
     let address: String
@@ -157,6 +159,7 @@ struct Connection: ~Copyable {
         reply.pointee.removeAll { ReplyWriter.release($0) }
         reply.deinitialize(count: 1)
         reply.deallocate()
+        if let successor { return successor(descriptor, tls) }
         tls?.end()
         if descriptor != Self.noSocket { Socket.close(descriptor) }
     }

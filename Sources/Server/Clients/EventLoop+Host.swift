@@ -50,6 +50,7 @@ extension EventLoop {
             let pending = reserveReply(slot, connection)
             shared.log?.snapshots.ask(for: pending)
         case .shutdown(let mode): shutdown(mode, connection)
+        case .serveReplica: connection.pointee.handOverToReplicaServer(shared)
         case .rewriteConfiguration: shared.requestRewrite(reserveReply(slot, connection))
         }
     }

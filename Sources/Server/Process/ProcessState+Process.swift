@@ -62,6 +62,7 @@ extension ProcessInterface {
                 patienceMilliseconds: partition == nil ? 0 : 20)
         }
         onConfigurationChange = { _, changed in box.adoptSettings(changed) }
+        onSourceChange = { box.shared?.followerWakeUp.signal() }
         let budget = DescriptorBudget(loopCount: loopCount)
         objection = { settings, changed in
             if settings.integer(.tlsPort) != 0, let option = changed.first(where: \.isOfTLS) {

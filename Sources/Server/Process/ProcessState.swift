@@ -48,6 +48,8 @@ final class ProcessState: Sendable {
     let runner: RunnerControl
     let scripts: ScriptQueue
     let joins: PartitionReserver
+    /// Wakes the thread that follows a Redis server.
+    let followerWakeUp: WakeUp
     let certificates: CertificateWatch
     let invitations = Guarded(Invitations())
     /// Nil where nothing is kept on disk.
@@ -71,6 +73,7 @@ final class ProcessState: Sendable {
         scripts = try ScriptQueue()
         runner = try RunnerControl()
         joins = try PartitionReserver(.peerThread)
+        followerWakeUp = try WakeUp()
         certificates = CertificateWatch(logger)
         certificates.look(node.settings)
         self.node = node

@@ -6,6 +6,7 @@ import Base
 import Commands
 import Core
 import Engine
+import Migration
 import NodeState
 import OS
 import Options
@@ -171,7 +172,10 @@ final class Runtime {
     /// Loads the node from its directory. Call before `start`.
     func recover() throws(StoreFailure) {
         guard let store else { return }
+        // Only the end of the log shows whether the cluster follows a Redis server.
+        shared.node.listeners.audience.keepsExpired = true
         recovered = try store.load(into: shared)
+        MigrationHost(shared).adoptStoredSource()
     }
 
     /// Starts the log, the loops and the thread of the peers.
@@ -196,6 +200,7 @@ final class Runtime {
                 ScriptThread(shared).run()
             })
         try startPeers()
+        try Follower.start(MigrationHost(shared), wakeUp: shared.followerWakeUp)
     }
 
     private func startLog() throws(SystemError) {

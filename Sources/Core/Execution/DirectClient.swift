@@ -1,0 +1,93 @@
+/// A client on a thread of the node itself, which reads and writes without admission, a socket or an event loop. It
+/// carries out Redis' replication protocol in both directions.
+///
+/// Its writes are ordinary frames. Its clock is that of `ExecutionContext.replayPrimary` if it `replaysPrimary`.
+import Base
+import Commands
+import Engine
+import NodeState
+import RESP
+import Replication
+
+public final class DirectClient<Locking: PartitionLocking> {
+    private var executor: Executor<Locking>
+    private let client = ScratchClient()
+    private let replaysPrimary: Bool
+
+    public init(_ node: Node, locking: Locking, random: SeededRandom, replaysPrimary: Bool) {
+        self.replaysPrimary = replaysPrimary
+        executor = Executor(
+            node: node, locking: locking, statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
+            random: random)
+    }
+
+    public var database: Int {
+        get { client.session.pointee.database }
+        set { client.session.pointee.database = newValue }
+    }
+
+    public func setClock(_ unixMilliseconds: Int64) {
+        let context = executor.context
+        context.pointee.nowMilliseconds = unixMilliseconds
+        if replaysPrimary { context.pointee.replayPrimary(at: unixMilliseconds) }
+        context.pointee.access.seconds = UInt32(truncatingIfNeeded: unixMilliseconds / 1000)
+        executor.node.memory.refresh(&context.pointee.access)
+    }
+
+    /// Locks one partition, and commits what `body` writes to it as one frame.
+    public func visit<Result>(_ partition: Int, _ body: (PartitionVisit) -> Result) -> Result {
+        executor.locking.acquire(partition)
+        let result = body(held(partition))
+        executor.commitOne(partition)
+        executor.locking.release(partition)
+        return result
+    }
+
+    /// Lets the frame of the current `visit` have the writes of several keys.
+    public func openDraft() { executor.context.pointee.drafts = true }
+
+    /// Reads the stored source and the users, before any other thread runs.
+    public func loadSystemDatabases() { executor.loadUsers() }
+
+    // MARK: Transactions
+
+    /// Locks all partitions until `commit` or `rollBack`, so a command may touch keys that it does not declare.
+    public func begin() {
+        executor.held = .all
+        executor.held.forEach { executor.locking.acquire($0) }
+        executor.context.pointee.drafts = true
+        executor.startTiming()
+    }
+
+    /// Valid while the partition is locked.
+    public func held(_ partition: Int) -> PartitionVisit {
+        PartitionVisit(partition: executor.partitions[partition], context: executor.context, bucketsMax: .max)
+    }
+
+    /// Runs a command in the transaction. Returns its error reply, or nil if it has succeeded.
+    public func call(_ command: Command.Reference, _ arguments: Arguments) -> String? {
+        guard command.pointee.accepts(argumentCount: arguments.count) else { return "ERR wrong number of arguments" }
+        let reply = client.reply
+        executor.growth = DraftGrowth(requestBytes: arguments.totalBytes)
+        _ = executor.call(command, arguments, reply: reply, session: client.session)
+        defer { reply.pointee.removeAll(release: ReplyWriter.release) }
+        if let interruption = executor.interruption.take() {
+            guard case .failed(let error) = interruption else { return "ERR the command was interrupted" }
+            return String(decoding: error.text, as: UTF8.self)
+        }
+        let bytes = reply.pointee.buffer.view
+        guard bytes.count > 3, bytes[0] == UInt8(ascii: "-") else { return nil }
+        return bytes.slice(1, bytes.count - 3).string
+    }
+
+    /// The frames form a group, which the log replays whole or not at all.
+    public func commit() {
+        executor.commitHeld()
+        executor.tellOfFlush()
+    }
+
+    public func rollBack() {
+        executor.undo(executor.held, client.reply, to: client.reply.pointee.mark)
+        executor.held.forEach { executor.locking.release($0) }
+    }
+}

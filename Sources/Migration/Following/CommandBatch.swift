@@ -1,0 +1,96 @@
+/// The next commands of a replication stream, up to a point that is not inside a transaction.
+///
+/// A primary sends only arrays of bulk strings, so anything else is damage. The parser for clients would take it for an
+/// inline command.
+import Base
+import Engine
+import NodeState
+import RESP
+
+struct CommandBatch {
+    struct Entry {
+        fileprivate let firstRange: Int
+        fileprivate let count: Int
+        /// The offset in the input after the command.
+        let end: Int
+        /// No MULTI is open after it.
+        let isBoundary: Bool
+    }
+
+    private enum Stop: Error { case incomplete, malformed }
+
+    private(set) var entries: [Entry] = []
+    private var ranges: [ArgumentRange] = []
+
+    /// These limit how long a batch keeps readers waiting.
+    static let commandsMax = 512
+    private static let bytesMax = 256 << 10
+    /// The offsets of arguments have 32 bits.
+    static let transactionBytesMax = 1 << 30
+
+    /// Returns false if the input is damaged before the first boundary. Without entries, it needs more input.
+    mutating func parse(_ input: ByteView) -> Bool {
+        entries.removeAll(keepingCapacity: true)
+        ranges.removeAll(keepingCapacity: ranges.capacity < 1 << 16)
+        let input = input.slice(0, min(input.count, Int(Int32.max)))
+        var (at, wholeCount, isInTransaction) = (0, 0, false)
+        do throws(Stop) {
+            while wholeCount < entries.count || entries.count < Self.commandsMax && at < Self.bytesMax {
+                let first = ranges.count
+                try parseCommand(input, &at)
+                let name = input.slice(Int(ranges[first].offset), ranges[first].count)
+                if name.equalsIgnoringCase("multi") { isInTransaction = true }
+                if name.equalsIgnoringCase("exec") { isInTransaction = false }
+                entries.append(
+                    Entry(firstRange: first, count: ranges.count - first, end: at, isBoundary: !isInTransaction))
+                if !isInTransaction { wholeCount = entries.count }
+            }
+        } catch {
+            entries.removeLast(entries.count - wholeCount)
+            return error == .incomplete || wholeCount > 0
+        }
+        return true
+    }
+
+    private mutating func parseCommand(_ input: ByteView, _ at: inout Int) throws(Stop) {
+        let count = try Self.header(UInt8(ascii: "*"), input, &at)
+        if count == 0 { throw .malformed }
+        for _ in 0..<count {
+            let length = try Self.header(UInt8(ascii: "$"), input, &at)
+            guard Limits.admitsValue(bytes: length) else { throw .malformed }
+            guard input.count - at >= length + 2 else { throw .incomplete }
+            guard input[at + length] == 13, input[at + length + 1] == 10 else { throw .malformed }
+            ranges.append(ArgumentRange(offset: Int32(at), count: length))
+            at += length + 2
+        }
+    }
+
+    private static func header(_ mark: UInt8, _ input: ByteView, _ at: inout Int) throws(Stop) -> Int {
+        guard at < input.count else { throw .incomplete }
+        guard input[at] == mark else { throw .malformed }
+        var (number, end) = (0, at + 1)
+        while end < input.count, input[end] &- 48 < 10, end - at <= 10 {
+            number = number * 10 + Int(input[end] - 48)
+            end += 1
+        }
+        guard end + 2 <= input.count else { throw .incomplete }
+        guard end > at + 1, input[end] == 13, input[end + 1] == 10 else { throw .malformed }
+        at = end + 2
+        return number
+    }
+
+    /// `input` must begin with the bytes that were parsed. Stops when `body` returns false.
+    func forEach(in input: ByteView, count: Int, _ body: (Entry, Arguments) -> Bool) {
+        ranges.withUnsafeBufferPointer { ranges in
+            withUnsafeTemporaryAllocation(of: CountedBlock.self, capacity: 1) { none in
+                guard let start = ranges.baseAddress, let noBlocks = none.baseAddress else { return }
+                for entry in entries[..<count] {
+                    let arguments = Arguments(
+                        ranges: start + entry.firstRange, count: entry.count, buffer: input.start, side: input.start,
+                        blocks: noBlocks)
+                    if !body(entry, arguments) { return }
+                }
+            }
+        }
+    }
+}

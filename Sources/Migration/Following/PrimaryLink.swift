@@ -1,0 +1,168 @@
+/// The replica's side of Redis' replication protocol: the handshake, the dump, the stream, and acknowledgements.
+///
+/// Input is read as it arrives, and waits on disk beyond a few megabytes. A primary drops a replica that leaves its
+/// stream unread while it loads the dump.
+import Base
+import Client
+import NodeState
+import OS
+import RDB
+import RESP
+
+final class PrimaryLink {
+    enum Answer {
+        case fullTransfer(StreamPosition)
+        /// With the id under which the stream continues, which is new after a failover.
+        case resumption(StreamPosition)
+        /// The server does not let this client be a replica.
+        case refusal(String)
+    }
+
+    private let connection: Connection
+    private let run: FollowRun
+    /// The next bytes of the stream. `overflow` has those that follow.
+    var input = ByteBuffer(capacity: 64 << 10)
+    private var overflow: SpoolFile?
+    private var overflowStart = 0
+    private var arrived = ByteBuffer(capacity: 64 << 10)
+    private var lastInputMilliseconds = SystemClock.monotonicMilliseconds
+    private var lastAcknowledgementMilliseconds = Int64.min / 2
+    /// Reported only when all input before it has been used.
+    private var failure: FollowFailure?
+    /// Zero until the dump has been loaded.
+    var appliedOffset: Int64 = 0
+
+    /// Redis' default for repl-timeout. A primary sends a PING every ten seconds.
+    private static let silenceMillisecondsMax: Int64 = 60_000
+    private static let inputBytesMax = 8 << 20
+    private static let overflowBytesMax = 16 << 30
+    private static let markBytes = 40
+
+    init(_ connection: Connection, _ run: FollowRun) { (self.connection, self.run) = (connection, run) }
+
+    var endpoint: Endpoint { connection.endpoint }
+
+    func synchronize(from position: StreamPosition?) throws(FollowFailure) -> Answer {
+        let port = run.host.node.process.readings().port
+        // Without a version, Valkey sends a format that cannot hold the deadlines of fields. Errors do not matter.
+        for option in ["listening-port \(port)", "capa eof capa psync2", "version 9.1.0"] {
+            let words = "REPLCONF \(option)".split(separator: " ").map { Array($0.utf8) }
+            _ = try FollowFailure.linking { try connection.call(words) }
+        }
+        let next = position.map { "\($0.offset + 1)" } ?? "-1"
+        try send(.init(words: "PSYNC", position?.replicationID ?? "?", next))
+        let line = try nextLine()
+        let words = line.split(separator: " ")
+        if words.count == 3, words[0] == "+FULLRESYNC",
+            let start = StreamPosition(replicationID: words[1], offset: words[2])
+        {
+            return .fullTransfer(start)
+        }
+        if words.first == "+CONTINUE", let position,
+            let same = StreamPosition(
+                replicationID: words.count > 1 ? words[1] : position.replicationID[...],
+                offset: "\(position.offset)", database: position.database)
+        {
+            return .resumption(same)
+        }
+        let isRefusal = ["unknown command", "noperm", "not allowed", "not supported", "disabled", "unsupported"]
+        if line.hasPrefix("-"), isRefusal.contains(where: { line.lowercased().contains($0) }) { return .refusal(line) }
+        throw .link("\(endpoint) answered PSYNC with \(line.withBytes(\.quoted))")
+    }
+
+    /// A primary sends empty lines while it prepares its answer.
+    private func nextLine() throws(FollowFailure) -> String {
+        while true {
+            guard let end = input.view.firstIndex(of: 10) else {
+                if input.count > 4096 { throw .link("\(endpoint) does not speak the replication protocol") }
+                try awaitInput(acknowledges: false)
+                continue
+            }
+            let line = input.view.slice(0, end > 0 && input.view[end - 1] == 13 ? end - 1 : end).string
+            input.consume(end + 1)
+            if !line.isEmpty { return line }
+        }
+    }
+
+    /// The dump has a length, or is followed by a random mark that its header announces.
+    func receiveDump(progress: (Int) -> Void) throws(FollowFailure) -> SpoolFile {
+        let header = try nextLine()
+        let mark = header.hasPrefix("$EOF:") ? Array(header.utf8.dropFirst(5)) : []
+        let length = header.hasPrefix("$") ? Int(header.dropFirst()) ?? -1 : -1
+        guard mark.count == Self.markBytes || length >= 0 else {
+            throw .link("\(endpoint) sent \(header.withBytes(\.quoted)) in place of its dump")
+        }
+        let dump = try FollowFailure.linking { try SpoolFile(in: run.host.spoolDirectory) }
+        while true {
+            // Nothing follows the mark before the first acknowledgement.
+            let count = mark.isEmpty ? min(length - dump.count, input.count) : max(input.count - mark.count, 0)
+            try FollowFailure.linking { try dump.append(input.view.slice(0, count)) }
+            input.consume(count)
+            progress(dump.count)
+            if mark.isEmpty ? dump.count == length : mark.withView({ $0 == input.view }) {
+                input.consume(mark.count)
+                return dump
+            }
+            try awaitInput(acknowledges: false)
+        }
+    }
+
+    /// Returns when `input` has grown.
+    func awaitInput(acknowledges: Bool = true) throws(FollowFailure) {
+        let count = input.count
+        while true {
+            guard run.isActive else { throw .cancelled }
+            if acknowledges { keepAlive() } else { receive() }
+            if let overflow {
+                // Growing steps, so that a huge command is parsed only a few times.
+                let wanted = max(input.count, 1 << 20)
+                overflowStart += try FollowFailure.linking {
+                    try overflow.read(at: overflowStart, into: &input, count: wanted)
+                }
+                if overflowStart == overflow.count { (self.overflow, overflowStart) = (nil, 0) }
+            }
+            if input.count > count { return }
+            if let failure { throw failure }
+            guard SystemClock.monotonicMilliseconds - lastInputMilliseconds < Self.silenceMillisecondsMax else {
+                throw .link("\(endpoint) has sent nothing for \(Self.silenceMillisecondsMax / 1000) seconds")
+            }
+            _ = Readiness.wait(connection.descriptor, writing: connection.wantsWrite, timeoutMilliseconds: 50)
+        }
+    }
+
+    /// Reads without waiting, and acknowledges once a second.
+    func keepAlive() {
+        receive()
+        if SystemClock.monotonicMilliseconds - lastAcknowledgementMilliseconds >= 1000 { acknowledge() }
+    }
+
+    func acknowledge() {
+        lastAcknowledgementMilliseconds = SystemClock.monotonicMilliseconds
+        // A primary that does not read needs only the latest offset.
+        guard failure == nil, connection.bytesWaiting == 0 else { return }
+        do { try send(.init(words: "REPLCONF", "ACK", "\(appliedOffset)")) } catch { failure = error }
+    }
+
+    private func send(_ command: [[UInt8]]) throws(FollowFailure) {
+        try FollowFailure.linking { try connection.sendUnanswered(command) }
+    }
+
+    private func receive() {
+        guard failure == nil, overflow?.count ?? 0 < Self.overflowBytesMax else { return }
+        do {
+            if connection.wantsWrite { try connection.flush() }
+            for _ in 0..<256 {
+                guard try connection.receiveBytes(into: &arrived), arrived.count < 4 << 20 else { break }
+            }
+        } catch { failure = .link(error.description) }
+        if arrived.isEmpty { return }
+        lastInputMilliseconds = SystemClock.monotonicMilliseconds
+        do throws(SystemError) {
+            if overflow == nil, input.count > Self.inputBytesMax {
+                overflow = try SpoolFile(in: run.host.spoolDirectory)
+            }
+            if let overflow { try overflow.append(arrived.view) } else { input.append(arrived.view) }
+        } catch { failure = .link(error.description) }
+        arrived.removeAll()
+    }
+}

@@ -1,0 +1,157 @@
+/// Follows a server that refuses PSYNC, as hosted services do. It subscribes to keyspace notifications, copies all
+/// keys, and then copies each key again that a notification names. A lost subscription means a new full copy.
+///
+/// Flushes, functions and consumer groups change without a notification. The server's command statistics reveal them.
+import Base
+import CRDT
+import Client
+import NodeState
+import OS
+import RDB
+import RESP
+
+final class ScanFollower {
+    private let run: FollowRun
+    private let writer: ShardWriter
+    private let subscription: Connection
+    private let fetcher: KeyFetcher
+    private var changed: Set<WaitedKey> = []
+    private var changedBytes = 0
+    private var streams: Set<WaitedKey> = []
+    /// The server is known to send notifications.
+    private var isNotified = false
+
+    private static let changedBytesMax = 512 << 20
+    private static let roundPauseMilliseconds = 20
+
+    private struct Counters {
+        let flushes: [String?]
+        let functions: [String?]
+        let groups: [String?]
+        let changes: Int64
+
+        init(_ info: InfoText) {
+            func calls(_ names: String...) -> [String?] { names.map { info["cmdstat_\($0)"] } }
+            flushes = calls("flushall", "flushdb", "swapdb")
+            functions = calls("function|load", "function|delete", "function|flush", "function|restore")
+            groups = calls("xreadgroup", "xack", "xclaim", "xautoclaim", "xnack", "xackdel")
+            changes = info.integer("rdb_changes_since_last_save") ?? 0
+        }
+    }
+
+    init(_ run: FollowRun, _ endpoint: Endpoint, _ writer: ShardWriter) throws(FollowFailure) {
+        let connection = try run.connect(to: endpoint)
+        (self.run, self.writer, subscription) = (run, writer, try run.connect(to: endpoint))
+        fetcher = try FollowFailure.linking { try KeyFetcher(connection) }
+    }
+
+    /// Never returns normally.
+    func follow() throws(FollowFailure) {
+        try checkSettings()
+        _ = try FollowFailure.linking { try subscription.reply(to: .init(words: "PSUBSCRIBE", "__key*@*__:*")) }
+        writer.keepAlive = takeNotifications
+        writer.publish { $0.isScanning = true }
+        var before = try counters()
+        try copyAll(mayBeEmpty: false)
+        while true {
+            let now = try counters()
+            // The reply follows the notifications of all earlier writes.
+            _ = try FollowFailure.linking { try subscription.reply(to: .init(words: "PING")) }
+            try takeNotifications()
+            if !isNotified, now.changes > before.changes, now.flushes == before.flushes { throw Self.notNotified }
+            if now.flushes != before.flushes { try copyAll(mayBeEmpty: true) }
+            if now.groups != before.groups { changed.formUnion(streams) }
+            if now.functions != before.functions {
+                let libraries = try libraries()
+                try writer.transact { (_) throws(FollowFailure) in try writer.load(libraries) }
+            }
+            before = now
+            changedBytes = 0
+            for (database, keys) in Dictionary(grouping: exchange(&changed, with: []), by: \.database) {
+                for start in stride(from: 0, to: keys.count, by: 256) {
+                    try copy(keys[start..<min(start + 256, keys.count)].map(\.name), in: database)
+                }
+            }
+            guard run.isActive else { throw .cancelled }
+            writer.publish { ($0.offset, $0.lastInputMilliseconds) = ($0.offset + 1, SystemClock.wallMilliseconds) }
+            MigrationHost.sleep(milliseconds: Self.roundPauseMilliseconds)
+        }
+    }
+
+    private static let notNotified = FollowFailure.stop(
+        "the source refuses PSYNC and does not report all changes: set its notify-keyspace-events to AE, then run "
+            + "REPLICAOF again")
+
+    /// A hosted service may refuse CONFIG too.
+    private func checkSettings() throws(FollowFailure) {
+        let reply = try FollowFailure.linking { try fetcher.connection.call("CONFIG", "GET", "notify-keyspace-events") }
+        guard let letters = reply.elements?.last?.text else { return }
+        guard letters.contains("A"), letters.contains("E") || letters.contains("K") else { throw Self.notNotified }
+        isNotified = true
+    }
+
+    private func counters() throws(FollowFailure) -> Counters {
+        let replies = try FollowFailure.linking {
+            try ["commandstats", "persistence"].map { try fetcher.connection.reply(to: .init(words: "INFO", $0)) }
+        }
+        return Counters(InfoText(replies.compactMap(\.text).joined(separator: "\n")))
+    }
+
+    private func libraries() throws(FollowFailure) -> [[UInt8]] {
+        try FollowFailure.linking { try fetcher.libraries().map(\.text) }
+    }
+
+    private func takeNotifications() throws(FollowFailure) {
+        _ = try FollowFailure.linking { try subscription.receive() }
+        for push in subscription.takePushes() {
+            guard let parts = push.elements?.compactMap(\.bytes), parts.count == 4 else { continue }
+            let channel = parts[2].split(separator: UInt8(ascii: ":"), maxSplits: 1, omittingEmptySubsequences: false)
+            let digits = channel[0].drop { $0 != UInt8(ascii: "@") }.dropFirst().dropLast(2)
+            guard channel.count == 2, let database = UInt16(String(decoding: digits, as: UTF8.self)) else { continue }
+            let name = channel[0].starts(with: "__keyspace".utf8) ? Array(channel[1]) : parts[3]
+            if changed.insert(WaitedKey(database: Int(database), name: name)).inserted {
+                changedBytes += name.count + 64
+            }
+            isNotified = true
+        }
+        if changedBytes > Self.changedBytesMax { throw .link("the source changes keys faster than they are copied") }
+    }
+
+    private func copyAll(mayBeEmpty: Bool) throws(FollowFailure) {
+        let databases = try FollowFailure.linking { try fetcher.keyCounts() }.map(\.database)
+        try writer.beginTransfer(isEmpty: databases.isEmpty && !mayBeEmpty)
+        for database in databases {
+            var cursor: String? = "0"
+            while cursor != nil {
+                let names = try FollowFailure.linking { try fetcher.scan(database, &cursor) }
+                try copy(names, in: database)
+                writer.publish { $0.loadedKeys += names.count }
+            }
+        }
+        try writer.endTransfer(libraries: try libraries(), at: nil)
+    }
+
+    private func copy(_ names: [[UInt8]], in database: Int) throws(FollowFailure) {
+        let dumps = try FollowFailure.linking { try fetcher.dumps(of: names, in: database) }
+        try writer.pauseBetweenKeys()
+        for (name, dump) in zip(names, dumps) {
+            streams.remove(WaitedKey(database: database, name: name))
+            try name.withView { (name) throws(FollowFailure) in try store(dump, as: name, in: database) }
+        }
+        try writer.pauseBetweenKeys()
+    }
+
+    private func store(_ dump: KeyFetcher.Dump?, as name: ByteView, in database: Int) throws(FollowFailure) {
+        guard let dump else {
+            guard database < Limits.databasesMax, writer.owns(name) else { return }
+            return try writer.store(nil, name, .empty, database: database, deadline: nil)
+        }
+        let (item, reader) = try FollowFailure.reading { () throws(RDBFailure) in
+            try dump.payload.withView { (payload) throws(RDBFailure) in try RDBReader.read(payload: payload, of: name) }
+        }
+        try writer.check(item, name, database: database)
+        try writer.store(item, name, reader.value, database: database, deadline: dump.deadline)
+        withExtendedLifetime(reader) {}
+        if case .collection(.stream, _) = item { streams.insert(WaitedKey(database: database, name: name.array)) }
+    }
+}

@@ -1,0 +1,215 @@
+/// Follows one primary as its replica: a full transfer if the position is unknown to it, then its stream of commands.
+import Base
+import Client
+import Commands
+import Core
+import NodeState
+import OS
+import RDB
+
+final class ShardFollower {
+    private let run: FollowRun
+    private let shards: [SourceShard]
+    private let shard: SourceShard
+    private let writer: ShardWriter
+    private var batch = CommandBatch()
+    private var owesAcknowledgement = false
+
+    /// A smaller batch is followed by a short pause, because every batch locks all partitions.
+    private static let fullCommandsMin = 64
+
+    init(_ run: FollowRun, _ shards: [SourceShard], _ index: Int, _ positions: SourcePositions) {
+        (self.run, self.shards, shard) = (run, shards, shards[index])
+        writer = ShardWriter(run, shards[index], index, positions)
+    }
+
+    /// One connection. Never returns normally.
+    func follow() throws(FollowFailure) {
+        let link = PrimaryLink(try run.connect(to: try primary()), run)
+        writer.keepAlive = link.keepAlive
+        defer { writer.keepAlive = {} }
+        let answer = try link.synchronize(from: writer.position.stream)
+        writer.publish { ($0.address, $0.linkError, $0.isScanning) = ("\(link.endpoint)", "", false) }
+        switch answer {
+        case .fullTransfer(let start):
+            run.host.notice("full transfer from \(link.endpoint)")
+            writer.publish { $0.phase = .receiving }
+            try load(try link.receiveDump { count in writer.publish { $0.dumpBytes = count } }, link, at: start)
+        case .resumption(let position):
+            try writer.transact { $0.stream = position }
+            writer.publish { ($0.phase, $0.offset, $0.resumptions) = (.following, position.offset, $0.resumptions + 1) }
+        case .refusal(let reason):
+            run.host.notice("\(link.endpoint) refuses PSYNC, so its keys are copied as they change: \(reason)")
+            return try ScanFollower(run, link.endpoint, writer).follow()
+        }
+        link.appliedOffset = writer.position.stream?.offset ?? 0
+        run.host.notice("following the stream of \(link.endpoint) from offset \(link.appliedOffset)")
+        link.acknowledge()
+        while true { try applyNextBatch(link) }
+    }
+
+    /// The shard may have failed over since the last connection.
+    private func primary() throws(FollowFailure) -> Endpoint {
+        let current = try run.shards(or: shards.count > 1 ? shards.map(\.endpoint) : [])
+        guard let same = current.first(where: { $0.slots == shard.slots }) else {
+            throw .stop("slots have moved between the source's shards. Repeat REPLICAOF for a new full transfer")
+        }
+        return same.endpoint
+    }
+
+    // MARK: The dump
+
+    /// The dump is read twice, so that one that is damaged or has an unsupported key changes nothing.
+    private func load(_ dump: SpoolFile, _ link: PrimaryLink, at start: StreamPosition) throws(FollowFailure) {
+        var keyCount = 0
+        let checked = try read(dump, link, verifies: true) { (item, reader) throws(FollowFailure) in
+            try writer.check(item, reader.name, database: reader.database)
+            keyCount += 1
+        }
+        if checked.moduleRecords > 0 { run.host.warn("the settings of \(link.endpoint)'s modules are not copied") }
+        try writer.beginTransfer(isEmpty: keyCount == 0)
+        keyCount = 0
+        _ = try read(dump, link, verifies: false) { (item, reader) throws(FollowFailure) in
+            try writer.store(item, reader.name, reader.value, database: reader.database, deadline: reader.deadline)
+            keyCount += 1
+            if keyCount % 1024 == 0 {
+                writer.publish { ($0.loadedKeys, $0.loadedBytes) = (keyCount, reader.input.offset) }
+            }
+        }
+        writer.publish { ($0.loadedKeys, $0.loadedBytes) = (keyCount, dump.count) }
+        // A primary that is itself a replica passes its stream on without a new SELECT.
+        var position = start
+        let database = checked.facts.first { $0.name == "repl-stream-db" }.flatMap { UInt16($0.value) }
+        position.database = Int(database ?? 0)
+        try writer.endTransfer(libraries: checked.libraries, at: position)
+    }
+
+    private func read(
+        _ dump: SpoolFile, _ link: PrimaryLink, verifies: Bool,
+        _ body: (RDBItem, RDBReader) throws(FollowFailure) -> Void
+    ) throws(FollowFailure) -> RDBReader {
+        var offset = 0
+        let input = RDBInput(name: "the dump of \(link.endpoint)", keepsChecksum: verifies) {
+            (bytes, count) throws(RDBFailure) in
+            link.keepAlive()
+            do throws(SystemError) {
+                let got = try dump.read(at: offset, into: bytes, count: count)
+                offset += got
+                return got
+            } catch { throw RDBFailure(.unreadable, error.description) }
+        }
+        let reader = try FollowFailure.reading { () throws(RDBFailure) in try RDBReader(input) }
+        while let item = try FollowFailure.reading(reader.next) {
+            guard run.isActive else { throw .cancelled }
+            try body(item, reader)
+        }
+        return reader
+    }
+
+    // MARK: The stream
+
+    private func applyNextBatch(_ link: PrimaryLink) throws(FollowFailure) {
+        guard batch.parse(link.input.view) else {
+            throw .link("the stream of \(link.endpoint) is damaged after offset \(link.appliedOffset)")
+        }
+        if batch.entries.isEmpty {
+            guard link.input.count < CommandBatch.transactionBytesMax else {
+                throw .stop("a transaction after offset \(link.appliedOffset) exceeds 1 GB. \(FollowFailure.remedy)")
+            }
+            link.input.shrink(to: 1 << 20)
+            return try link.awaitInput()
+        }
+        try writer.requireMemory()
+        var wholeCount = 0
+        do { try apply(batch.entries.count, link, &wholeCount) } catch {
+            // The commands before the one that has failed were rolled back with it.
+            if case .stop = error, wholeCount > 0 { try apply(wholeCount, link, &wholeCount) }
+            throw error
+        }
+        if exchange(&owesAcknowledgement, with: false) { link.acknowledge() }
+        if batch.entries.count < Self.fullCommandsMin, link.input.isEmpty { MigrationHost.sleep(milliseconds: 1) }
+        link.keepAlive()
+    }
+
+    /// `wholeCount` becomes the number of commands up to the last boundary that was reached.
+    private func apply(_ count: Int, _ link: PrimaryLink, _ wholeCount: inout Int) throws(FollowFailure) {
+        let bytes = batch.entries[count - 1].end
+        try writer.transact { (position) throws(FollowFailure) in
+            var (failure, done): (String?, Int) = (nil, 0)
+            var database = position.stream?.database ?? 0
+            batch.forEach(in: link.input.view, count: count) { entry, arguments in
+                if let error = apply(arguments, &database) {
+                    let words = (0..<min(arguments.count, 2)).map { arguments[$0].quoted }.joined(separator: " ")
+                    failure =
+                        "the command \(words) before offset \(link.appliedOffset + Int64(entry.end)) failed: \(error)"
+                    return false
+                }
+                done += 1
+                if entry.isBoundary { wholeCount = done }
+                return true
+            }
+            if let failure { throw .stop("\(failure). \(FollowFailure.remedy)") }
+            position.stream?.offset += Int64(bytes)
+            position.stream?.database = database
+        }
+        link.input.consume(bytes)
+        link.appliedOffset += Int64(bytes)
+        let now = SystemClock.wallMilliseconds
+        writer.publish { ($0.offset, $0.lastInputMilliseconds) = (link.appliedOffset, now) }
+    }
+
+    /// Returns the reason why the command cannot be applied.
+    private func apply(_ arguments: Arguments, _ database: inout Int) -> String? {
+        guard let found = CommandTable.shared.find(arguments[0]) else { return "a2 does not have this command" }
+        let command = CommandTable.shared.resolve(found, arguments)
+        let flags = command.pointee.flags
+        if !command.pointee.hasKeys, let outcome = applyKeyless(arguments, &database) { return outcome.error }
+        // The source is trusted with the data, but not with this node's users, settings or processes.
+        guard flags.mayWrite, flags.isDisjoint(with: [.admin, .managesUsers, .runsScript, .noMulti]) else {
+            return "a primary does not send this command"
+        }
+        guard command.pointee.accepts(argumentCount: arguments.count) else { return "wrong number of arguments" }
+        if command.pointee.hasKeys, database >= run.host.node.configuration.selectableCount {
+            return "a2 does not have database \(database)"
+        }
+        if writer.isPartOfCluster {
+            var moved: Int? = arguments.isWord(0, "restore-asking") ? 1 : nil
+            command.pointee.forEachKey(arguments) { index, _ in if !writer.owns(arguments[index]) { moved = index } }
+            if let moved { return ShardWriter.slotHasMoved(arguments[moved]) }
+        }
+        writer.client.database = min(database, Limits.databasesMax - 1)
+        guard let error = writer.client.call(command, arguments) else { return nil }
+        // An operator loads and deletes a library on each shard.
+        let isRepeated = error.hasSuffix("already exists") || error.hasSuffix("Library not found")
+        return writer.isPartOfCluster && flags.contains(.managesFunctions) && isRepeated ? nil : error
+    }
+
+    private struct Outcome { var error: String? }
+
+    /// Nil for a command that its handler runs.
+    private func applyKeyless(_ arguments: Arguments, _ database: inout Int) -> Outcome? {
+        let databases = 0..<run.host.node.clientDatabaseCount
+        if arguments.isWord(0, "select") {
+            guard arguments.count == 2, let number = arguments[1].canonicalInteger.flatMap({ UInt16(exactly: $0) })
+            else { return Outcome(error: "invalid database") }
+            database = Int(number)
+        } else if arguments.isWord(0, "replconf") {
+            owesAcknowledgement = true
+        } else if arguments.isWord(0, "flushall") {
+            writer.flush(databases)
+        } else if arguments.isWord(0, "flushdb") {
+            if databases.contains(database) { writer.flush(database..<database + 1) }
+        } else if !arguments.isWord(0, "ping"), !arguments.isWord(0, "multi"), !arguments.isWord(0, "exec") {
+            return nil
+        }
+        return Outcome()
+    }
+}
+
+extension FollowFailure {
+    static func reading<Value>(_ body: () throws(RDBFailure) -> Value) throws(FollowFailure) -> Value {
+        do { return try body() } catch {
+            throw error.kind == .unsupported ? .stop("\(error). \(remedy)") : .link(error.description)
+        }
+    }
+}

@@ -1,0 +1,217 @@
+/// Writes one shard's keys to this node.
+import Base
+import CRDT
+import Commands
+import Core
+import Engine
+import NodeState
+import OS
+import RDB
+import Replication
+
+final class ShardWriter {
+    let client: DirectClient<HostLocking>
+    private let run: FollowRun
+    private let node: Node
+    private let positions: SourcePositions
+    private let index: Int
+    /// By slot; nil if the shard has all.
+    private let ownsSlot: [Bool]?
+    /// Called while the writer waits, so that the source does not drop the link.
+    var keepAlive: () throws(FollowFailure) -> Void = {}
+    private var bytesSinceCheck = 0
+
+    init(_ run: FollowRun, _ shard: SourceShard, _ index: Int, _ positions: SourcePositions) {
+        (self.run, node, self.index, self.positions) = (run, run.host.node, index, positions)
+        client = run.host.client(replaysPrimary: true)
+        var owns = [Bool](repeating: false, count: Slots.count)
+        for slot in shard.slots.joined() { owns[slot] = true }
+        ownsSlot = shard.hasAllSlots ? nil : owns
+    }
+
+    var position: SourcePositions.Shard { positions[index] }
+    var isPartOfCluster: Bool { ownsSlot != nil }
+
+    func publish(_ change: (inout ShardProgress) -> Void) { run.publish { change(&$0.shards[index]) } }
+
+    func owns(_ name: ByteView) -> Bool { ownsSlot?[Slots.slot(of: name)] ?? true }
+
+    static func slotHasMoved(_ name: ByteView) -> String {
+        "the slot of the key \(name.quoted) has moved between shards, whose commands may arrive in any order"
+    }
+
+    // MARK: Transactions
+
+    /// A running script holds its partitions for long, and waiting for one of them would block the others too.
+    private func awaitTurn() throws(FollowFailure) {
+        while true {
+            guard run.isActive else { throw .cancelled }
+            if let obstacle = node.obstacleToRedisReplication { throw .stop(obstacle) }
+            let now = SystemClock.wallMilliseconds
+            if node.systemGate == nil, run.host.mayWrite(now), node.scripts.long.withLock({ $0 == nil }) {
+                return client.setClock(now)
+            }
+            try keepAlive()
+            MigrationHost.sleep(milliseconds: 2)
+        }
+    }
+
+    /// Stores the position that `body` leaves, together with its writes. Nothing is written if it throws.
+    func transact(_ body: (inout SourcePositions.Shard) throws(FollowFailure) -> Void) throws(FollowFailure) {
+        try awaitTurn()
+        var position = position
+        client.begin()
+        do throws(FollowFailure) {
+            guard run.isActive else { throw .cancelled }
+            try body(&position)
+        } catch {
+            client.rollBack()
+            throw error
+        }
+        positions.store(position, at: index, as: node.replica, client)
+        // After a crash the follower applies the rest of the stream again, so peers must have no more than its disk.
+        let backlog = node.backlog
+        backlog.log?.withhold(upTo: backlog.end + 1)
+        client.commit()
+        backlog.log?.withhold(upTo: backlog.end)
+        run.host.announceWrites()
+    }
+
+    func requireMemory() throws(FollowFailure) {
+        guard node.memory.isOverLimit else { return }
+        throw .stop("the source's data does not fit into maxmemory: raise it, then repeat REPLICAOF")
+    }
+
+    // MARK: Removing keys
+
+    /// FLUSHDB and FLUSHALL, in a transaction. They reach only the shard's slots.
+    func flush(_ databases: Range<Int>) {
+        for partition in 0..<Slots.partitionCount { flush(databases, in: client.held(partition)) }
+    }
+
+    private func flush(_ databases: Range<Int>, in visit: PartitionVisit) {
+        let first = visit.partition.pointee.index * Slots.perPartition
+        let owned = ownsSlot?[first..<first + Slots.perPartition].count { $0 } ?? Slots.perPartition
+        if owned == Slots.perPartition { return visit.flush(databases) }
+        for database in databases where owned > 0 {
+            for name in ownedNames(in: database, visit) {
+                name.withView { _ = visit.key($0, database: database).delete() }
+            }
+        }
+    }
+
+    private func ownedNames(in database: Int, _ visit: PartitionVisit, limit: Int = .max) -> [[UInt8]] {
+        var (names, cursor): ([[UInt8]], UInt64?) = ([], 0)
+        while let at = cursor, names.count < limit {
+            cursor = visit.visitKeys(database, from: at) { if owns($0.name) { names.append($0.name.array) } }
+        }
+        return names
+    }
+
+    private var hasKeys: Bool {
+        (0..<Slots.partitionCount).contains { partition in
+            let first = partition * Slots.perPartition
+            if ownsSlot?[first..<first + Slots.perPartition].contains(true) == false { return false }
+            return client.visit(partition) { visit in
+                (0..<node.clientDatabaseCount).contains { !ownedNames(in: $0, visit, limit: 1).isEmpty }
+            }
+        }
+    }
+
+    // MARK: Full transfers
+
+    /// Removes the shard's keys in every region. A source that has no keys at all is taken to have lost them.
+    func beginTransfer(isEmpty: Bool) throws(FollowFailure) {
+        publish { $0.phase = .waiting }
+        while !run.isOnlyWriter {
+            guard run.isActive else { throw .cancelled }
+            try keepAlive()
+            MigrationHost.sleep(milliseconds: 2)
+        }
+        if isEmpty, !run.order.isForced || position.loadedUnder == run.order.id, hasKeys {
+            throw .stop(
+                "the source has no keys, perhaps after a restart without its data. The keys here were kept. Run "
+                    + "REPLICAOF NO ONE to use them, or REPLICAOF with FORCE to remove them")
+        }
+        try transact { ($0.stream, $0.isLoading) = (nil, true) }
+        publish { ($0.phase, $0.loadedKeys, $0.loadedBytes) = (.loading, 0, 0) }
+        for partition in 0..<Slots.partitionCount {
+            try awaitTurn()
+            try write(in: partition) { visit in
+                client.openDraft()
+                flush(0..<node.clientDatabaseCount, in: visit)
+            }
+            run.host.announceWrites()
+        }
+    }
+
+    func endTransfer(libraries: [[UInt8]], at stream: StreamPosition?) throws(FollowFailure) {
+        try transact { (position) throws(FollowFailure) in
+            try load(libraries)
+            position = SourcePositions.Shard(loadedUnder: run.order.id, stream: stream)
+        }
+        publish {
+            ($0.phase, $0.offset, $0.fullTransfers) = (.following, stream?.offset ?? $0.offset, $0.fullTransfers + 1)
+        }
+    }
+
+    /// In a transaction. Every shard of a cluster has its own libraries, so none removes those of the others.
+    func load(_ libraries: [[UInt8]]) throws(FollowFailure) {
+        if !isPartOfCluster { _ = client.call(.init(words: "FUNCTION", "FLUSH")) }
+        for text in libraries {
+            guard let error = client.call(.init(words: "FUNCTION", "LOAD", "REPLACE") + [text]) else { continue }
+            let firstLine = Array(text.prefix { $0 != 10 }).withView(\.quoted)
+            throw .stop("a2 cannot load the function library \(firstLine): \(error). \(FollowFailure.remedy)")
+        }
+    }
+
+    /// The order is checked under the lock, so no key is written after a client's first write to it.
+    private func write(in partition: Int, _ body: (PartitionVisit) -> Void) throws(FollowFailure) {
+        let isActive = client.visit(partition) { visit in
+            guard run.isActive else { return false }
+            body(visit)
+            return true
+        }
+        if !isActive { throw .cancelled }
+    }
+
+    /// Throws if this node cannot hold the key.
+    func check(_ item: RDBItem, _ name: ByteView, database: Int) throws(FollowFailure) {
+        var problem: String?
+        if case .unsupported(let type) = item { problem = "a2 cannot store the key \(name.quoted), a \(type)" }
+        if case .collection(.quota, _) = item { problem = "the key \(name.quoted) is a quota" }
+        if database >= node.configuration.selectableCount {
+            problem = "the key \(name.quoted) is in database \(database), which a2 does not have"
+        }
+        if !owns(name) { problem = Self.slotHasMoved(name) }
+        if let problem { throw .stop("\(problem). \(FollowFailure.remedy)") }
+    }
+
+    /// Replaces the key with the value just read, in a frame of its own. Without an item, deletes it.
+    func store(_ item: RDBItem?, _ name: ByteView, _ value: ByteView, database: Int, deadline: Int64?)
+        throws(FollowFailure)
+    {
+        bytesSinceCheck += 1024 + value.count
+        if bytesSinceCheck > 256 << 10 { try pauseBetweenKeys() }
+        // Records use the extremes for "never" and "ended".
+        let deadline = deadline.map { min(max($0, Lifetime.longAgo + 1), .max - 1) }
+        try write(in: Slots.partition(of: name)) { visit in
+            let key = visit.key(name, database: database)
+            switch item {
+            case .string: key.set(.bytes(value), deadline: deadline.map { .at(milliseconds: $0) } ?? .none)
+            case .collection(let type, let count):
+                _ = key.replace(with: type, value, partsPerElement: count, deadline: deadline)
+            case .empty, .unsupported, nil: key.delete()
+            }
+        }
+    }
+
+    /// Also call before the first of a series of keys, and after the last.
+    func pauseBetweenKeys() throws(FollowFailure) {
+        bytesSinceCheck = 0
+        run.host.announceWrites()
+        try requireMemory()
+        try keepAlive()
+        try awaitTurn()
+    }
+}

@@ -1,0 +1,64 @@
+/// The parts of the server process that the threads of this module need.
+import Base
+import Core
+import NodeState
+import OS
+
+public struct HostLocking: PartitionLocking {
+    private let lock: @Sendable (Int) -> Void
+    private let unlock: @Sendable (Int) -> Void
+
+    public init(acquire: @escaping @Sendable (Int) -> Void, release: @escaping @Sendable (Int) -> Void) {
+        (lock, unlock) = (acquire, release)
+    }
+
+    public func acquire(_ partition: Int) { lock(partition) }
+    public func release(_ partition: Int) { unlock(partition) }
+    public func ticks() -> UInt64 { SystemClock.ticks }
+
+    /// Only a script tries to lock a partition, and a transaction of this module already holds all.
+    public func tryAcquire(_ partition: Int) -> Bool { false }
+}
+
+public struct MigrationHost: Sendable {
+    let node: Node
+    private let locking: HostLocking
+    /// For files that exist only while they are open.
+    let spoolDirectory: String
+    /// False while the log cannot take writes stamped at this time, and once the process is stopping.
+    let mayWrite: @Sendable (_ unixMilliseconds: Int64) -> Bool
+    /// Wakes the log, the peers and listening clients.
+    let announceWrites: @Sendable () -> Void
+    /// Returns when every event loop has finished the commands that it had admitted.
+    let awaitLoops: @Sendable () -> Void
+
+    public init(
+        _ node: Node, locking: HostLocking, spoolDirectory: String, mayWrite: @escaping @Sendable (Int64) -> Bool,
+        announceWrites: @escaping @Sendable () -> Void, awaitLoops: @escaping @Sendable () -> Void
+    ) {
+        (self.node, self.locking, self.spoolDirectory) = (node, locking, spoolDirectory)
+        (self.mayWrite, self.announceWrites, self.awaitLoops) = (mayWrite, announceWrites, awaitLoops)
+    }
+
+    /// Call after recovery, before the first client.
+    public func adoptStoredSource() { client(replaysPrimary: false).loadSystemDatabases() }
+
+    func client(replaysPrimary: Bool) -> DirectClient<HostLocking> {
+        let client = DirectClient(
+            node, locking: locking, random: SeededRandom(seed: Entropy.seed), replaysPrimary: replaysPrimary)
+        client.setClock(SystemClock.wallMilliseconds)
+        return client
+    }
+
+    func notice(_ text: String) { node.process.log(2, text) }
+    func warn(_ text: String) { node.process.log(3, text) }
+
+    public static func sleep(milliseconds: Int) {
+        var none: [Readiness] = []
+        _ = Readiness.wait(&none, timeoutMilliseconds: milliseconds)
+    }
+}
+
+extension [[UInt8]] {
+    public init(words: String...) { self = words.map { [UInt8]($0.utf8) } }
+}

@@ -1,0 +1,158 @@
+/// Encodes the visible value of a key for a Redis replica: in its dump, or as commands that replace what it has.
+///
+/// A small key is always sent whole. For a large collection the encoder remembers an `Outline` of what the replica has,
+/// and sends only the elements that have changed. Every method needs the key's partition locked.
+import Base
+import CRDT
+import Commands
+import Engine
+import NodeState
+import OS
+import RDB
+
+final class KeyEncoder {
+    let commands = ReplicaCommands()
+    private(set) var hasDumpedFieldDeadlines = false
+    private let node: Node
+    private let feed: ChangeFeed
+    private var layout = RDBLayout()
+    private var value = ByteBuffer(capacity: 4096)
+    private var outlines: [WaitedKey: Outline] = [:]
+    /// Keys with a write that may outlive their deadline, which no announcement reports.
+    private var dueKeys: [WaitedKey: Int64] = [:]
+    private var hasReadLargeKey = false
+
+    private static let largeCountMin = 129
+
+    init(_ node: Node, _ feed: ChangeFeed) { (self.node, self.feed) = (node, feed) }
+
+    /// Whether a large collection was sent whole since the last call.
+    func takeHasReadLargeKey() -> Bool { exchange(&hasReadLargeKey, with: false) }
+
+    func noteDueKeys(at nowMilliseconds: Int64) {
+        for (key, deadline) in dueKeys where deadline <= nowMilliseconds {
+            dueKeys[key] = nil
+            feed.note(key)
+        }
+    }
+
+    func libraries(_ visit: PartitionVisit) -> [[UInt8]] {
+        var texts: [[UInt8]] = []
+        let stored = visit.key(StoredCode.libraries.key, database: StoredCode.database).peekCollection()
+        stored?.forEach { $0.withBytes { texts.append($0.array) } }
+        return texts
+    }
+
+    /// A replica gets the deadlines of fields as commands, because Redis and Valkey store them in different formats,
+    /// and older releases in none. If the dump `isFinal`, it has to hold them.
+    func dump(_ key: WaitedKey, _ visit: PartitionVisit, isFinal: Bool, to output: inout ByteBuffer) {
+        _ = feed.take(key, in: visit.partition.pointee.index)
+        key.name.withView { name in
+            let handle = visit.key(name, database: key.database)
+            guard handle.exists else { return }
+            value.removeAll()
+            if let text = string(of: handle) {
+                value.append(DumpPayload.typeString)
+                text.withView { RDBString.append($0, to: &value) }
+            } else if let hash = handle.peekCollection(), hash.hasFieldDeadlines, isFinal {
+                RDBCollectionForm.append(fieldsOf: hash, to: &value)
+                hasDumpedFieldDeadlines = true
+            } else if let collection = handle.peekCollection() {
+                encode(collection)
+                if collection.hasFieldDeadlines { feed.note(key) }
+            }
+            layout.append(
+                key: name, value.view, database: key.database, deadline: handle.deadlineMilliseconds, to: &output)
+            if !isFinal { remember(key, handle) }
+        }
+    }
+
+    func send(_ key: WaitedKey, _ visit: PartitionVisit) {
+        guard let change = feed.take(key, in: visit.partition.pointee.index) else { return }
+        key.name.withView { name in
+            switch key.database {
+            case StoredCode.database where name == StoredCode.libraries.key:
+                commands.append("MULTI")
+                commands.append("FUNCTION", then: ["FLUSH"])
+                for text in libraries(visit) { commands.append("FUNCTION", Array("LOAD".utf8), text) }
+                commands.append("EXEC")
+            case QuotaLedger.database:
+                for database in 0..<node.clientDatabaseCount where visit.key(name, database: database).type == .quota {
+                    sendWhole(WaitedKey(database: database, name: key.name), visit.key(name, database: database))
+                }
+            case Limits.databasesMax...: break
+            default:
+                let handle = visit.key(name, database: key.database)
+                if !sendElements(change, key, handle) { sendWhole(key, handle) }
+                remember(key, handle)
+            }
+        }
+    }
+
+    /// Redis has no quotas, so it gets the remaining amount.
+    private func string(of key: KeyHandle) -> [UInt8]? {
+        if let quota = QuotaHandle(key, node.quotas, steadyMilliseconds: SystemClock.monotonicMilliseconds) {
+            return Array("\(quota.remaining)".utf8)
+        }
+        return key.bytes(of: key.peek())?.array
+    }
+
+    private func encode(_ collection: CollectionHandle) {
+        RDBCollectionForm.append(collection.type, parts: collection.partCount, to: &value) {
+            collection.forEachPart($0)
+        }
+    }
+
+    private func remember(_ key: WaitedKey, _ handle: KeyHandle) {
+        let collection = handle.peekCollection()
+        let outline = collection.flatMap { $0.count >= Self.largeCountMin ? Outline($0) : nil }
+        if outline != nil || !outlines.isEmpty { outlines[key] = outline }
+        guard let description = handle.describe(), let deadline = description.deadlineMilliseconds,
+            description.stamp.unixMilliseconds >= deadline
+        else { return }
+        dueKeys[key] = deadline
+    }
+
+    private func sendWhole(_ key: WaitedKey, _ handle: KeyHandle) {
+        commands.select(key.database)
+        guard handle.exists else { return commands.append("DEL", key.name) }
+        let deadline = handle.deadlineMilliseconds.map { "\($0)" }
+        if let text = string(of: handle) {
+            return commands.append("SET", key.name, text, then: deadline.map { ["PXAT", $0] } ?? [])
+        }
+        guard let collection = handle.peekCollection() else { return }
+        if collection.count >= Self.largeCountMin { hasReadLargeKey = true }
+        value.removeAll()
+        encode(collection)
+        DumpPayload.finish(&value)
+        commands.append("RESTORE", key.name, Array((deadline ?? "0").utf8), value.array, then: ["REPLACE", "ABSTTL"])
+        value.removeAll()
+        value.shrink(to: 1 << 20)
+        guard collection.hasFieldDeadlines else { return }
+        collection.forEach { commands.expire($0.name.array, of: key.name, at: $0.deadlineMilliseconds) }
+    }
+
+    /// False if the key has to be sent whole, which replaces anything that this has sent.
+    private func sendElements(_ change: KeyChange, _ key: WaitedKey, _ handle: KeyHandle) -> Bool {
+        guard let outline = outlines[key], change.type == outline.type,
+            outline.deadline ?? .max > handle.nowMilliseconds, let collection = handle.peekCollection(),
+            collection.type == outline.type, !collection.isContested
+        else { return false }
+        commands.select(key.database)
+        let update = CollectionUpdate(
+            key: key.name, collection: collection, changed: change.elements, commands: commands)
+        guard update.send(since: outline) else { return false }
+        let deadline = handle.deadlineMilliseconds
+        if let deadline, deadline != outline.deadline { commands.append("PEXPIREAT", key.name, then: ["\(deadline)"]) }
+        if deadline == nil, outline.deadline != nil { commands.append("PERSIST", key.name) }
+        return true
+    }
+}
+
+extension ReplicaCommands {
+    /// A replica without this command logs an error and continues. It gets the hash again when the field has expired.
+    func expire(_ field: [UInt8], of key: [UInt8], at deadline: Int64?) {
+        guard let deadline else { return }
+        append("HPEXPIREAT", key, Array("\(deadline)".utf8), Array("FIELDS".utf8), Array("1".utf8), field)
+    }
+}

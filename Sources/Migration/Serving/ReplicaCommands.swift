@@ -1,0 +1,37 @@
+/// The commands for a Redis replica, encoded.
+import Base
+
+final class ReplicaCommands {
+    var bytes = ByteBuffer(capacity: 64 << 10)
+    private var database = -1
+
+    func select(_ database: Int) {
+        if database == self.database { return }
+        self.database = database
+        append("SELECT", Array("\(database)".utf8))
+    }
+
+    /// The caller adds exactly `count` arguments.
+    func begin(_ name: StaticString, count: Int) {
+        bytes.append(UInt8(ascii: "*"))
+        bytes.append(decimal: count + 1)
+        bytes.append("\r\n")
+        add(ByteView(name))
+    }
+
+    func add(_ argument: ByteView) {
+        bytes.append(UInt8(ascii: "$"))
+        bytes.append(decimal: argument.count)
+        bytes.append("\r\n")
+        bytes.append(argument)
+        bytes.append("\r\n")
+    }
+
+    func add(words: some Sequence<String>) { for word in words { word.withBytes(add) } }
+
+    func append(_ name: StaticString, _ arguments: [UInt8]..., then words: [String] = []) {
+        begin(name, count: arguments.count + words.count)
+        for argument in arguments { argument.withView(add) }
+        add(words: words)
+    }
+}

@@ -1,0 +1,95 @@
+/// The socket of a Redis replica. Sending waits for room; the replica's input is only its acknowledgements.
+import Base
+import OS
+import RESP
+import TLS
+
+struct ReplicaFailure: Error {
+    let reason: String
+
+    init(_ reason: String) { self.reason = reason }
+
+    static func wrapping<Value, Failure: Error>(_ body: () throws(Failure) -> Value) throws(ReplicaFailure) -> Value {
+        do { return try body() } catch { throw ReplicaFailure("\(error)") }
+    }
+}
+
+/// An event loop creates it and then leaves it to the replica's thread.
+final class ReplicaLink: @unchecked Sendable {
+    private let socket: Int32
+    private let tls: TLSStream?
+    private var input = ByteBuffer(capacity: 1024)
+    private var parser = RequestParser()
+    private var arguments = ArgumentList(capacity: 16)
+    private var lastInputMilliseconds = SystemClock.monotonicMilliseconds
+    private(set) var acknowledgedOffset: Int64 = 0
+
+    /// Redis' default for repl-timeout.
+    private static let silenceSecondsMax: Int64 = 60
+    private static let inputBytesMax = 16 << 10
+
+    init(_ socket: Int32, _ tls: TLSStream?) { (self.socket, self.tls) = (socket, tls) }
+
+    deinit {
+        tls?.end()
+        Socket.close(socket)
+    }
+
+    var silentSeconds: Int64 { (SystemClock.monotonicMilliseconds - lastInputMilliseconds) / 1000 }
+
+    func restartTimer() { lastInputMilliseconds = SystemClock.monotonicMilliseconds }
+
+    func send(_ text: String) throws(ReplicaFailure) {
+        try Array(text.utf8).withView { (bytes) throws(ReplicaFailure) in try send(bytes) }
+    }
+
+    func send(_ bytes: ByteView) throws(ReplicaFailure) {
+        var (rest, lastProgress) = (bytes, SystemClock.monotonicMilliseconds)
+        while !rest.isEmpty {
+            let count = tls?.send(rest) ?? Socket.send(socket, rest)
+            if count >= 0 {
+                (rest, lastProgress) = (rest.dropFirst(count), SystemClock.monotonicMilliseconds)
+                continue
+            }
+            guard count == Errno.wouldBlock else { throw ReplicaFailure("the connection broke") }
+            // A replica that loads a dump reads nothing, but sends empty lines.
+            try receive(expectsOffsets: false)
+            guard
+                (SystemClock.monotonicMilliseconds - lastProgress) / 1000 < Self.silenceSecondsMax
+                    || silentSeconds < Self.silenceSecondsMax
+            else { throw ReplicaFailure("it has read nothing for \(Self.silenceSecondsMax) seconds") }
+            _ = Readiness.wait(socket, writing: true, timeoutMilliseconds: 1000)
+        }
+    }
+
+    func receive(expectsOffsets: Bool) throws(ReplicaFailure) {
+        input.reserve(1024)
+        let count =
+            tls?.receive(into: input.writable, count: input.writableCount)
+            ?? Socket.receive(socket, into: input.writable, count: input.writableCount)
+        if count == Errno.wouldBlock {
+            guard expectsOffsets, silentSeconds >= Self.silenceSecondsMax else { return }
+            throw ReplicaFailure("it has sent nothing for \(Self.silenceSecondsMax) seconds")
+        }
+        guard count > 0 else { throw ReplicaFailure("it has disconnected") }
+        input.commit(count)
+        restartTimer()
+        while case .command(let range, _) = parser.next(input.view, into: &arguments, limits: ParserLimits()) {
+            guard range.count >= 3, arguments.bytes(at: range.lowerBound + 1, in: input.view).equalsIgnoringCase("ack")
+            else { continue }
+            acknowledgedOffset = max(arguments.bytes(at: range.lowerBound + 2, in: input.view).canonicalInteger ?? 0, 0)
+        }
+        input.consume(parser.finishBatch(&arguments))
+        if input.count > Self.inputBytesMax {
+            throw ReplicaFailure("it has sent something other than acknowledgements")
+        }
+    }
+
+    /// Closing a socket with unread input would reset the connection, and the end of the dump could be lost.
+    func awaitClose() {
+        let end = SystemClock.monotonicMilliseconds + Self.silenceSecondsMax * 1000
+        while SystemClock.monotonicMilliseconds < end, (try? receive(expectsOffsets: false)) != nil {
+            _ = Readiness.wait(socket, timeoutMilliseconds: 1000)
+        }
+    }
+}

@@ -1,0 +1,193 @@
+/// The thread that serves one Redis replica, or `redis-cli --rdb`: a dump, then the keys that change in any region.
+///
+/// The dump is no picture of one moment, so an operation sent after it could count twice. `KeyEncoder` therefore sends
+/// values as they are now. A replica may miss values in between, and sees a transaction key by key.
+import Base
+import CRDT
+import Client
+import Commands
+import Core
+import Engine
+import NodeState
+import OS
+import Options
+import RDB
+import TLS
+
+public final class ReplicaServer {
+    private let host: MigrationHost
+    private let link: ReplicaLink
+    private let request: SyncRequest
+    private let user: User
+    private let feed: ChangeFeed
+    private let client: DirectClient<HostLocking>
+    private let encoder: KeyEncoder
+    private var nextCheckMilliseconds: Int64 = 0
+    private var nextPingMilliseconds: Int64 = 0
+    private var isPreparingDump = true
+
+    private static let chunkBytes = 256 << 10
+
+    /// Takes over the socket.
+    public static func start(
+        _ host: MigrationHost, _ socket: Int32, _ tls: TLSStream?, _ request: SyncRequest, from address: String,
+        as user: User
+    ) {
+        let link = ReplicaLink(socket, tls)
+        guard let feed = host.node.listeners.replicas.add() else { return }
+        let hostName = address.prefix(upTo: address.lastIndex(of: ":") ?? address.endIndex)
+        feed.update { ($0.host, $0.port) = (hostName.filter { !"[]".contains($0) }, request.listeningPort) }
+        do throws(SystemError) {
+            _ = try Thread.start(name: "a2-replica") {
+                host.notice("sending a dump to the Redis replica \(address)")
+                do throws(ReplicaFailure) { try ReplicaServer(host, link, request, user, feed).serve() } catch {
+                    host.notice("closed the link to the Redis replica \(address): \(error.reason)")
+                }
+                host.node.listeners.replicas.remove(feed)
+            }
+        } catch {
+            host.node.listeners.replicas.remove(feed)
+            host.warn("cannot serve the Redis replica \(address): \(error)")
+        }
+    }
+
+    private init(_ host: MigrationHost, _ link: ReplicaLink, _ request: SyncRequest, _ user: User, _ feed: ChangeFeed) {
+        (self.host, self.link, self.request, self.user, self.feed) = (host, link, request, user, feed)
+        client = host.client(replaysPrimary: false)
+        encoder = KeyEncoder(host.node, feed)
+    }
+
+    private func serve() throws(ReplicaFailure) {
+        // Offsets count the bytes of this link, so each link has its own id.
+        let id = Entropy.bytes(20).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        if request.hasOffsets { try link.send("+FULLRESYNC \(id) 0\r\n") }
+        try send(try prepareDump())
+        guard request.scope == .stream else { return link.awaitClose() }
+        feed.update { $0.isOnline = true }
+        while true {
+            let start = SystemClock.monotonicMilliseconds
+            let hasSent = try sendChanges()
+            try check()
+            // Large keys are read under their partition's lock, and may have changed again already.
+            let pause =
+                encoder.takeHasReadLargeKey() ? 4 * (SystemClock.monotonicMilliseconds - start) : hasSent ? 1 : 5
+            MigrationHost.sleep(milliseconds: Int(min(pause, 5000)))
+        }
+    }
+
+    /// Call often. Once a second it keeps the link alive, and ends it if the replica's rights have been revoked.
+    private func check() throws(ReplicaFailure) {
+        let (node, now) = (host.node, SystemClock.monotonicMilliseconds)
+        if request.scope == .stream, let reason = feed.breakReason {
+            throw ReplicaFailure("\(reason); it needs a new dump")
+        }
+        if let obstacle = node.obstacleToRedisReplication { throw ReplicaFailure(obstacle) }
+        if node.isLoading { throw ReplicaFailure("this node is loading its data") }
+        try link.receive(expectsOffsets: request.hasOffsets && !isPreparingDump)
+        feed.update { ($0.acknowledgedOffset, $0.silentSeconds) = (link.acknowledgedOffset, link.silentSeconds) }
+        guard now >= nextCheckMilliseconds else { return }
+        nextCheckMilliseconds = now + 1000
+        var isAllowed = false
+        if let current = node.users[user.name], current.continues(user) {
+            let command: [[UInt8]] = request.hasOffsets ? .init(words: "PSYNC", "?", "-1") : .init(words: "SYNC")
+            Transaction(words: command).forEach { isAllowed = current.access?.denial($0, $1) == nil }
+        }
+        guard isAllowed else { throw ReplicaFailure("its user may no longer replicate") }
+        if isPreparingDump { return try link.send("\n") }
+        guard now >= nextPingMilliseconds else { return }
+        nextPingMilliseconds = now + 5000
+        encoder.commands.append("PING")
+        try flush()
+    }
+
+    // MARK: The dump
+
+    /// The keys, without header and end. They go to a file first, because the header depends on them, and so that a
+    /// slow replica does not stretch the time in which changes accumulate.
+    private func prepareDump() throws(ReplicaFailure) -> SpoolFile {
+        let file = try ReplicaFailure.wrapping { try SpoolFile(in: host.spoolDirectory) }
+        var output = ByteBuffer(capacity: Self.chunkBytes)
+        for text in client.visit(StoredCode.partition, encoder.libraries) {
+            text.withView { RDBLayout.append(library: $0, to: &output) }
+        }
+        for partition in 0..<(request.scope == .functions ? 0 : Slots.partitionCount) {
+            client.setClock(SystemClock.wallMilliseconds)
+            for database in 0..<host.node.clientDatabaseCount {
+                var cursor: UInt64? = 0
+                while let at = cursor {
+                    cursor = client.visit(partition) { dumpSlice(database, from: at, $0, &output) }
+                    guard output.count >= Self.chunkBytes else { continue }
+                    try ReplicaFailure.wrapping { try file.append(output.view) }
+                    output.removeAll()
+                    client.setClock(SystemClock.wallMilliseconds)
+                    try check()
+                }
+            }
+        }
+        output.append(RDBLayout.endMarker)
+        try ReplicaFailure.wrapping { try file.append(output.view) }
+        return file
+    }
+
+    private func dumpSlice(_ database: Int, from start: UInt64, _ visit: PartitionVisit, _ output: inout ByteBuffer)
+        -> UInt64?
+    {
+        var (names, cursor): ([[UInt8]], UInt64?) = ([], start)
+        for _ in 0..<8 {
+            guard let at = cursor else { break }
+            cursor = visit.visitKeys(database, from: at) { names.append($0.name.array) }
+        }
+        for name in names {
+            encoder.dump(
+                WaitedKey(database: database, name: name), visit, isFinal: request.scope != .stream, to: &output)
+        }
+        return cursor
+    }
+
+    private func send(_ file: SpoolFile) throws(ReplicaFailure) {
+        var chunk = ByteBuffer(capacity: Self.chunkBytes)
+        let version = encoder.hasDumpedFieldDeadlines ? DumpPayload.versionOfFieldDeadlines : DumpPayload.versionWritten
+        RDBLayout.appendHeader(
+            version: Int(version), writtenBy: Version.number, nowMilliseconds: SystemClock.wallMilliseconds, to: &chunk)
+        try link.send("$\(chunk.count + file.count + 8)\r\n")
+        var (offset, checksum) = (0, UInt64(0))
+        while offset < file.count {
+            offset += try ReplicaFailure.wrapping { try file.read(at: offset, into: &chunk, count: Self.chunkBytes) }
+            checksum = crc64(chunk.view, continuing: checksum)
+            if offset == file.count { chunk.append(littleEndian: checksum) }
+            try link.send(chunk.view)
+            chunk.removeAll()
+        }
+        isPreparingDump = false
+        link.restartTimer()
+    }
+
+    // MARK: Changes
+
+    private func sendChanges() throws(ReplicaFailure) -> Bool {
+        encoder.noteDueKeys(at: SystemClock.wallMilliseconds)
+        guard feed.report.pendingKeys > 0 else { return false }
+        for partition in 0..<Slots.partitionCount {
+            for key in feed.changedKeys(in: partition) {
+                client.visit(partition) { visit in
+                    // Read under the lock, so that it is no earlier than the expiry that was announced.
+                    client.setClock(SystemClock.wallMilliseconds)
+                    encoder.send(key, visit)
+                }
+                guard encoder.commands.bytes.count >= Self.chunkBytes else { continue }
+                try flush()
+                try check()
+            }
+        }
+        try flush()
+        host.announceWrites()
+        return true
+    }
+
+    private func flush() throws(ReplicaFailure) {
+        feed.update { $0.sentOffset += Int64(encoder.commands.bytes.count) }
+        try link.send(encoder.commands.bytes.view)
+        encoder.commands.bytes.removeAll()
+        encoder.commands.bytes.shrink(to: 4 * Self.chunkBytes)
+    }
+}

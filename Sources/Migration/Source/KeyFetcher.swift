@@ -1,0 +1,86 @@
+/// Reads the keys of a running server with SCAN, DUMP and PEXPIRETIME (PTTL before Redis 7.0).
+import Base
+import Client
+import NodeState
+import OS
+import RESP
+
+public final class KeyFetcher {
+    public let connection: Connection
+    private var selected = 0
+    private let hasExpireTime: Bool
+
+    public struct Dump: Equatable {
+        public let payload: [UInt8]
+        public let deadline: Int64?
+    }
+
+    public init(_ connection: Connection) throws(ClientError) {
+        self.connection = connection
+        selected = connection.endpoint.database
+        // A shard that has the command may answer MOVED.
+        hasExpireTime = try connection.call("PEXPIRETIME", "").errorText?.hasPrefix("MOVED") ?? true
+    }
+
+    /// The number of keys in each database that has any, ascending by database.
+    public func keyCounts() throws(ClientError) -> [(database: Int, keys: Int)] {
+        let fields = InfoText(try connection.reply(to: .init(words: "INFO", "keyspace")).text ?? "").sections
+        return fields.flatMap(\.fields).compactMap { field in
+            guard field.name.hasPrefix("db"), let database = Int(field.name.dropFirst(2)), database >= 0 else {
+                return nil
+            }
+            let keys = InfoText.parts(of: field.value).first { $0.name == "keys" }.flatMap { UInt32($0.value) }
+            return (database, Int(keys ?? 0))
+        }
+    }
+
+    public func select(_ database: Int) throws(ClientError) {
+        if database == selected { return }
+        _ = try connection.reply(to: .init(words: "SELECT", "\(database)"))
+        selected = database
+    }
+
+    /// Start with the cursor "0"; it is nil after the last names. A name may be returned twice.
+    public func scan(_ database: Int, _ cursor: inout String?) throws(ClientError) -> [[UInt8]] {
+        try select(database)
+        let reply = try connection.reply(to: .init(words: "SCAN", cursor ?? "0", "COUNT", "256"))
+        guard let parts = reply.elements, parts.count == 2, let next = parts[0].text,
+            let names = parts[1].elements?.compactMap(\.bytes)
+        else { throw .malformedReply("\(connection.endpoint): unexpected reply to SCAN") }
+        cursor = next == "0" ? nil : next
+        return names
+    }
+
+    /// Nil for a key that does not exist.
+    public func dumps(of names: [[UInt8]], in database: Int) throws(ClientError) -> [Dump?] {
+        try select(database)
+        let base = hasExpireTime ? 0 : SystemClock.wallMilliseconds
+        let questions: [[UInt8]] = .init(words: "DUMP", hasExpireTime ? "PEXPIRETIME" : "PTTL")
+        let replies = try connection.pipeline(
+            names.flatMap { [[questions[0], $0], [questions[1], $0]] }, timeoutMilliseconds: 120_000)
+        if let error = replies.lazy.compactMap(\.errorText).first {
+            throw .refused("\(connection.endpoint): DUMP or its deadline: \(error)")
+        }
+        var dumps: [Dump?] = []
+        for index in stride(from: 0, to: replies.count, by: 2) {
+            guard let left = replies[index + 1].integer, replies[index].isNull || replies[index].bytes != nil else {
+                throw .malformedReply("\(connection.endpoint): unexpected reply to DUMP or to the TTL query")
+            }
+            // -2: the key has expired or was deleted between the two commands.
+            let payload = replies[index].isNull || left == -2 ? nil : replies[index].bytes
+            dumps.append(payload.map { Dump(payload: $0, deadline: left < 0 ? nil : base + min(left, .max - base)) })
+        }
+        return dumps
+    }
+
+    public func libraries() throws(ClientError) -> [LibraryText] {
+        let reply = try connection.call("FUNCTION", "DUMP", timeoutMilliseconds: 60_000)
+        // Redis has functions since 7.0.
+        if reply.errorText?.hasPrefix("ERR unknown command") == true { return [] }
+        guard !reply.isError, let libraries = (reply.bytes ?? []).withView({ try? LibraryText.all(inPayload: $0) })
+        else {
+            throw .refused("\(connection.endpoint): FUNCTION DUMP: \(reply.errorText ?? "a2 cannot read its payload")")
+        }
+        return libraries
+    }
+}

@@ -1,0 +1,47 @@
+/// A file without a name, for a dump or for commands that arrive faster than they are applied.
+import Base
+import OS
+
+final class SpoolFile {
+    private let file: Int32
+    private let directory: String
+    private(set) var count = 0
+
+    init(in directory: String) throws(SystemError) {
+        let path = "\(directory)/spool-\(String(Entropy.seed, radix: 16))"
+        let file = RawFile.open(path, for: .creating, permissions: 0o600)
+        if file < 0 { throw SystemError(operation: "create a temporary file in \(directory)", errno: -file) }
+        _ = RawFile.remove(path)
+        (self.file, self.directory) = (file, directory)
+    }
+
+    deinit { RawFile.close(file) }
+
+    private func failure(_ action: String, _ result: Int) -> SystemError {
+        SystemError(operation: "\(action) a temporary file in \(directory)", errno: Int32(clamping: -result))
+    }
+
+    func append(_ bytes: ByteView) throws(SystemError) {
+        var rest = bytes
+        while !rest.isEmpty {
+            let written = RawFile.write(file, rest, at: count)
+            if written < 0 { throw failure("write", written) }
+            count += written
+            rest = rest.dropFirst(written)
+        }
+    }
+
+    /// Returns the number of bytes read; 0 at the end.
+    func read(at offset: Int, into bytes: UnsafeMutablePointer<UInt8>, count wanted: Int) throws(SystemError) -> Int {
+        let got = RawFile.read(file, at: offset, into: bytes, count: min(wanted, count - offset))
+        if got < 0 { throw failure("read", got) }
+        return got
+    }
+
+    func read(at offset: Int, into buffer: inout ByteBuffer, count wanted: Int) throws(SystemError) -> Int {
+        buffer.reserve(wanted)
+        let got = try read(at: offset, into: buffer.writable, count: wanted)
+        buffer.commit(got)
+        return got
+    }
+}

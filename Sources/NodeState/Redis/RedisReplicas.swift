@@ -1,0 +1,146 @@
+/// The Redis replicas that follow this node, and for each the keys that have changed since it was last sent them.
+///
+/// A change is noted under the lock of its partition, and taken under that lock when the key is read. So a note always
+/// describes the difference between the key and its last reading, whichever node made the write.
+import Base
+import CRDT
+import Engine
+
+/// What a client has asked for with REPLCONF and SYNC or PSYNC.
+public struct SyncRequest: Sendable {
+    public enum Scope: Sendable { case stream, dump, functions }
+
+    public var scope = Scope.stream
+    public var listeningPort: UInt16 = 0
+    /// PSYNC: the replica expects a replication id, and acknowledges offsets.
+    public var hasOffsets = false
+
+    public init() {}
+}
+
+public struct KeyChange: Sendable {
+    /// Set if only some elements of a collection of this type have changed, and perhaps its deadline.
+    public private(set) var type: ValueType?
+    public private(set) var elements: Set<[UInt8]> = []
+    fileprivate private(set) var bytes = 0
+
+    fileprivate init(_ type: ValueType?) { self.type = type }
+
+    /// Returns the change in `bytes`.
+    fileprivate mutating func add(_ changed: ValueType?, _ element: [UInt8]?) -> Int {
+        let before = bytes
+        if changed != type || type == nil {
+            self = KeyChange(nil)
+        } else if let element, elements.insert(element).inserted {
+            bytes += element.count + ChangeFeed.overheadBytes
+        }
+        return bytes - before
+    }
+}
+
+public struct ReplicaReport: Sendable {
+    public var host = ""
+    public var port: UInt16 = 0
+    public var isOnline = false
+    public var sentOffset: Int64 = 0
+    public var acknowledgedOffset: Int64 = 0
+    public var silentSeconds: Int64 = 0
+    /// Changed keys that have not been sent yet.
+    public var pendingKeys = 0
+}
+
+public final class ChangeFeed: Sendable {
+    private struct State {
+        var changes = [[WaitedKey: KeyChange]](repeating: [:], count: Slots.partitionCount)
+        var bytes = 0
+        var report = ReplicaReport()
+        var breakReason: String?
+    }
+
+    private let state = Guarded(State())
+
+    fileprivate static let overheadBytes = 80
+    private static let bytesMax = 256 << 20
+
+    /// Why the changes are no longer complete, so that the replica needs a new dump.
+    public var breakReason: String? { state.withLock { $0.breakReason } }
+
+    public var report: ReplicaReport { state.withLock { $0.report } }
+
+    public func update(_ change: (inout ReplicaReport) -> Void) { state.withLock { change(&$0.report) } }
+
+    public func note(_ key: WaitedKey, type: ValueType? = nil, element: [UInt8]? = nil) {
+        let partition = key.partition
+        state.withLock { state in
+            guard state.breakReason == nil else { return }
+            let count = state.changes[partition].count
+            let grownBytes = state.changes[partition][key, default: KeyChange(type)].add(type, element)
+            state.bytes += grownBytes
+            if state.changes[partition].count > count {
+                state.bytes += key.name.count + Self.overheadBytes
+                state.report.pendingKeys += 1
+            }
+            if state.bytes > Self.bytesMax { Self.breakOff(&state, "it has fallen too far behind") }
+        }
+    }
+
+    /// The key's partition must be locked.
+    public func take(_ key: WaitedKey, in partition: Int) -> KeyChange? {
+        state.withLock { state in
+            guard let change = state.changes[partition].removeValue(forKey: key) else { return nil }
+            state.bytes -= key.name.count + Self.overheadBytes + change.bytes
+            state.report.pendingKeys -= 1
+            // Listing the keys of an emptied dictionary would take as long as when it was largest.
+            if state.changes[partition].isEmpty { state.changes[partition] = [:] }
+            return change
+        }
+    }
+
+    public func changedKeys(in partition: Int) -> [WaitedKey] { state.withLock { Array($0.changes[partition].keys) } }
+
+    fileprivate func noteFlush() { state.withLock { Self.breakOff(&$0, "a database was flushed") } }
+
+    private static func breakOff(_ state: inout State, _ reason: String) {
+        if state.breakReason != nil { return }
+        state.breakReason = reason
+        state.changes = state.changes.map { _ in [:] }
+    }
+}
+
+public final class RedisReplicas: Sendable {
+    private let audience: Audience
+    private let feeds = Guarded<[ChangeFeed]>([])
+
+    /// Each has a thread, a temporary file and its own notes.
+    public static let countMax = 8
+
+    init(_ audience: Audience) { self.audience = audience }
+
+    public var reports: [ReplicaReport] { feeds.withLock { $0 }.map(\.report) }
+
+    /// Nil if there are too many.
+    public func add() -> ChangeFeed? {
+        feeds.withLock { feeds in
+            guard feeds.count < Self.countMax else { return nil }
+            let feed = ChangeFeed()
+            feeds.append(feed)
+            audience[.redisReplicas] = true
+            return feed
+        }
+    }
+
+    public func remove(_ feed: ChangeFeed) {
+        feeds.withLock { feeds in
+            feeds.removeAll { $0 === feed }
+            audience[.redisReplicas] = !feeds.isEmpty
+        }
+    }
+
+    public func note(_ key: WaitedKey, type: ValueType?, element: [UInt8]?) {
+        if key.database == StoredUsers.database { return }
+        for feed in feeds.withLock({ $0 }) { feed.note(key, type: type, element: element) }
+    }
+
+    /// A local flush does not name its keys.
+    public func noteFlush() { for feed in feeds.withLock({ $0 }) { feed.noteFlush() } }
+}

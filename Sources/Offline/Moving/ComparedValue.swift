@@ -1,0 +1,105 @@
+/// A key reduced to what a2 and Redis must agree on, whatever the encoding or the order in which each stores it.
+import Base
+import CRDT
+import RDB
+
+struct ComparedValue: Equatable {
+    private let fingerprint: UInt128
+    private let type: ValueType
+    private let deadline: Int64?
+    /// Kept only for --values.
+    private let elements: [[[UInt8]]]
+
+    static func == (left: ComparedValue, right: ComparedValue) -> Bool { left.fingerprint == right.fingerprint }
+
+    /// Nil if the key has expired.
+    init?(_ key: VisibleKey, at now: Int64, isShown: Bool) {
+        guard key.deadline ?? .max > now else { return nil }
+        var (type, parts): (ValueType, [[UInt8]])
+        switch key.value {
+        case .string(let bytes): (type, parts) = (.string, [Self.canonical(string: bytes)])
+        // Redis has the remaining amount of a quota as a string.
+        case .collection(.quota, let image): (type, parts) = (.string, image.suffix(1))
+        case .collection(let found, let elements): (type, parts) = (found, elements)
+        }
+        var elements: [[[UInt8]]] = type == .stream ? Self.elements(ofStream: parts) : []
+        if type != .stream {
+            let width = type.hasPairs ? 2 : 1
+            elements = stride(from: 0, to: parts.count, by: width).map { Array(parts[$0..<$0 + width]) }
+        }
+        if type == .sortedSet {
+            // Adding zero turns -0 into 0.
+            elements = elements.map { [$0[0], Array("\(($0[1].withView { Double(text: $0) } ?? 0) + 0)".utf8)] }
+        }
+        if type == .hash {
+            elements = elements.filter { key.fieldDeadlines[$0[0]] ?? .max > now }
+            elements = elements.map { $0 + (key.fieldDeadlines[$0[0]].map { [Array("until \($0)".utf8)] } ?? []) }
+        }
+        if elements.isEmpty { return nil }
+        if type != .list { elements.sort { $0[0].lexicographicallyPrecedes($1[0]) } }
+        var sum = Fingerprint(key: (UInt64(type.rawValue), UInt64(bitPattern: key.deadline ?? 0)))
+        for element in elements {
+            sum.combine(UInt64(element.count))
+            for part in element {
+                sum.combine(UInt64(part.count))
+                part.withView { sum.combine($0) }
+            }
+        }
+        fingerprint = sum.finish()
+        (self.type, deadline, self.elements) = (type, key.deadline, isShown ? elements : [])
+    }
+
+    /// The elements that the other side lacks, or of a list those from the first difference on.
+    func shown(against other: ComparedValue?) -> String {
+        let others = other?.type == type ? other?.elements ?? [] : []
+        let known = Set(others)
+        let own =
+            type == .list || type == .string
+            ? Array(elements.dropFirst(type == .list ? zip(elements, others).prefix { $0 == $1 }.count : 0))
+            : elements.filter { !known.contains($0) }
+        var words = ["\(type.name)"] + own.prefix(16).joined().map { $0.withView(\.quoted) }
+        if own.count < elements.count || own.count > 16 { words.append("(\(elements.count) elements in all)") }
+        return (words + (deadline.map { ["until \(TimeText.utc($0))"] } ?? [])).joined(separator: " ")
+    }
+
+    /// A HyperLogLog has two encodings and a cached count.
+    private static func canonical(string bytes: [UInt8]) -> [UInt8] {
+        bytes.withView { HyperLogLog.form(of: $0) != nil && HyperLogLog.forEachRun($0) { _, _, _ in } }
+            ? HyperLogLog.dense(bytes) : bytes
+    }
+
+    /// The entries, the last id, and each group's position and pending entries. Writing the cells in the RDB format
+    /// and reading them again merges those of several regions.
+    private static func elements(ofStream cells: [[UInt8]]) -> [[[UInt8]]] {
+        var payload = ByteBuffer()
+        RDBCollectionForm.append(.stream, parts: cells.count, to: &payload) { show in
+            for cell in cells { cell.withView(show) }
+        }
+        DumpPayload.finish(&payload)
+        guard let (_, reader) = try? RDBReader.read(payload: payload.view, of: .empty) else { return [cells] }
+        var (elements, merged) = ([[[UInt8]]](), ByteReader(reader.value))
+        while !merged.isAtEnd {
+            let (name, value) = (merged.lengthPrefixed(), merged.lengthPrefixed())
+            if StreamName.isOfEntry(name) {
+                let entry = StreamEntry(name: name, value: value)
+                var parts = [Array(("\(entry.id)" + (entry.lane > 0 ? " (\(entry.lane))" : "")).utf8)]
+                entry.forEachPart { parts.append($0.array) }
+                elements.append(parts)
+                continue
+            }
+            switch StreamName(rawValue: name[0]) {
+            case .ledger: elements.append([Array("last id \(StreamLedger(value).top)".utf8)])
+            case .group:
+                elements.append([Array("group ".utf8) + name.dropFirst(1).raw, Array("\(GroupStart(value).id)".utf8)])
+            case .pending:
+                let group = name.slice(2, name.count - 2 - StreamID.byteCount)
+                elements.append([
+                    Array("pending \(StreamID(endOf: name)) in ".utf8) + group.raw, StreamClaim(value).consumer,
+                ])
+            default: break
+            }
+        }
+        withExtendedLifetime(reader) {}
+        return elements
+    }
+}

@@ -1,0 +1,128 @@
+/// `a2 migrate`: check, copy, follow, verify, switch. The node does the copying, so the tool may end at any step and
+/// continues when it is run again.
+import Base
+import Client
+import Migration
+import NodeState
+import OS
+import Options
+import RESP
+
+public enum MigrateMain {
+    public static func run(_ arguments: Options.Arguments) -> Int32 {
+        Tool.run(arguments) { tool in try Move(tool).run() }
+    }
+}
+
+private final class Move {
+    private let tool: Tool
+    private let endpoint: Endpoint
+    private let source: LiveRedis
+    private let target: LiveRedis
+    private let node: FollowingNode
+
+    init(_ tool: Tool) throws {
+        guard let into = tool.value("into") else {
+            throw UsageError("migrate needs --into URI, a node of the a2 cluster")
+        }
+        self.tool = tool
+        endpoint = try NodeAccess.endpoint(try tool.operand(0, "SOURCE"), tool.arguments)
+        source = try LiveRedis(try NodeAccess.connect(endpoint, tool: "migrate"), ImportRules(tool), tool)
+        let connection = try NodeAccess.connect(into, tool.arguments)
+        guard try connection.info()["a2_version"] != nil else {
+            throw UsageError("\(connection.endpoint) is not an a2 node")
+        }
+        target = try LiveRedis(connection, ImportRules(tool), tool)
+        node = FollowingNode(connection, sources: source.connections)
+    }
+
+    private func step(_ number: Int, _ text: String) { tool.print("[\(number)/5] \(text)") }
+
+    func run() throws -> Int32 {
+        step(1, "check")
+        try check()
+        step(2, "copy")
+        try attach()
+        let keyCount = try node.awaitTransfer(Progress(tool, "copying"))
+        step(3, "follow")
+        try node.catchUp(withinMilliseconds: 3_600_000, Progress(tool, "catching up"))
+        tool.print("\(keyCount) keys were copied, and the cluster follows every write")
+        step(4, "verify")
+        var diff = try verify()
+        step(5, "switch")
+        guard confirm() else {
+            tool.print("not switched: the cluster keeps following. Run this command again with --yes to switch")
+            return ExitStatus.success
+        }
+        try node.catchUp(withinMilliseconds: 600_000, Progress(tool, "catching up"))
+        try Switch(sources: source.connections, node: node, tool: tool).run {
+            // These keys changed too often to be compared while the source took writes.
+            try diff?.recheck(source, target) {}
+            if let diff { try requireEqual(diff) }
+        }
+        return ExitStatus.success
+    }
+
+    private func check() throws {
+        let check = try SourceCheck(source, tool)
+        check.print(tool)
+        let limit = Int(try node.connection.setting("maxmemory") ?? "") ?? 0
+        let fits = limit == 0 || check.estimatedBytes <= limit
+        if !fits { tool.print("obstacle: the node's maxmemory is \(String(humanBytes: limit))") }
+        guard fits && check.obstacles.isEmpty || tool.has("ignore-obstacles") else {
+            throw ToolFailure.refused("nothing was changed: remove the obstacles, or add --ignore-obstacles")
+        }
+    }
+
+    private func attach() throws {
+        let address = try tool.value("source-address").map { try Endpoint(uri: $0) } ?? endpoint
+        guard address.socketPath == nil else {
+            throw UsageError("the node connects by TCP: give --source-address HOST:PORT")
+        }
+        if let password = endpoint.password {
+            _ = try node.connection.ask("CONFIG", "SET", "masterauth", password, "masteruser", endpoint.user ?? "")
+        }
+        if source.connections[0].isEncrypted { _ = try node.connection.ask("CONFIG", "SET", "tls-replication", "yes") }
+        let command: [[UInt8]] = .init(words: "REPLICAOF", address.host, "\(address.port)")
+        let reply = try node.connection.call(command + (tool.has("force") ? .init(words: "FORCE") : []))
+        guard let error = reply.errorText else { return }
+        throw ToolFailure.refused("\(node.connection.endpoint): \(error.replacing("FORCE", with: "--force"))")
+    }
+
+    /// The result still lists the keys that could not be compared.
+    private func verify() throws -> ValueDiff? {
+        guard !tool.has("no-verify") else {
+            tool.print("skipped")
+            return nil
+        }
+        var diff = try ValueDiff(.server(source), .server(target), tool)
+        var changing: Set<WaitedKey> = []
+        for _ in 0..<4 where !diff.differences.isEmpty {
+            changing.formUnion(try diff.recheck(source, target) { try node.catchUp(withinMilliseconds: 600_000) })
+        }
+        try requireEqual(diff, except: changing)
+        let open = diff.differences.count
+        tool.print(
+            "no difference in \(diff.comparedCount) keys"
+                + (open > 0 ? "; \(open) that change often are compared at the switch" : ""))
+        return diff
+    }
+
+    private func requireEqual(_ diff: ValueDiff, except changing: Set<WaitedKey> = []) throws(ToolFailure) {
+        let different = diff.sorted.filter { !changing.contains($0.key) }
+        if different.isEmpty, diff.report.isComplete { return }
+        for (key, values) in different.prefix(20) { tool.print(ValueDiff.line(key, values)) }
+        for key in diff.report.skippedKeys { tool.print("not compared: the key \(key)") }
+        throw .refused(
+            "\(different.count) keys differ, so nothing was switched. See them with a2 snapshot diff --values, or copy again with --force"
+        )
+    }
+
+    private func confirm() -> Bool {
+        if tool.has("yes") { return true }
+        guard Terminal.isTerminal(0), !tool.has("no-input") else { return false }
+        Terminal.print(
+            "The source will reject writes, and the a2 cluster will accept them. Type 'switch' to do it now: ")
+        return readLine() == "switch"
+    }
+}

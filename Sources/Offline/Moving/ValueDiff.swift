@@ -1,0 +1,171 @@
+/// `a2 snapshot diff` with Redis as one side. It keeps a fingerprint of each key of the first side in memory.
+import Base
+import CRDT
+import Client
+import Engine
+import Migration
+import NodeState
+import OS
+import Options
+import Storage
+
+enum ComparedSide {
+    case snapshot(any SnapshotSource)
+    case server(LiveRedis)
+    case dump(RDBFile)
+
+    init(_ text: String, _ tool: Tool) throws {
+        if NodeAccess.isNode(text) {
+            let connection = try NodeAccess.connect(text, tool.arguments)
+            self =
+                try connection.info()["a2_version"] == nil
+                ? .server(try LiveRedis(connection, ImportRules(tool), tool))
+                : .snapshot(try NodeSnapshot(connection, tool))
+            return
+        }
+        let isFile = text != "-" && !SnapshotOpening.isDirectory(text)
+        let magic = isFile ? String(decoding: try ByteSource(path: text).peek(6), as: UTF8.self) : ""
+        self =
+            magic.hasPrefix("REDIS") || magic == "VALKEY"
+            ? .dump(RDBFile(text, ImportRules(tool), tool)) : .snapshot(try SnapshotOpening.anything(text, tool))
+    }
+
+    /// A running node is read like Redis, so that its keys can be read again.
+    fileprivate func readByKey(_ tool: Tool) throws -> ComparedSide {
+        guard case .snapshot(let node as NodeSnapshot) = self else { return self }
+        return .server(try LiveRedis(node.connection, ImportRules(tool), tool))
+    }
+
+    fileprivate func forEachKey(_ report: inout ImportReport, _ tool: Tool, _ body: (VisibleKey) -> Void) throws {
+        switch self {
+        case .server(let server): try server.forEachKey(&report) { body($0.visible) }
+        case .dump(let file): try file.forEachKey(&report) { body($0.visible) }
+        case .snapshot(let source):
+            let rules = ImportRules(tool)
+            var losses = Losses()
+            _ = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
+                try VisibleKeys.forEach(in: state, partition: partition, at: rules.now, &losses) { key in
+                    let isLibraries = key.database == StoredCode.database && key.name == StoredCode.libraries.key
+                    if rules.wants(key.name), !key.isOfSystem || isLibraries { body(key) }
+                }
+            }
+        }
+    }
+}
+
+struct ValueDiff {
+    typealias Values = (left: ComparedValue?, right: ComparedValue?)
+
+    private(set) var differences: [WaitedKey: Values] = [:]
+    private(set) var comparedCount = 0
+    /// Keys that a2 cannot read, and which therefore differ.
+    private(set) var report = ImportReport()
+    private let isShown: Bool
+
+    init(_ left: ComparedSide, _ right: ComparedSide, _ tool: Tool) throws {
+        let (isShown, now) = (tool.arguments.invoked.name == "diff" && tool.has("values"), SystemClock.wallMilliseconds)
+        self.isShown = isShown
+        var (unmatched, found, report) = ([WaitedKey: ComparedValue](), [WaitedKey: Values](), ImportReport())
+        try left.forEachKey(&report, tool) { unmatched[$0.identity] = ComparedValue($0, at: now, isShown: isShown) }
+        comparedCount = unmatched.count
+        try right.forEachKey(&report, tool) { key in
+            let values: Values = (
+                unmatched.removeValue(forKey: key.identity), ComparedValue(key, at: now, isShown: isShown)
+            )
+            if values.left != values.right { found[key.identity] = values }
+        }
+        for (key, value) in unmatched { found[key] = (value, nil) }
+        (differences, self.report) = (found, report)
+    }
+
+    /// Reads the differing keys again, with `catchUp` between the sides, and forgets those that have become equal.
+    /// Returns those that the left side has changed meanwhile, about which nothing can be said.
+    @discardableResult
+    mutating func recheck(_ left: LiveRedis, _ right: LiveRedis, catchUp: () throws -> Void) throws -> Set<WaitedKey> {
+        let keys = Array(differences.keys)
+        let before = try values(of: keys, left)
+        try catchUp()
+        let (copies, after) = (try values(of: keys, right), try values(of: keys, left))
+        for key in keys {
+            differences[key] = copies[key] == before[key] || copies[key] == after[key] ? nil : (after[key], copies[key])
+        }
+        return Set(differences.keys.filter { before[$0] != after[$0] })
+    }
+
+    private func values(of keys: [WaitedKey], _ server: LiveRedis) throws -> [WaitedKey: ComparedValue] {
+        var values: [WaitedKey: ComparedValue] = [:]
+        try server.read(keys) { key in
+            let visible = key.visible
+            values[visible.identity] = ComparedValue(visible, at: SystemClock.wallMilliseconds, isShown: isShown)
+        }
+        return values
+    }
+
+    var sorted: [(key: WaitedKey, value: Values)] {
+        differences.sorted {
+            $0.key.database == $1.key.database
+                ? $0.key.name.lexicographicallyPrecedes($1.key.name) : $0.key.database < $1.key.database
+        }
+    }
+
+    static func line(_ key: WaitedKey, _ values: Values) -> String {
+        "\(values.left == nil ? "+" : values.right == nil ? "-" : "~") \(key.database) \(DiffVerb.quoted(key.name))"
+    }
+
+    static func run(_ first: ComparedSide, _ second: ComparedSide, _ tool: Tool) throws -> Int32 {
+        if tool.has("meta") { throw UsageError("--meta compares timestamps, which Redis does not have") }
+        let limit = try tool.arguments.integer("limit", in: 1...Int.max) ?? .max
+        let (left, right) = (try first.readByKey(tool), try second.readByKey(tool))
+        var diff = try ValueDiff(left, right, tool)
+        if case .server(let left) = left, case .server(let right) = right {
+            for pause in [10, 100, 300] where !diff.differences.isEmpty {
+                try diff.recheck(left, right) { MigrationHost.sleep(milliseconds: pause) }
+            }
+        }
+        for (type, count) in diff.report.skipped where !type.hasPrefix("empty ") {
+            tool.warn("not compared, \(count): \(type)")
+        }
+        for key in diff.report.skippedKeys { tool.warn("not compared: the key \(key)") }
+        let isSame = diff.differences.isEmpty && diff.report.isComplete
+        if tool.isJSON {
+            diff.printJSON(isSame: isSame, limit: limit, tool)
+        } else {
+            diff.printText(limit: limit, tool)
+        }
+        return isSame ? ExitStatus.success : ExitStatus.negative
+    }
+
+    private func printText(limit: Int, _ tool: Tool) {
+        for (key, values) in sorted.prefix(limit) {
+            tool.print(Self.line(key, values))
+            if isShown, let left = values.left { tool.print("    < \(left.shown(against: values.right))") }
+            if isShown, let right = values.right { tool.print("    > \(right.shown(against: values.left))") }
+        }
+        if differences.count > limit { tool.note("\(differences.count - limit) more differences are not shown") }
+        if differences.isEmpty { tool.note("no difference in \(comparedCount) keys") }
+    }
+
+    private func printJSON(isSame: Bool, limit: Int, _ tool: Tool) {
+        tool.printJSON { json in
+            json.field("same", isSame)
+            json.field("compared", comparedCount)
+            json.field("differences", differences.count)
+            json.array("keys") { json in
+                for (key, values) in sorted.prefix(limit) {
+                    json.object { json in
+                        json.place(.init(database: key.database, key: key.name))
+                        json.field(
+                            "difference",
+                            values.left == nil ? "only-right" : values.right == nil ? "only-left" : "value")
+                        if isShown, let left = values.left { json.field("left", left.shown(against: values.right)) }
+                        if isShown, let right = values.right { json.field("right", right.shown(against: values.left)) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+extension VisibleKey {
+    fileprivate var identity: WaitedKey { WaitedKey(database: database, name: name.array) }
+}

@@ -1,0 +1,218 @@
+/// REPLICAOF and `a2 migrate`, against real Redis servers. A2_FOLLOW_SEED and A2_FOLLOW_ROUNDS vary the random runs.
+import Foundation
+import TestSupport
+import Testing
+
+let followSeed = UInt64(TestEnvironment.integer("A2_FOLLOW_SEED") ?? 1)
+let followRounds = TestEnvironment.integer("A2_FOLLOW_ROUNDS") ?? 5
+
+/// A replica may be a moment behind.
+func expectNoDifference(_ left: String, _ right: String, _ context: @autoclosure () -> String = "") throws {
+    var output = ""
+    let isSame = try poll(forSeconds: 20) {
+        let result = try runTool("snapshot diff \(left) \(right) --values --limit 10")
+        output = result.output
+        return result.status == .exited(0)
+    }
+    guard isSame else {
+        throw TestSupportError("seed \(followSeed): \(left) and \(right) differ:\n\(output)\(context())")
+    }
+}
+
+extension EndToEnd {
+    @Suite struct Following {
+        @Test(
+            "Two regions follow random writes through broken links and crashes of either side",
+            arguments: RedisServer.programs, [1, 3])
+        func randomWrites(program: String, shardCount: Int) throws {
+            let shards =
+                shardCount == 1
+                ? [try RedisServer(program, "--appendonly yes --appendfsync no")] : try RedisServer.cluster(program)
+            let mesh = try DurableMesh(2)
+            var writes = try RandomWrites(seed: followSeed, asking: try shards[0].connect())
+            // Every shard gets every command, and refuses those of the others.
+            func write() throws {
+                let commands = writes.next(count: 600)
+                for shard in shards { _ = try shard.connect().pipeline(commands) }
+            }
+            try write()
+            #expect(try mesh.connect(0).call("REPLICAOF", "127.0.0.1", "\(shards[0].port)", "FORCE") == .ok)
+            for round in 0..<followRounds {
+                try write()
+                let shard = shards[round % shards.count]
+                switch round % 5 {
+                case 1: try shard.connect().texts("CLIENT KILL TYPE replica")
+                case 2, 4: mesh.end(round % 5 == 2 ? 0 : 1, SIGKILL)
+                case 3:
+                    shard.kill()
+                    try shard.start()
+                    try shard.awaitCluster()
+                default: break
+                }
+                try write()
+                if round % 5 == 2 || round % 5 == 4 { try mesh.start(round % 5 == 2 ? 0 : 1) }
+                try write()
+                try mesh.connect(0).catchUp(with: shards)
+                try expectNoDifference(shards[0].address, mesh.address(round % 2), "round \(round)\n" + mesh.log(0))
+                // A new dump would hide a command that was applied twice.
+                if round % 5 == 2 {
+                    #expect(try mesh.connect(0).replication("a2_source_shard0").contains("full_transfers=0"))
+                }
+            }
+            try mesh.waitUntilEqual()
+            #expect(try mesh.connect(1).texts("SET k v").joined().hasPrefix("READONLY"))
+            #expect(try mesh.connect(1).texts("REPLICAOF 127.0.0.1 1").joined().hasPrefix("ERR Node 1 follows"))
+            #expect(try mesh.connect(0).call("REPLICAOF", "NO", "ONE") == .ok)
+            for node in 0..<2 { try mesh.waitUntilWritable(node) }
+        }
+
+        @Test("Keys that the source has renewed survive their old deadline, also across a restart", arguments: [1, 2])
+        func expiry(nodeCount: Int) throws {
+            let source = try RedisServer(RedisServer.programs[0], "--requirepass secret")
+            let (mesh, redis) = (try DurableMesh(nodeCount), try source.connect())
+            try redis.texts("AUTH secret")
+            func link(_ password: String) throws { try mesh.connect(0).texts("CONFIG SET masterauth \(password)") }
+            try link("secret")
+            try mesh.connect(0).texts("REPLICAOF 127.0.0.1 \(source.port) FORCE")
+            let keys = ["n", "a", "h", "s", "l", "z", "x"]
+            let writes = [
+                "INCR n", "APPEND a x", "HINCRBY h f 1", "SADD s a", "RPUSH l a", "ZINCRBY z 1 m", "XADD x * f v",
+            ]
+            _ = try redis.pipeline((writes + writes).map(words))
+            try eventually("the copy", { mesh.log(0) }) {
+                try mesh.connect(0).replication("master_link_status") == "up"
+                    && mesh.connect(0).call("EXISTS", "x") == .integer(1)
+            }
+            // The follower gets the short TTLs, but cannot connect again for the renewals.
+            try link("wrong")
+            let expiring = keys.map { "PEXPIRE \($0) 2000" } + writes + ["WAIT 1 1000", "CLIENT KILL TYPE replica"]
+            let renewals = writes + keys.map { "PEXPIRE \($0) 9000000" } + writes
+            let hasArrived = try redis.pipeline((expiring + renewals).map(words))[expiring.count - 2] == .integer(1)
+            for node in 0..<nodeCount where isTimely(hasArrived) && hasArrived {
+                let client = try mesh.connect(node)
+                try eventually("readers see no expired key") { try client.call(["EXISTS"] + keys) == .integer(0) }
+                let expiredAt = Int(Date().timeIntervalSince1970 * 1000)
+                try eventually("the deadline is stable") {
+                    try Int(Date().timeIntervalSince1970 * 1000) - mesh.info(node, "a2_stable_ms") > expiredAt + 1000
+                }
+                #expect(try client.call(["EXISTS"] + keys) == .integer(0))
+            }
+            mesh.end(0, SIGTERM)
+            try mesh.start(0)
+            #expect(!mesh.log(0).contains("wrong"))
+            try link("secret")
+            for node in 0..<nodeCount {
+                try expectNoDifference("redis://:secret@" + source.address, mesh.address(node))
+            }
+            #expect(try mesh.connect(0).replication("a2_source_shard0").contains("full_transfers=0"))
+            #expect(!mesh.log(0).contains("secret"))
+        }
+
+        @Test("What a2 cannot take stops the follower, and changes nothing") func stops() throws {
+            let source = try RedisServer(RedisServer.programs[0], "--databases 20")
+            let (server, redis) = (try ServerProcess.start(.a2), try source.connect())
+            let (node, follow) = (try server.connect(), "REPLICAOF 127.0.0.1 \(source.port)")
+            func awaitFailure(_ text: String) throws {
+                try eventually(text, { server.log }) { try node.replication("a2_source_failure").contains(text) }
+            }
+            try node.texts("SET own 1")
+            #expect(try node.texts(follow).joined().contains("has 1 keys"))
+            _ = try redis.pipeline(["SET n 1", "SELECT 17", "SET far 1"].map(words))
+            try node.texts(follow + " FORCE")
+            try awaitFailure("the key \"far\" is in database 17")
+            #expect(try node.texts("KEYS *") == ["own"])
+            _ = try redis.pipeline(["DEL far", "SELECT 0"].map(words))
+            try node.texts(follow + " FORCE")
+            try node.catchUp(with: [source])
+            #expect(try node.replication("slave_priority") == "0" && node.texts("ROLE").first == "slave")
+            _ = try redis.pipeline(["INCR n", "MULTI", "INCR n", "SWAPDB 0 1", "EXEC"].map(words))
+            try awaitFailure("SWAPDB")
+            #expect(try node.texts("GET n") + node.texts("KEYS *") == ["2", "n"])
+            source.kill()
+            try source.start()
+            try node.texts(follow)
+            try awaitFailure("the source has no keys")
+            #expect(try node.texts("GET n") == ["2"])
+            try node.texts("REPLICAOF 127.0.0.1 \(server.port) FORCE")
+            try awaitFailure("is a node of this cluster")
+            #expect(try node.texts("REPLICAOF NO ONE") + node.texts("INCR n") == ["OK", "3"])
+        }
+
+        @Test("A damaged dump or stream changes nothing past its last whole command") func damage() throws {
+            let (server, listener) = (try ServerProcess.start(.a2), try LoopbackSocket(backlog: 8))
+            let (node, id) = (try server.connect(), String(repeating: "a", count: 40))
+            try node.texts("SET own 1")
+            try node.texts("REPLICAOF 127.0.0.1 \(listener.port) FORCE")
+            /// Plays a primary up to the next PSYNC, answers it, and returns it.
+            func answer(_ reply: [UInt8]) throws -> [String] {
+                while true {
+                    let link = RESPClient(accepted: accept(listener.descriptor, nil, nil))
+                    while let request = try? link.receive().leaves {
+                        guard request[0] == "PSYNC" else {
+                            try link.send(raw: bytes("+OK\r\n"))
+                            continue
+                        }
+                        try link.send(raw: reply)
+                        shutdown(link.descriptor, Int32(SHUT_WR))
+                        _ = try? link.receiveToEnd()
+                        return request
+                    }
+                }
+            }
+            let dump = bytes("REDIS0010\0\u{1}n\u{1}5") + [0xFF] + [UInt8](repeating: 0, count: 8)
+            let head = bytes("+FULLRESYNC \(id) 100\r\n\n$\(dump.count)\r\n")
+            for broken in [Array(dump.dropLast(3)), dump.dropLast() + [1]] { _ = try answer(head + broken) }
+            #expect(try node.texts("KEYS *") == ["own"])
+            let (increment, open) = ("*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n", "*1\r\n$5\r\nMULTI\r\n")
+            #expect(try answer(head + dump + bytes(increment + open + increment)) == ["PSYNC", "?", "-1"])
+            let next = 101 + increment.utf8.count
+            #expect(try answer(bytes("+CONTINUE\r\n" + increment + "INCR n\r\n")) == ["PSYNC", id, "\(next)"])
+            let intrusion = "*3\r\n$3\r\nACL\r\n$7\r\nSETUSER\r\n$1\r\nx\r\n"
+            #expect(try answer(bytes("+CONTINUE\r\n" + intrusion))[2] == "\(next + increment.utf8.count)")
+            try eventually("it stops") { try node.replication("a2_source_failure").contains("does not send") }
+            #expect(try node.texts("GET n") + node.texts("ACL USERS") + node.texts("KEYS *") == ["7", "default", "n"])
+        }
+
+        @Test("A source that refuses PSYNC is followed by its notifications", arguments: RedisServer.programs)
+        func scanning(program: String) throws {
+            let (source, server) = (
+                try RedisServer(program, "--notify-keyspace-events AE"), try ServerProcess.start(.a2)
+            )
+            let redis = try source.connect()
+            try redis.texts("ACL SETUSER default -psync -sync")
+            var writes = try RandomWrites(seed: followSeed, asking: redis)
+            _ = try redis.pipeline(writes.next(count: 300))
+            try server.connect().texts("REPLICAOF 127.0.0.1 \(source.port)")
+            for round in 0..<3 {
+                _ = try redis.pipeline(writes.next(count: 600))
+                if round == 1 { try redis.texts("CLIENT KILL TYPE pubsub") }
+                try expectNoDifference(source.address, "127.0.0.1:\(server.port)", server.log)
+            }
+            #expect(try server.connect().replication("a2_source_shard0").contains("method=scan"))
+        }
+
+        @Test("a2 migrate loses and doubles no write of a running client", arguments: RedisServer.programs)
+        func migrate(program: String) throws {
+            let (source, server) = (try RedisServer(program), try ServerProcess.start(.a2))
+            let (redis, line) = (try source.connect(), "migrate \(source.address) --into 127.0.0.1:\(server.port)")
+            try redis.texts("SWAPDB 1 2")
+            let refused = try runTool(line)
+            #expect(refused.status == .exited(1) && refused.output.contains("lacks the command SWAPDB"), "\(refused)")
+            try redis.texts("CONFIG RESETSTAT")
+            let directory = try TemporaryDirectory()
+            let tool = try ChildProcess(
+                try TestEnvironment.a2Binary(), (line + " --yes").split(separator: " ").map(String.init),
+                outputPath: directory.file("out"))
+            var count: Int64 = 0
+            try eventually("the source rejects writes", { tool.output }) {
+                guard let value = try redis.call("INCR", "n").integerValue else { return true }
+                count = value
+                return tool.exitStatus ?? .exited(0) != .exited(0)
+            }
+            #expect(tool.waitForExit(seconds: 60) == .exited(0), "\(tool.output)")
+            #expect(try server.connect().call("INCR", "n") == .integer(count + 1))
+            let diff = try runTool("snapshot diff \(source.address) 127.0.0.1:\(server.port)")
+            #expect(diff.status == .exited(1) && diff.output == "~ 0 \"n\"\n")
+        }
+    }
+}
