@@ -22,6 +22,7 @@ public struct Guide: Sendable {
         partition,
         undo,
         upgrade,
+        moving,
     ]
 
     public static func named(_ name: String) -> Guide? { all.first { $0.name == name } }

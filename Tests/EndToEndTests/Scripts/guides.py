@@ -10,12 +10,32 @@ HOSTS = {"10.0.1.5": "eu", "10.0.2.5": "us", "10.0.3.5": "ap", "10.0.4.5": "eu2"
 READS = re.compile(r"\b(cluster status|inspect (digest|node|history)|snapshot diff|GET|HGETALL|DBSIZE)\b")
 VARYING = r"\.\.\.|\d+\.\d+\.\d+\.\d+(?::\d+)?|\b\d+(?:\.\d+)? (?:ms|s|min|B|kB|MB|GB)\b"
 
+
+def start_redis(address):
+    old = machine("old")
+    server = subprocess.Popen(["redis-server", "--port", str(old.port), "--bind", "127.0.0.1", "--save", "",
+                               "--repl-diskless-sync-delay", "0"], cwd=old.root, stdout=subprocess.DEVNULL)
+    cleanup.callback(lambda: (server.kill(), server.wait()))
+    until(lambda: old.run(f"redis-cli -p {old.port} PING")[1].startswith("PONG"))
+    replacements[address] = f"127.0.0.1:{old.port}"
+
+
+def trust_cluster():
+    old, files = machine("old"), machine("eu").files
+    replacements["127.0.0.1 6379"] = f"127.0.0.1 {machine('eu').port}"
+    assert "OK" == old(
+        f"redis-cli -p {old.port} CONFIG SET masterauth $(cat {files}/password) tls-ca-cert-file {files}/ca.crt "
+        f"tls-cert-file {files}/node.crt tls-key-file {files}/node.key tls-replication yes")
+
+
 # A line in parentheses, and the function that stages it.
 EVENTS = {
     r"a cluster of (.+) is running": lambda names: cluster(*re.split(", | and ", names)),
     r"the machine (\w+) is lost": lambda name: machine(name).kill(),
     r"the process on (\w+) has ended": lambda name: until(lambda: not machine(name).processes()),
     r"the links of (\w+) fail": lambda name: set_links(name, "DOWN"),
+    r"a Redis server is running as (\S+)": start_redis,
+    r"the old server has the password and certificate of the cluster": trust_cluster,
     r"the network is repaired": lambda: [set_links(name, "UP") for name in list(machines)],
 }
 
