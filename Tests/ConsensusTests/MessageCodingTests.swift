@@ -63,7 +63,10 @@ import Testing
     }
 
     private func decoded(_ bytes: [UInt8]) throws -> DirectMessage? {
-        try bytes.withView { (view) throws(DirectMessage.Malformed) in try DirectMessage.decode(view)?.message }
+        var input = ByteBuffer()
+        var receiver = MessageReceiver()
+        input.append(bytes)
+        return try receiver.next(from: &input)
     }
 
     @Test("A message reads back, a prefix is incomplete, and a flipped bit is noticed") func roundTrip() throws {
@@ -78,6 +81,33 @@ import Testing
                 #expect(throws: DirectMessage.Malformed.self) { try decoded(flipped) }
             }
         }
+    }
+
+    @Test("Large messages travel in pieces, in order with small ones") func pieces() throws {
+        let (ballot, large) = (
+            Ballot(counter: 1, voter: VoterID(rawValue: 2)), [1] + [UInt8](repeating: 7, count: 3 << 20) + [2]
+        )
+        let items = [LogItem(ballot: ballot, .payload([5])), LogItem(ballot: ballot, .payload(large))]
+        let piece = SnapshotPiece(snapshotIndex: 1, offset: 0, chunks: [[3], large], nextOffset: 9)
+        let messages: [DirectMessage] = [
+            .parcel(large), .ping(sentMilliseconds: 1),
+            .voting(Self.keyspace, .entries(ballot, previous: .start, items)),
+            .voting(
+                Self.keyspace, .accept(Accept(ballot: ballot, previous: .start, items: items, commit: 3, round: 4))),
+            .voting(Self.keyspace, .snapshotPiece(ballot, piece)), .parcel([1]),
+        ]
+        var (sender, received) = (MessageSender(), [DirectMessage]())
+        var receiver = MessageReceiver()
+        var wire = ByteBuffer()
+        for message in messages { sender.queue(message) }
+        while !sender.isEmpty {
+            sender.fill(&wire)
+            let isBounded = wire.count < 2 << 20
+            #expect(isBounded)
+            while let message = try receiver.next(from: &wire) { received.append(message) }
+        }
+        let areEqual = received == messages
+        #expect(areEqual)
     }
 
     @Test("Well-framed messages with random or extreme contents never trap", arguments: 0..<UInt64(20))

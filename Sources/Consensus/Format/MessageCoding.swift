@@ -5,29 +5,55 @@
 ///     crc      u32   CRC32C of everything after it
 ///     kind     u8
 ///     keyspace u64   for voting messages
-///     body           the fields in the order of their declaration; see `ValueCoding`
+///     fields         in the order of their declaration, but entries and chunks last; see `ValueCoding`
+///
+/// The kind, keyspace and fields of a large message are split into pieces, each in an envelope of its own.
 import Base
 
-private enum Kind: UInt8 {
+enum DirectMessageKind: UInt8 {
     case ping = 1
-    case pong, parcel
+    case pong, parcel, piece, lastPiece
     case probe = 16
     case probeReply, prepare, promise, fetch, entries, refuse, handOver, accept, accepted
     case snapshotOffer, snapshotRequest, snapshotPiece, owner, application, change, changeRefused
 }
 
+private typealias Kind = DirectMessageKind
+
+private let prefixBytes = 16
+
+extension ByteBuffer {
+    mutating func beginEnvelope() -> Int {
+        append(littleEndian: UInt128(0))
+        return count - prefixBytes
+    }
+
+    mutating func endEnvelope(_ start: Int) {
+        patch(littleEndian: UInt64(count - start - prefixBytes), at: start)
+        patch(littleEndian: crc32c(view.slice(start, 8)), at: start + 8)
+        patch(littleEndian: crc32c(view.dropFirst(start + prefixBytes)), at: start + 12)
+    }
+}
+
 extension DirectMessage {
     public struct Malformed: Error {}
 
-    private static let prefixBytes = 16
-    private static let bytesMax: UInt64 = 64 << 30
+    private static let envelopeBytesMax: UInt64 = 64 << 20
 
+    /// In one envelope.
     public func encode(into out: inout ByteBuffer) {
-        let start = out.count
-        out.append(littleEndian: UInt128(0))
+        let start = out.beginEnvelope()
+        appendBody(to: &out)
+        out.endEnvelope(start)
+    }
+
+    func appendBody(to out: inout ByteBuffer) {
         switch self {
-        case .ping(let milliseconds), .pong(let milliseconds):
-            out.append((self == .ping(sentMilliseconds: milliseconds) ? Kind.ping : .pong).rawValue)
+        case .ping(let milliseconds):
+            out.append(Kind.ping.rawValue)
+            out.append(varint: Int(milliseconds))
+        case .pong(let milliseconds):
+            out.append(Kind.pong.rawValue)
             out.append(varint: Int(milliseconds))
         case .parcel(let bytes):
             out.append(Kind.parcel.rawValue)
@@ -39,33 +65,32 @@ extension DirectMessage {
             let kind = out.append(message)
             out.patch(littleEndian: kind.rawValue, at: kindOffset)
         }
-        out.patch(littleEndian: UInt64(out.count - start - Self.prefixBytes), at: start)
-        out.patch(littleEndian: crc32c(out.view.slice(start, 8)), at: start + 8)
-        out.patch(littleEndian: crc32c(out.view.dropFirst(start + Self.prefixBytes)), at: start + 12)
     }
 
-    /// The first message in `bytes`. Nil if it is incomplete.
-    public static func decode(_ bytes: ByteView) throws(Malformed) -> (message: DirectMessage, byteCount: Int)? {
+    /// The verified contents of the first envelope in `bytes`, and its whole size. Nil if it is incomplete.
+    static func openEnvelope(_ bytes: ByteView) throws(Malformed) -> (body: ByteView, byteCount: Int)? {
         guard bytes.count >= prefixBytes else { return nil }
         let length = bytes.word64(at: 0).littleEndian
-        guard crc32c(bytes.slice(0, 8)) == bytes.word32(at: 8).littleEndian, length <= bytesMax else {
+        guard crc32c(bytes.slice(0, 8)) == bytes.word32(at: 8).littleEndian, 1...envelopeBytesMax ~= length else {
             throw Malformed()
         }
         guard bytes.count - prefixBytes >= Int(length) else { return nil }
         let body = bytes.slice(prefixBytes, Int(length))
+        guard crc32c(body) == bytes.word32(at: 12).littleEndian else { throw Malformed() }
+        return (body, prefixBytes + body.count)
+    }
+
+    init(body: ByteView) throws(Malformed) {
         var reader = ByteReader(body)
-        guard crc32c(body) == bytes.word32(at: 12).littleEndian, let kind = Kind(rawValue: reader.byte()) else {
-            throw Malformed()
-        }
-        let message: DirectMessage =
-            switch kind {
+        self =
+            switch Kind(rawValue: reader.byte()) {
+            case nil, .piece, .lastPiece: throw Malformed()
             case .ping: .ping(sentMilliseconds: Int64(reader.boundedNumber()))
             case .pong: .pong(sentMilliseconds: Int64(reader.boundedNumber()))
             case .parcel: .parcel(reader.view(reader.remaining).array)
-            default: .voting(KeyspaceID(rawValue: reader.littleEndian(UInt64.self)), reader.votingMessage(kind))
+            case let kind?: .voting(KeyspaceID(rawValue: reader.littleEndian(UInt64.self)), reader.votingMessage(kind))
             }
         guard reader.isValid, reader.isAtEnd else { throw Malformed() }
-        return (message, prefixBytes + body.count)
     }
 }
 
@@ -142,9 +167,9 @@ extension ByteBuffer {
     private mutating func append(_ accept: Accept) -> Kind {
         append(accept.ballot)
         append(accept.previous)
-        append(items: accept.items)
         append(varint: accept.commit)
         append(varint: accept.round)
+        append(items: accept.items)
         return .accept
     }
 
@@ -161,9 +186,9 @@ extension ByteBuffer {
     private mutating func append(_ piece: SnapshotPiece) -> Kind {
         append(varint: piece.snapshotIndex)
         append(varint: piece.offset)
+        append(varint: piece.nextOffset ?? 0)
         append(varint: piece.chunks.count)
         for chunk in piece.chunks { append(counted: chunk) }
-        append(varint: piece.nextOffset ?? 0)
         return .snapshotPiece
     }
 
@@ -194,7 +219,7 @@ extension ByteBuffer {
 extension ByteReader {
     fileprivate mutating func votingMessage(_ kind: Kind) -> VotingMessage {
         switch kind {
-        case .probe, .ping, .pong, .parcel: .probe
+        case .probe, .ping, .pong, .parcel, .piece, .lastPiece: .probe
         case .probeReply: .probeReply(voterID(), promised: ballot())
         case .prepare: .prepare(ballot())
         case .promise:
@@ -203,11 +228,7 @@ extension ByteReader {
         case .entries: .entries(ballot(), previous: position(), list { $0.logItem() })
         case .refuse: .refuse(promised: ballot())
         case .handOver: .handOver(ballot(), commit: boundedNumber())
-        case .accept:
-            .accept(
-                Accept(
-                    ballot: ballot(), previous: position(), items: list { $0.logItem() }, commit: boundedNumber(),
-                    round: boundedNumber()))
+        case .accept: .accept(accept())
         case .accepted:
             .accepted(
                 Accepted(
@@ -215,17 +236,23 @@ extension ByteReader {
                     isReady: flag()))
         case .snapshotOffer: .snapshotOffer(ballot(), snapshotMark())
         case .snapshotRequest: .snapshotRequest(ballot(), snapshotIndex: boundedNumber(), offset: boundedNumber())
-        case .snapshotPiece:
-            .snapshotPiece(
-                ballot(),
-                SnapshotPiece(
-                    snapshotIndex: boundedNumber(), offset: boundedNumber(), chunks: list { $0.lengthPrefixed().array },
-                    nextOffset: nonZeroNumber()))
+        case .snapshotPiece: .snapshotPiece(ballot(), snapshotPiece())
         case .owner: .owner(ownerReport())
         case .application: .application(applicant(), isLeaving: flag())
         case .change: .change(change(), configurationIndex: boundedNumber(), ticket: varint())
         case .changeRefused: .changeRefused(ticket: varint(), reason: printableText())
         }
+    }
+
+    private mutating func accept() -> Accept {
+        let (ballot, previous, commit, round) = (ballot(), position(), boundedNumber(), boundedNumber())
+        return Accept(ballot: ballot, previous: previous, items: list { $0.logItem() }, commit: commit, round: round)
+    }
+
+    private mutating func snapshotPiece() -> SnapshotPiece {
+        let (index, offset, next) = (boundedNumber(), boundedNumber(), nonZeroNumber())
+        return SnapshotPiece(
+            snapshotIndex: index, offset: offset, chunks: list { $0.lengthPrefixed().array }, nextOffset: next)
     }
 
     private mutating func nonZeroNumber() -> Int? {

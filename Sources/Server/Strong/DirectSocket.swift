@@ -19,8 +19,12 @@ final class DirectSocket: @unchecked Sendable {
     var heardMilliseconds: Int64 = 0
     /// Why the connection has ended, once it has.
     private(set) var endReason: String?
+    /// The poller has reported that the other end is closed, so reading continues to the end of the stream.
+    var isClosing = false
+    private var sender = MessageSender()
+    private var receiver = MessageReceiver()
     /// Received messages, of which the last may be incomplete.
-    var input = ByteBuffer(capacity: bytesKept)
+    private var input = ByteBuffer(capacity: bytesKept)
     private var sealedInput = ByteBuffer()
     private var delayed = DelayedBytes()
     private var unsealedOutput = ByteBuffer()
@@ -45,7 +49,10 @@ final class DirectSocket: @unchecked Sendable {
     var delayedUntilMilliseconds: Int64? { delayed.nextMilliseconds }
 
     /// The socket can take more of the output at once.
-    var canSend: Bool { hasRoom && !output.isEmpty }
+    var canSend: Bool { hasRoom && !(output.isEmpty && sender.isEmpty) }
+
+    /// Part of a message has arrived.
+    var isReceiving: Bool { receiver.isAssembling || !input.isEmpty || !sealedInput.isEmpty }
 
     /// The end takes effect once the bytes before it have been delivered.
     var hasEnded: Bool { endReason != nil && delayed.isEmpty }
@@ -55,18 +62,20 @@ final class DirectSocket: @unchecked Sendable {
         input.removeAll()
     }
 
-    func queue(_ message: DirectMessage) {
-        if seal == nil { message.encode(into: &output) } else { message.encode(into: &unsealedOutput) }
-    }
+    func queue(_ message: DirectMessage) { sender.queue(message) }
+
+    func nextMessage() throws(DirectMessage.Malformed) -> DirectMessage? { try receiver.next(from: &input) }
 
     /// Returns the number of bytes sent.
     func send() -> Int {
-        if !unsealedOutput.isEmpty {
-            seal?.seal(&unsealedOutput, into: &output)
-            unsealedOutput.shrink(to: Self.bytesKept)
-        }
         var total = 0
         while canSend, total < Self.turnBytesMax {
+            if output.isEmpty, seal == nil { sender.fill(&output) }
+            if output.isEmpty {
+                sender.fill(&unsealedOutput)
+                seal?.seal(&unsealedOutput, into: &output)
+                unsealedOutput.shrink(to: 8 * Self.bytesKept)
+            }
             let view = output.view
             let sent = tls?.send(view) ?? Socket.send(descriptor, view)
             guard sent > 0 else {
@@ -122,9 +131,6 @@ final class DirectSocket: @unchecked Sendable {
             total += got
         }
     }
-
-    /// The poller has reported that the other end is closed, so reading continues to the end of the stream.
-    var isClosing = false
 
     private func reason(_ result: Int, _ operation: String) -> String {
         tls?.failure

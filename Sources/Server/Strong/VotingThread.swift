@@ -144,11 +144,8 @@ final class VotingThread {
             socket.heardMilliseconds = now
             if !exchange(&socket.isAnnounced, with: true) { consensus.linkOpened(socket.end) }
             do {
-                while let (message, byteCount) = try DirectMessage.decode(socket.input.view) {
-                    socket.input.consume(byteCount)
-                    consensus.receive(message, from: node)
-                }
-                if !socket.input.isEmpty { consensus.noteProgress(from: node) }
+                while let message = try socket.nextMessage() { consensus.receive(message, from: node) }
+                if socket.isReceiving { consensus.noteProgress(from: node) }
             } catch { socket.fail("it sent a malformed message") }
         }
         let silence = now - socket.heardMilliseconds

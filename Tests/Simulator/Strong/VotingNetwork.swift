@@ -22,6 +22,7 @@ final class VotingNetwork {
     /// By `key(from, to)`.
     var blocked: Set<Int> = []
     private var buffer = ByteBuffer()
+    private var receiver = MessageReceiver()
 
     init(_ world: VotingWorld) { self.world = world }
 
@@ -98,7 +99,7 @@ final class VotingNetwork {
         }
         buffer.removeAll()
         message.encode(into: &buffer)
-        guard let (decoded, _) = try? DirectMessage.decode(buffer.view) else {
+        guard let decoded = try? receiver.next(from: &buffer) else {
             return world.fail("unreadable: \(message)")
         }
         let isSplit = world.random.below(50) == 0
