@@ -1,0 +1,181 @@
+/// The voters of a strong keyspace as real processes: failover, growth, lost folders and departures, all under load.
+import Foundation
+import Glibc
+import TestSupport
+import Testing
+
+/// Nodes that all increment one strong counter. Every acknowledged value must be new and higher than all earlier ones.
+private final class CountingCluster {
+    private let directory: TemporaryDirectory
+    private let extra: [String]
+    private var ports: [Int: (client: Int, peer: Int)] = [:]
+    private var processes: [Int: ChildProcess] = [:]
+    private var clients: [Int: RESPClient] = [:]
+    private var startCount = 0
+    private var highest: Int64 = 0
+    private var acknowledged: Int64 = 0
+    private var uncertain: Int64 = 0
+
+    init(nodes: Int, secret: [String]? = nil) throws {
+        directory = try TemporaryDirectory()
+        let file = try directory.write(String(repeating: "secret ", count: 6), to: "secret")
+        chmod(file, 0o600)
+        extra = secret.map { ["--peer-secret-file", file] + $0 } ?? []
+        for node in 1...nodes { try start(node) }
+        try wait("the keyspace") { try call(1, "A2.KEYSPACE", "CREATE", "k", "PREFIX", "k:").isError == false }
+    }
+
+    deinit { for process in processes.values { process.signal(SIGKILL) } }
+
+    func path(_ node: Int) -> String { directory.file("data-\(node)") }
+
+    /// Nodes 1, 4 and 7 are in the first region, and so on.
+    func start(_ node: Int) throws {
+        let own = try ports[node] ?? (ServerProcess.freePort(), ServerProcess.freePort())
+        ports[node] = own
+        startCount += 1
+        let peers = processes.keys.compactMap { ports[$0] }.flatMap { ["--peer", "127.0.0.1:\($0.peer)"] }
+        processes[node] = try ChildProcess(
+            try TestEnvironment.a2Binary(),
+            [
+                "serve", "--data-dir", path(node), "--port", "\(own.client)", "--peer-port", "\(own.peer)", "--node-id",
+                "\(node)", "--region", "r\(node % 3)", "--threads", "1", "--window-bytes", "1mb", "--log-segment-bytes",
+                "1mb",
+                "--strong-timeout", "30000", "--enable-debug-command", "local",
+            ] + peers + extra, outputPath: directory.file("log-\(node)-\(startCount)"),
+            environment: ["XDG_CONFIG_HOME": directory.path])
+        try wait("node \(node)") { (try? RESPClient(port: own.client).call("SET", "ready", "1")) == .ok }
+        clients[node] = try RESPClient(port: own.client, timeoutSeconds: 60)
+    }
+
+    func stop(_ node: Int, _ signal: Int32) {
+        clients[node] = nil
+        processes[node]?.signal(signal)
+        processes.removeValue(forKey: node)?.waitForExit(seconds: 30)
+    }
+
+    func forgetClient(_ node: Int) { clients[node] = nil }
+
+    func call(_ node: Int, _ words: String...) throws -> Reply { try #require(clients[node]).call(words) }
+
+    func log(_ node: Int) -> String { processes[node]?.output ?? "" }
+
+    func field(_ name: String, at node: Int) throws -> Reply? {
+        Self.field(name, of: try call(node, "A2.KEYSPACE", "INFO", "k"))
+    }
+
+    private static func field(_ name: String, of map: Reply) -> Reply? {
+        map.elements?.drop { $0.string != name }.dropFirst().first
+    }
+
+    func owner(at node: Int) throws -> Int? { try field("owner", at: node)?.integerValue.map(Int.init) }
+
+    /// The ids of the voters that are up, by node. Empty while one is down, or a node has two.
+    func voters(at node: Int) throws -> [Int: String] {
+        var found: [Int: String] = [:]
+        for voter in try field("voters", at: node)?.elements ?? [] {
+            guard Self.field("up", of: voter) == .integer(1), let number = Self.field("node", of: voter)?.integerValue,
+                found.updateValue(Self.field("id", of: voter)?.string ?? "", forKey: Int(number)) == nil
+            else { return [:] }
+        }
+        return found
+    }
+
+    /// Increments through every node at once. `meanwhile` runs while the requests are under way.
+    func load(meanwhile: () throws -> Void = {}) throws {
+        let (before, senders) = (highest, clients)
+        for client in senders.values {
+            for _ in 0..<5 { client.enqueue([bytes("INCR"), bytes("k:count")]) }
+            try client.flush()
+        }
+        try meanwhile()
+        var values: Set<Int64> = []
+        for (node, client) in senders {
+            guard clients[node] === client else {
+                uncertain += 5
+                continue
+            }
+            for reply in try (0..<5).map({ _ in try client.receive() }) {
+                let value = try #require(reply.integerValue, "node \(node): \(reply)\n\(log(node))")
+                #expect(value > before && values.insert(value).inserted)
+                (highest, acknowledged) = (max(highest, value), acknowledged + 1)
+            }
+        }
+        #expect(acknowledged...acknowledged + uncertain ~= highest, "a write was lost or doubled")
+    }
+
+    func wait(_ subject: String, until isDone: () throws -> Bool) throws {
+        let isDone = try poll(forSeconds: 90) {
+            if acknowledged > 0 { try load() }
+            return try isDone()
+        }
+        try #require(isDone, "waited for \(subject):\n\(processes.keys.sorted().map(log).joined(separator: "--\n"))")
+    }
+}
+
+@Suite(.blocking) struct StrongVotersTests {
+    @Test(
+        "Clients of the other nodes see no error when the owner is killed or stopped, over TLS and sealed links",
+        arguments: [[], ["--peer-plaintext"]])
+    func failover(secretOptions: [String]) throws {
+        let cluster = try CountingCluster(nodes: 3, secret: secretOptions)
+        try cluster.load()
+        for signal in [SIGKILL, SIGTERM] {
+            try cluster.wait("three voters") { try cluster.voters(at: 1).count == 3 && cluster.owner(at: 1) != nil }
+            let owner = try #require(try cluster.owner(at: 1))
+            let seconds = try secondsTaken {
+                try cluster.load { cluster.stop(owner, signal) }
+                try cluster.load()
+            }
+            #expect(isTimely(seconds < 2.5))
+            try cluster.start(owner)
+        }
+    }
+
+    @Test("A voter whose folder is lost or damaged is replaced, and a leaving owner hands over first")
+    func replacement() throws {
+        let cluster = try CountingCluster(nodes: 3)
+        try cluster.load()
+        for (node, isLost) in [(2, true), (3, false)] {
+            var before: [Int: String] = [:]
+            try cluster.wait("three voters") {
+                before = try cluster.voters(at: 1)
+                return before.count == 3
+            }
+            cluster.stop(node, SIGKILL)
+            let folder = try "\(cluster.path(node))/strong/\(#require(try cluster.field("id", at: 1)?.string))"
+            if isLost {
+                try FileManager.default.removeItem(atPath: cluster.path(node))
+            } else {
+                try Data("damage".utf8).write(to: URL(filePath: folder + "/checkpoint"))
+            }
+            try cluster.start(node)
+            try cluster.wait("a new voter") { try cluster.voters(at: 1)[node].map { $0 != before[node] } == true }
+            #expect(isLost || cluster.log(node).contains(".damaged."))
+        }
+        try cluster.start(4)
+        #expect(try cluster.call(1, "A2.KEYSPACE", "OWNER", "k", "1") == .ok)
+        #expect(try cluster.call(1, "A2.LEAVE").isError == false)
+        cluster.forgetClient(1)
+        try cluster.wait("the departure") { cluster.log(1).contains("it has left the cluster") }
+        cluster.stop(1, SIGKILL)
+        try cluster.wait("the remaining voters") { try cluster.voters(at: 2).keys.sorted() == [2, 3, 4] }
+    }
+
+    @Test("A keyspace grows from one voter to three and nine, by snapshot", .enabled(if: TestEnvironment.runsSlowTests))
+    func growth() throws {
+        let cluster = try CountingCluster(nodes: 1)
+        try cluster.load()
+        let value = String(repeating: "v", count: 1 << 20)
+        for index in 0..<80 { #expect(try cluster.call(1, "SET", "k:large:\(index % 4)", value) == .ok) }
+        try cluster.wait("a snapshot") { try cluster.field("snapshot-index", at: 1) != .integer(0) }
+        for nodes in [2...3, 4...9] {
+            for node in nodes { try cluster.start(node) }
+            try cluster.wait("\(nodes.upperBound) voters") { try cluster.voters(at: 1).count == nodes.upperBound }
+        }
+        #expect(cluster.log(9).contains("received a snapshot"))
+        try cluster.load { for node in [1, 4, 7, 2] { cluster.stop(node, SIGKILL) } }
+        try cluster.load()
+        #expect(try cluster.call(9, "GET", "k:large:3") == .text(value))
+    }
+}
