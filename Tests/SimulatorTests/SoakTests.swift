@@ -20,17 +20,25 @@ import Testing
 
     static let minutes = Int(environment("A2_SIM_MINUTES") ?? 0)
 
-    /// Every layout of voters. A run is cheap, so each seed of the soak stands for several. Returns the failed runs.
+    /// Every layout of voters, with the toy runner and with the whole system. A run is cheap, so each seed of the soak
+    /// stands for several. Returns the number of failed runs.
     private static func runStrongKeyspaces(seed base: UInt64) -> Int {
         var failed = 0
+        func run(_ world: VotingWorld, _ layout: VotingPlan.Layout, seed: UInt64, suite: String) {
+            world.run()
+            guard let failure = world.failures.first ?? world.stall else { return }
+            failed += 1
+            Issue.record("\(layout): \(failure); replay: A2_SIM_SEED=\(seed) swift test --filter \(suite)/clean")
+        }
         for layout in VotingPlan.Layout.allCases {
-            for seed in (0..<10).map({ base &* 10 &+ $0 }) {
-                let application = ToyApplication(VotingPlan(layout, seed: seed), seed: seed)
-                application.world.run()
-                guard let failure = application.world.failures.first ?? application.world.stall else { continue }
-                failed += 1
-                Issue.record(
-                    "\(layout): \(failure); replay: A2_SIM_SEED=\(seed) swift test --filter VotingSimulationTests")
+            for seed in (0..<4).map({ base &* 4 &+ $0 }) {
+                let plan = VotingPlan(layout, seed: seed)
+                withExtendedLifetime(ToyApplication(plan, seed: seed)) {
+                    run($0.world, layout, seed: seed, suite: "VotingSimulationTests")
+                }
+                withExtendedLifetime(StrongSystem(plan, seed: seed)) {
+                    run($0.world, layout, seed: seed, suite: "StrongSystemTests")
+                }
             }
         }
         return failed

@@ -238,31 +238,31 @@ public final class ConsensusNode {
     #if DEBUG
         public func leaveOut(_ rules: ConsensusFaults) { context.faults = rules }
 
-        /// Starts an election without asking first. Any voter may do so at any time without harm to safety.
-        public func steal(_ keyspace: KeyspaceID) {
-            guard let participant = participant(keyspace), participant.log.isVoter else { return }
-            participant.stand(above: .zero)
-        }
-
-        /// The log of a keyspace, for the simulator's checks.
-        public func inspect(_ keyspace: KeyspaceID) -> LogInspection? {
-            participants.first { $0.log.keyspace == keyspace }.map { LogInspection(participant: $0) }
-        }
     #endif
+
+    /// Starts an election without asking first. Any voter may do so at any time without harm to safety.
+    public func steal(_ keyspace: KeyspaceID) {
+        guard let participant = participant(keyspace), participant.log.isVoter else { return }
+        participant.stand(above: .zero)
+    }
+
+    /// The log of a keyspace, for the simulator's checks.
+    public func inspect(_ keyspace: KeyspaceID) -> LogInspection? {
+        participants.first { $0.log.keyspace == keyspace }.map { LogInspection(participant: $0) }
+    }
 }
 
-#if DEBUG
-    public struct LogInspection {
-        fileprivate let participant: Participant
+/// A read-only view of one voter's log.
+public struct LogInspection {
+    fileprivate let participant: Participant
 
-        public var voter: VoterID { participant.log.id }
-        public var promised: Ballot { participant.log.promised }
-        public var commit: Int { participant.log.commit }
-        public var last: LogPosition { participant.log.last }
-        public var configuration: Configuration { participant.log.configuration }
-        public var isOwner: Bool { participant.tenure != nil }
+    public var voter: VoterID { participant.log.id }
+    public var promised: Ballot { participant.log.promised }
+    public var commit: Int { participant.log.commit }
+    public var last: LogPosition { participant.log.last }
+    public var configuration: Configuration { participant.log.configuration }
+    public var isOwner: Bool { participant.tenure != nil }
 
-        /// Nil before the snapshot.
-        public func position(at index: Int) -> LogPosition? { participant.log.outline.position(at: index) }
-    }
-#endif
+    /// Nil before the snapshot.
+    public func position(at index: Int) -> LogPosition? { participant.log.outline.position(at: index) }
+}

@@ -71,7 +71,7 @@ public final class ToyApplication: VotingApplication {
         return nil
     }
 
-    public func noteCommitted(_ payload: [UInt8], in keyspace: KeyspaceID) {
+    public func noteCommitted(_ payload: [UInt8], ballot: Ballot, in keyspace: KeyspaceID) {
         var state = states[keyspace]?.last ?? ToyState()
         if !state.apply(payload) { world.fail("a committed entry was made on another state") }
         states[keyspace, default: [ToyState()]].append(state)

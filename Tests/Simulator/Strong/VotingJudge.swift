@@ -64,7 +64,7 @@ public final class VotingJudge {
                 let commit = machine.consensus?.inspect(request.keyspace)?.commit ?? 0
                 (history(new).written, history(new).chosen) = (old.written, Array(old.chosen.prefix(commit)))
                 for payload in history(new).chosen.compactMap(\.item.payload) {
-                    world.application?.noteCommitted(payload, in: new)
+                    world.application?.noteCommitted(payload, ballot: .zero, in: new)
                 }
                 for change in changes { note(change, history(new)) }
             default: break
@@ -145,6 +145,6 @@ public final class VotingJudge {
         if case .configuration(let configuration) = item.content, configuration.next != nil {
             counts.changesOfVoters += 1
         }
-        if let payload = item.payload { world.application?.noteCommitted(payload, in: keyspace) }
+        if let payload = item.payload { world.application?.noteCommitted(payload, ballot: ballot, in: keyspace) }
     }
 }

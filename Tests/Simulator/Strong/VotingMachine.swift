@@ -143,7 +143,9 @@ public final class VotingMachine {
         let started = ConsensusNode(
             node: node, region: "r\(region)", isDurable: true, settings: plan.settings,
             random: SeededRandom(seed: world.random.next()))
-        started.leaveOut(plan.consensusFaults)
+        #if DEBUG
+            started.leaveOut(plan.consensusFaults)
+        #endif
         consensus = started
         store = StrongStore(in: "/", on: disk, segmentBytes: plan.segmentBytes, faults: plan.storageFaults)
         world.trace("node \(node) starts")

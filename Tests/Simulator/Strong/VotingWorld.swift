@@ -9,7 +9,7 @@ public protocol VotingApplication: AnyObject {
     func stop(_ machine: VotingMachine)
     func take(_ event: ConsensusEvent, at machine: VotingMachine)
     /// The next entry of the one true log.
-    func noteCommitted(_ payload: [UInt8], in keyspace: KeyspaceID)
+    func noteCommitted(_ payload: [UInt8], ballot: Ballot, in keyspace: KeyspaceID)
     /// Faults begin once this is true.
     var isReady: Bool { get }
     /// After the faults: what has yet to finish. Nil when the run is over.
@@ -80,6 +80,8 @@ public final class VotingWorld {
             nodes.flatMap { node in others.flatMap { [VotingNetwork.key(node, $0), VotingNetwork.key($0, node)] } })
     }
 
+    func isBlocked(from: UInt8, to: UInt8) -> Bool { network.blocked.contains(VotingNetwork.key(from, to)) }
+
     public func fail(_ text: String) { failures.append("at \(now / 1000) ms: \(text)") }
 
     public func trace(_ text: @autoclosure () -> String, level: Int = 1) {
@@ -105,7 +107,7 @@ public final class VotingWorld {
 
     /// Starts all nodes, injects the plan's faults, and then gives the application a minute to finish.
     public func run() {
-        guard let application else { return }
+        guard let application else { return fail("the application has been released") }
         for machine in machines { machine.start() }
         guard run(milliseconds: 60_000, until: { application.isReady }) else { return stall = "no keyspace was opened" }
         hasFaults = true
