@@ -90,10 +90,9 @@ struct Admission {
             switch caller {
             case .client(let protocolVersion, let loop):
                 if let loop, let reason = try call.reasonToWait(loop, declaredRules) { return .wait(reason) }
-                if let keyspaces, let route = try call.route(in: keyspaces, protocolVersion, canWait: loop != nil) {
-                    guard case .queue = route else { return route }
-                    // A queued command takes memory on this node, wherever it will run.
-                    if isOutOfMemory() { throw .outOfMemory }
+                if let keyspaces,
+                    let route = try call.route(in: keyspaces, protocolVersion, canWait: loop != nil, isOutOfMemory)
+                {
                     return route
                 }
                 try call.checkClient(protocolVersion)
@@ -152,6 +151,11 @@ struct Admission {
             if node.isLoading, !flags.contains(.loading) { throw .loading }
             if let gate { throw .built(gate.text) }
         }
+        try checkMemory(combined, isOutOfMemory)
+    }
+
+    @inline(__always)
+    private func checkMemory(_ combined: CommandFlags, _ isOutOfMemory: () -> Bool) throws(CommandError) {
         // Any command takes memory while it is queued.
         if combined.contains(.denyOutOfMemory) || isQueued, isOutOfMemory() {
             node.memory.countRefusedWrite()
@@ -184,10 +188,10 @@ struct Admission {
 
     // MARK: Strong keyspaces
 
-    /// Nil for a command that runs here. The reasons to reject CRDT writes do not apply to the others, and the owner
-    /// checks its own memory.
+    /// Nil for a command that runs here. The reasons to reject CRDT writes do not apply to the others.
     @inline(never)
-    private func route(in keyspaces: KeyspaceMap, _ protocolVersion: UInt8, canWait: Bool) throws(CommandError)
+    private func route(in keyspaces: KeyspaceMap, _ protocolVersion: UInt8, canWait: Bool, _ isOutOfMemory: () -> Bool)
+        throws(CommandError)
         -> Route?
     {
         let placement = hasValidArity ? KeyPlacement.of(command, arguments, session.pointee, in: keyspaces) : .local
@@ -198,6 +202,7 @@ struct Admission {
         if case .spanning = placement, isQueued || !canWait && !flags.mayWrite { return nil }
         try checkClient(protocolVersion)
         if node.isLoading { throw .loading }
+        try checkMemory(flags.union(executed?.flags ?? []), isOutOfMemory)
         if try joinsTransaction() { return .queue }
         switch placement {
         case .refused(let error): throw error

@@ -13,7 +13,9 @@ extension Executor {
         _ command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
         from caller: Caller
     ) -> Route {
-        let (node, map) = (node, keyspaces.map(of: node))
+        let node = node
+        var map: KeyspaceMap?
+        if case .client = caller { map = keyspaces.map(for: command, arguments, session, on: node) }
         return Admission.route(
             command, arguments, session, from: caller, on: node, keyspaces: map,
             nowMilliseconds: context.pointee.nowMilliseconds,

@@ -49,6 +49,9 @@ public final class CatalogKeeper {
     private var drops: [(ticket: UInt64, ids: [KeyspaceID])] = []
     private var recoveries: [(ticket: UInt64, old: KeyspaceCatalog.Entry, new: KeyspaceID, first: Configuration?)] = []
     private var edits: [Transaction] = []
+    /// Keyspaces that the protocol has opened, and changes that wait for that, as they do right after a CREATE.
+    private var routed: Set<KeyspaceID> = []
+    private var changes: [(id: KeyspaceID, input: ConsensusInput, untilMilliseconds: Int64)] = []
 
     private static let pollMilliseconds: Int64 = 10
 
@@ -64,7 +67,10 @@ public final class CatalogKeeper {
     public func submit(_ request: KeyspaceRequest, ticket: UInt64, now: Int64) {
         nextStepMilliseconds = now
         let catalog = node.cluster.keyspaces.contents.catalog
-        if case .change(let id, let change) = request { return inputs.append(.change(id, change, ticket: ticket)) }
+        if case .change(let id, let change) = request {
+            return changes.append(
+                (id, .change(id, change, ticket: ticket), now + node.cluster.keyspaces.timeoutMilliseconds))
+        }
         if let gate = node.shutGate { return answers.append((ticket, "-" + gate.text)) }
         switch request {
         case .change: break
@@ -88,6 +94,7 @@ public final class CatalogKeeper {
     public func handle(_ event: ConsensusEvent, now: Int64) {
         switch event {
         case .prepared(let id, let applicant): progress[id]?.applicant = applicant
+        case .route(let id, _): routed.insert(id)
         case .changed(let ticket, let failure): answers.append((ticket, failure.map { "-" + $0 } ?? "+OK"))
         case .recovered(let id, let first):
             guard let index = recoveries.firstIndex(where: { $0.new == id }) else { return }
@@ -118,13 +125,16 @@ public final class CatalogKeeper {
         (seenGeneration, nextStepMilliseconds) = (contents.generation, node.isLoading ? now + 100 : .max)
         if node.isLoading { return }
         // Decisions are made only while they can be written at once, so that none rests on an outdated catalog.
-        for entry in contents.catalog.entries {
+        // A vote can arrive before its wish, and the loops stop CRDT commands only for the wish.
+        for entry in contents.catalog.entries where entry.isDropped || entry.definition != nil {
             let progress = progress[entry.id] ?? Progress(sinceMilliseconds: now, generation: contents.generation)
             self.progress[entry.id] = progress
             if entry.isDropped || entry.isOpen {
                 settle(entry, progress, mayWrite: mayWrite, now: now)
-            } else if entry.definition != nil {
-                nextStepMilliseconds = min(nextStepMilliseconds, now + Self.pollMilliseconds)
+            } else {
+                // The wish of a creator that is gone stays until an operator drops it.
+                let isRecent = now - progress.sinceMilliseconds < 20_000
+                nextStepMilliseconds = min(nextStepMilliseconds, now + (isRecent ? Self.pollMilliseconds : 200))
                 guard mayWrite, adoptedGeneration >= progress.generation else { continue }
                 if entry.isLive { vote(on: entry, progress, &executor, now: now) }
                 edits += creator.decide(entry, ageMilliseconds: now - progress.sinceMilliseconds)
@@ -135,7 +145,14 @@ public final class CatalogKeeper {
         for drop in drops where drop.ids.allSatisfy({ isForgotten($0) }) { answers.append((drop.ticket, "+OK")) }
         drops.removeAll { $0.ids.allSatisfy { isForgotten($0) } }
         if mayWrite { writeEdits(&executor) }
-        let isBusy = !edits.isEmpty || !drops.isEmpty
+        for change in exchange(&changes, with: []) {
+            if routed.contains(change.id) || now >= change.untilMilliseconds {
+                inputs.append(change.input)
+            } else {
+                changes.append(change)
+            }
+        }
+        let isBusy = !edits.isEmpty || !drops.isEmpty || !changes.isEmpty
         nextStepMilliseconds = min(
             nextStepMilliseconds, isBusy ? now + Self.pollMilliseconds : creator.nextStepMilliseconds)
     }

@@ -60,7 +60,7 @@ final class KeyspaceOwner {
         let (age, deadline) = (now - state.timeMilliseconds, state.partition.pointee.earliestDeadlineMilliseconds)
         timedWaiters.removeAll(where: \.isClaimed)
         if state.isClosed { return false }
-        return age >= 90 && (deadline <= now || !timedWaiters.isEmpty) || age >= 1000 && deadline < .max
+        return age >= 90 && (deadline <= now || !timedWaiters.isEmpty) || age >= 1000 && state.summary.volatileKeys > 0
     }
 
     /// Without an entry a batch runs at the last entry's time: no later owner may see a key that it found expired.

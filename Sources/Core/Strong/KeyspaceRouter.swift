@@ -17,13 +17,19 @@ struct KeyspaceRouter: ~Copyable {
 
     deinit { firstBytes.deallocate() }
 
-    /// Nil on a node that has never had a keyspace.
+    /// Whether the node has ever had a keyspace. The copy is then up to date.
     @inline(__always)
-    mutating func map(of node: Node) -> KeyspaceMap? {
+    private mutating func follow(_ node: Node) -> Bool {
         let latest = node.cluster.keyspaces.generation
-        if latest == 0 { return nil }
+        if latest == 0 { return false }
         if latest != generation { refresh(node) }
-        return copy
+        return true
+    }
+
+    @inline(__always)
+    private func mayBeStrong(_ key: ByteView, _ database: Int) -> Bool {
+        let first = key.isEmpty ? 0 : Int(key.start[0])
+        return firstBytes[database &* 4 &+ first >> 6] >> UInt64(truncatingIfNeeded: first & 63) & 1 == 1
     }
 
     /// For a command with one key.
@@ -31,13 +37,46 @@ struct KeyspaceRouter: ~Copyable {
     mutating func isStrong(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
     ) -> Bool {
-        let latest = node.cluster.keyspaces.generation
-        if latest == 0 { return false }
-        if latest != generation { refresh(node) }
+        guard follow(node) else { return false }
         let (key, database) = (arguments[command.pointee.firstKey], session.pointee.database)
-        let first = key.isEmpty ? 0 : Int(key.start[0])
-        return firstBytes[database &* 4 &+ first >> 6] >> UInt64(truncatingIfNeeded: first & 63) & 1 == 1
-            && hasKeyspace(key, database)
+        return mayBeStrong(key, database) && hasKeyspace(key, database)
+    }
+
+    /// The map for placing a client's command; nil if it plainly concerns no keyspace.
+    @inline(__always)
+    mutating func map(
+        for command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
+    ) -> KeyspaceMap? {
+        guard follow(node), let command else { return nil }
+        if command.pointee.flags.contains(.runsTransaction) {
+            let isPlain = session.pointee.strong.plainGeneration == generation && session.pointee.strong.watch == nil
+            return isPlain && session.pointee.strong.openKeyspace == nil ? nil : copy
+        }
+        let isPlain = isPlain(command, arguments, session.pointee.database)
+        if session.pointee.transaction == nil {
+            session.pointee.strong.plainGeneration = generation
+        } else if !isPlain {
+            session.pointee.strong.plainGeneration = 0
+        }
+        return isPlain && session.pointee.strong.openKeyspace == nil ? nil : copy
+    }
+
+    /// True only where `KeyPlacement` would find no keyspace.
+    private func isPlain(_ command: Command.Reference, _ arguments: Arguments, _ database: Int) -> Bool {
+        if command.pointee.hasSingleKey {
+            return arguments.count <= command.pointee.firstKey
+                || !mayBeStrong(arguments[command.pointee.firstKey], database)
+        }
+        switch CommandReach(command) {
+        case .anyNode, .thisNode, .multi: return true
+        case .keys, .script:
+            var isPlain = !mayBeStrong(.empty, database)
+            command.pointee.forEachKey(arguments) { index, _ in
+                isPlain = isPlain && !mayBeStrong(arguments[index], database)
+            }
+            return isPlain
+        default: return false
+        }
     }
 
     @inline(never)
@@ -66,8 +105,8 @@ struct KeyspaceRouter: ~Copyable {
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, hasKeys: Bool,
         on node: Node
     ) -> Interruption? {
-        guard let map = scope?.map ?? map(of: node) else { return nil }
-        var placement = KeyPlacement(map, database: session.pointee.database)
+        guard scope != nil || follow(node) && !isPlain(command, arguments, session.pointee.database) else { return nil }
+        var placement = KeyPlacement(scope?.map ?? copy, database: session.pointee.database)
         placement.add(command, arguments)
         switch placement.atomicResult {
         case .refused(let error): return .failed(error)

@@ -57,7 +57,8 @@ final class StrongClients {
         _ route: Route, _ command: Command.Reference?, _ arguments: Arguments,
         _ connection: UnsafeMutablePointer<Connection>, _ loop: EventLoop
     ) -> Effect {
-        guard loop.node.cluster.keyspaces.generation != 0, let command else {
+        guard loop.node.cluster.keyspaces.generation != 0, let command, mayConcernKeyspace(route, command, connection)
+        else {
             return loop.executor.follow(route, command, arguments, reply: connection.reply, session: connection.session)
         }
         let (session, reply) = (connection.session, connection.reply)
@@ -74,6 +75,14 @@ final class StrongClients {
         default: break
         }
         return effect
+    }
+
+    @inline(__always)
+    private func mayConcernKeyspace(
+        _ route: Route, _ command: Command.Reference, _ connection: UnsafeMutablePointer<Connection>
+    ) -> Bool {
+        if case .propose = route { return true }
+        return command.pointee.flags.contains(.runsScript) || connection.session.pointee.strong.gathered != nil
     }
 
     /// Sends the client's open request, and holds the client until it has completed.
