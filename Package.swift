@@ -166,6 +166,7 @@ let package = Package(
             "CommandsTests",
             [
                 "Base", "CRDT", "RESP", "Replication", "Engine", "Options", "NodeState", "RDB", "Commands", "Core",
+                "Consensus",
                 "TestSupport",
             ]),
         tests("ManualTests", ["NodeState", "Commands", "Manual", "Options", "TestSupport"]),

@@ -43,7 +43,7 @@ final class NodeHarness {
 
     init(
         seed: UInt64 = 1, settings: Settings = Settings(), process: ProcessInterface = ProcessInterface(),
-        databaseCount: Int = 16, identity: NodeIdentity = NodeIdentity()
+        databaseCount: Int = 16, identity: NodeIdentity = NodeIdentity(), log: LogBuffer? = nil
     ) {
         memory = .allocate(byteCount: Self.stride * Slots.partitionCount, alignment: 64)
         let replica = Replica(node: 1, generation: 0)
@@ -57,7 +57,8 @@ final class NodeHarness {
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         node = Node(
             replica: replica, commands: .shared, databaseCount: databaseCount, partitions: partitions,
-            backlog: Backlog(capacity: 1 << 20, memory: backlogMemory), statistics: [statistics], settings: settings,
+            backlog: Backlog(capacity: 1 << 20, memory: backlogMemory, log: log), statistics: [statistics],
+            settings: settings,
             identity: identity, process: process)
         executor = Executor(node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: seed))
         executor.context.pointee.nowMilliseconds = 1_800_000_000_000

@@ -8,8 +8,11 @@ final class Mesh {
     private(set) var nodes: [ServerProcess?] = []
     let peerPorts: [Int]
     private let settings: [(name: String, value: String)]
+    /// Nil where the nodes are ephemeral.
+    private let directory: TemporaryDirectory?
 
-    init(_ count: Int, settings: [(name: String, value: String)] = []) throws {
+    init(_ count: Int, settings: [(name: String, value: String)] = [], isDurable: Bool = false) throws {
+        directory = isDurable ? try TemporaryDirectory() : nil
         self.settings = settings
         peerPorts = try (0..<count).map { _ in try ServerProcess.freePort() }
         for number in 0..<count { nodes.append(try launch(number)) }
@@ -22,6 +25,7 @@ final class Mesh {
             (name: "enable-debug-command", value: "local"),
         ]
         all.append((name: "peer", value: peerPorts.map { "127.0.0.1:\($0)" }.joined(separator: ",")))
+        if let directory { all.append((name: "data-dir", value: directory.file("data-\(number)"))) }
         return try ServerProcess.start(.a2, .init(settings: all + settings))
     }
 

@@ -47,6 +47,48 @@ extension EndToEnd {
             }
         }
 
+        /// Database 0 is strong. The clients use node 1, while nodes 2 and 3 hand the keyspace back and forth.
+        @Test("They are answered the same in a strong database, through a node that is not the owner")
+        func likeRedisWhenStrong() throws {
+            let plan = DifferencePlan.current
+            let mesh = try Mesh(3, settings: [("strong-timeout", "40000")], isDurable: true)
+            try mesh.waitUntilAllWritable()
+            let operating = try mesh.connect(1)
+            try mesh.waitUntilEqual()
+            try operating.run("FLUSHALL")
+            try mesh.waitUntilEqual()
+            try #require(try operating.run("A2.KEYSPACE CREATE all") == .ok)
+            try #require(try operating.run("A2.KEYSPACE OWNER all 2") == .ok)
+            let oracle = try ServerProcess.start(.redis)
+            let deadline = plan.minutes.map { Deadline(seconds: $0 * 60) }
+            var (summary, seed, batches, handOvers) = (DifferenceSummary(), plan.firstSeed, 0, 0)
+            repeat {
+                let version = DifferencePlan.protocolVersion(seed: seed)
+                let run = DifferenceRun(
+                    oracle: try Endpoint(server: oracle, protocolVersion: version),
+                    subject: try Endpoint(server: try mesh.node(0), protocolVersion: version))
+                var filter = StrongFilter()
+                func adapt(_ batch: [Step]) throws -> [Step] {
+                    batches += 1
+                    // With even seeds the hand-over runs beside the next batches.
+                    guard seed % 2 == 0 else { return filter.allowed(batch) }
+                    if batches % 10 == 0 {
+                        if handOvers > 0 { #expect(try operating.receive() == .ok) }
+                        handOvers += 1
+                        try operating.send(raw: bytes("A2.KEYSPACE OWNER all \(2 + handOvers % 2)\r\n"))
+                    }
+                    // A change of owner fails the EXEC of a WATCH.
+                    return filter.allowed(batch).filter { $0.name != "WATCH" }
+                }
+                try run.runSeed(
+                    seed, commands: plan.commandsPerSeed / 6, only: plan.only, adapting: adapt, into: &summary)
+                seed += 1
+            } while summary.findings.isEmpty && (deadline.map { !$0.hasPassed } ?? (seed < plan.firstSeed + 2))
+            print("\(summary.commands) commands compared in a strong database, with \(handOvers) hand-overs")
+            for finding in summary.findings { Issue.record("\(finding)") }
+            try mesh.waitUntilEqual()
+        }
+
         @Test("IntendedDifferences.md says what the table says")
         func intendedDifferencesPage() throws {
             let page = URL(fileURLWithPath: #filePath).deletingLastPathComponent()

@@ -102,6 +102,7 @@ extension DifferenceRun {
     /// Runs one seed to its number of commands.
     func runSeed(
         _ seed: UInt64, commands: Int, only: Set<String>? = nil, stopAfter findings: Int = enoughFindings,
+        adapting adapt: ([Step]) throws -> [Step] = { $0 },
         into summary: inout DifferenceSummary
     ) throws {
         guard only.map({ !$0.isDisjoint(with: knownNames) }) ?? true else {
@@ -114,7 +115,7 @@ extension DifferenceRun {
             var history: [Step] = []
             let apart = lastDigitDifferences + refusalsForBits
             while history.count < DifferenceRun.segmentSteps, played + history.count < commands {
-                let batch = DifferencePlan.allowed(generator.nextBatch(), only: only)
+                let batch = try adapt(DifferencePlan.allowed(generator.nextBatch(), only: only))
                 let found = try play(batch, offset: history.count)
                 history += batch
                 if let found {

@@ -1,0 +1,244 @@
+/// Origins and runners of one keyspace, with a scripted stand-in for the protocol: a test decides who owns the
+/// keyspace, when entries commit, and which parcels arrive.
+import Base
+import Commands
+import Consensus
+import Core
+import Engine
+import NodeState
+import RESP
+import Replication
+
+final class StrongHarness {
+    final class Client {
+        let scratch: ScratchClient
+        /// The replies so far, with line ends shown as spaces.
+        var output = ""
+        var isBlocked = false
+
+        init(_ id: UInt64) { scratch = ScratchClient(client: id) }
+    }
+
+    final class Voter {
+        let runner: Runner
+        /// The entries in its state.
+        var applied = 0
+        var clockOffsetMilliseconds: Int64 = 0
+
+        init(_ runner: Runner) { self.runner = runner }
+    }
+
+    static let id = KeyspaceID(rawValue: 0x700)
+    let base: NodeHarness
+    let origin: Origin
+    private(set) var voters: [Voter] = []
+    private(set) var log: [[UInt8]] = []
+    /// Sent by the origin, and not yet delivered.
+    var requests: [Parcel] = []
+    /// Released by the commit, and not yet delivered.
+    var replies: [Parcel] = []
+    /// Sent without waiting for a commit.
+    private(set) var unheld: [Parcel] = []
+    private(set) var snapshot: (chunks: [[UInt8]], firstIndex: Int, isComplete: Bool) = ([], 0, false)
+    private(set) var resignations = 0
+    private(set) var owner = 0
+    /// Answers the reads that any voter may.
+    var reader = 0 { didSet { announceRoute() } }
+    var steadyMilliseconds: Int64 = 1000
+    private var clients: [Client] = []
+    private var epoch = 0
+
+    init(faults: StrongFaults = [], voters count: Int = 3) throws {
+        base = NodeHarness(databaseCount: Limits.storedDatabases)
+        let statistics = base.executor.statistics
+        origin = Origin(node: base.node, loop: 0, statistics: statistics, leaseMilliseconds: 1)
+        origin.faults = faults
+        var catalog = KeyspaceCatalog()
+        let voter = Consensus.Voter(id: VoterID(rawValue: 1), node: 1, region: "")
+        let first = Configuration(VoterSet(zones: [[voter]], zoneFailures: 0), scope: .global, founder: 1)
+        let wish = [1] + KeyspaceDefinition(name: "s", database: 0, prefix: []).encoded
+        for (field, value) in [(KeyspaceCatalog.Field.wish, wish), (.open, first.encoded)] {
+            field.name(of: Self.id).withView { name in value.withView { catalog.add(field: name, value: $0) } }
+        }
+        base.node.cluster.keyspaces.adopt(catalog)
+        for number in 0..<count {
+            let random = SeededRandom(seed: UInt64(number))
+            let locking = KeyspaceLocking(base.locking)
+            voters.append(Voter(Runner(node: base.node, locking: locking, statistics: statistics, random: random)))
+            voters[number].runner.faults = faults
+            try order(.reset, to: number)
+            try order(.allowReads, to: number)
+        }
+        try makeOwner(0)
+    }
+
+    private func now(at voter: Int) -> Moment {
+        Moment(
+            unixMilliseconds: 1_800_000_000_000 + steadyMilliseconds + voters[voter].clockOffsetMilliseconds,
+            monotonicMilliseconds: steadyMilliseconds)
+    }
+
+    // MARK: The protocol's part
+
+    func order(_ order: RunnerOrder, to voter: Int) throws {
+        if case .beginSnapshot = order { snapshot = ([], voters[voter].applied, false) }
+        try voters[voter].runner.handle(.runner(Self.id, order), now(at: voter))
+        collect(from: voter)
+    }
+
+    func catchUp(_ voter: Int) throws {
+        let entries = Array(log[voters[voter].applied...])
+        voters[voter].applied = log.count
+        try order(.apply(entries, through: log.count), to: voter)
+    }
+
+    /// Rebuilds a follower from the snapshot and the log.
+    func reload(_ voter: Int) throws {
+        for each in [.reset] + snapshot.chunks.map(RunnerOrder.load) + [.finishLoading] { try order(each, to: voter) }
+        voters[voter].applied = snapshot.firstIndex
+        try catchUp(voter)
+        try order(.allowReads, to: voter)
+    }
+
+    func makeOwner(_ voter: Int) throws {
+        try order(.stop, to: owner)
+        try order(.allowReads, to: owner)
+        try catchUp(voter)
+        (owner, epoch) = (voter, epoch + 1)
+        try order(.serve(Ballot(counter: epoch, voter: VoterID(rawValue: 1))), to: voter)
+        announceRoute()
+    }
+
+    /// Voters have the node ids from 1 on.
+    func announceRoute(hasOwner: Bool = true) {
+        var route = KeyspaceRoute()
+        (route.owner, route.epoch, route.nearest) = (hasOwner ? UInt8(owner + 1) : nil, epoch, UInt8(reader + 1))
+        origin.handle(.route(Self.id, route), now: steadyMilliseconds)
+        collectFromOrigin()
+    }
+
+    func step(_ voter: Int) {
+        voters[voter].runner.step(now(at: voter))
+        collect(from: voter)
+    }
+
+    private func collect(from voter: Int) {
+        for output in voters[voter].runner.takeOutputs() {
+            switch output {
+            case .runner(_, .propose(let proposal)):
+                if !proposal.payload.isEmpty { log.append(proposal.payload) }
+                voters[voter].applied = log.count
+                replies += proposal.replies + proposal.notices
+            case .runner(_, .snapshotChunk(let chunk, let isLast)):
+                snapshot.chunks.append(chunk)
+                snapshot.isComplete = isLast
+            case .runner(_, .resign): resignations += 1
+            case .send(let parcel):
+                unheld.append(parcel)
+                replies.append(parcel)
+            default: break
+            }
+        }
+    }
+
+    func deliverRequests() throws {
+        let parcels = exchange(&requests, with: [])
+        for parcel in parcels {
+            let voter = Int(parcel.node) - 1
+            try voters[voter].runner.handle(.received(parcel.bytes, from: LinkEnd(node: 1)), now(at: voter))
+        }
+        for voter in Set(parcels.map { Int($0.node) - 1 }).sorted() { step(voter) }
+    }
+
+    func deliverReplies() {
+        for parcel in exchange(&replies, with: []) {
+            origin.handle(.received(parcel.bytes, from: LinkEnd(node: UInt8(owner + 1))), now: steadyMilliseconds)
+        }
+        collectFromOrigin()
+    }
+
+    func settle() throws {
+        while !requests.isEmpty || !replies.isEmpty {
+            try deliverRequests()
+            deliverReplies()
+        }
+    }
+
+    /// Lets time pass at the origin.
+    func pass(milliseconds: Int64) {
+        steadyMilliseconds += milliseconds
+        origin.tick(now: steadyMilliseconds)
+        collectFromOrigin()
+    }
+
+    // MARK: Clients
+
+    func connect() -> Client {
+        clients.append(Client(UInt64(clients.count + 1)))
+        return clients[clients.count - 1]
+    }
+
+    func disconnect(_ client: Client) {
+        origin.forget(client.scratch.session.pointee.id, now: steadyMilliseconds)
+        collectFromOrigin()
+    }
+
+    /// Sends a pipeline that fits into one request.
+    func start(_ client: Client, _ commands: [[[UInt8]]]) {
+        let (session, reply) = (client.scratch.session, client.scratch.reply)
+        for words in commands {
+            Transaction(words: words).forEach { found, arguments in
+                let command = CommandTable.shared.resolve(found, arguments)
+                let route = base.executor.route(
+                    command, arguments, session, from: .client(protocolVersion: 2, LoopConditions()))
+                switch route {
+                case .propose(let keyspace):
+                    _ = origin.append(command, arguments, for: keyspace, session: session, reply: reply, &base.executor)
+                case .gather(let keyspaces):
+                    origin.gather(
+                        command, arguments, from: keyspaces, session: session, reply: reply, now: steadyMilliseconds)
+                default: _ = base.executor.follow(route, command, arguments, reply: reply, session: session)
+                }
+            }
+        }
+        if session.pointee.strong.openKeyspace != nil {
+            origin.send(session: session, reply: reply, now: steadyMilliseconds)
+        }
+        client.output += Self.shown(reply.pointee.takeAll())
+        collectFromOrigin()
+    }
+
+    /// Commands are separated by semicolons.
+    func start(_ client: Client, _ line: String) {
+        start(client, line.split(separator: ";").map { $0.split(separator: " ").map { Array($0.utf8) } })
+    }
+
+    func run(_ client: Client, _ line: String) throws -> String {
+        start(client, line)
+        return try finish(client)
+    }
+
+    func finish(_ client: Client) throws -> String {
+        try settle()
+        return String(exchange(&client.output, with: "").dropLast())
+    }
+
+    private func collectFromOrigin() {
+        requests += origin.takeParcels()
+        for event in origin.takeEvents() {
+            switch event {
+            case .blocked(let address): clients[Int(address.client) - 1].isBlocked = true
+            case .completed(let address, let completion):
+                let client = clients[Int(address.client) - 1]
+                completion.update(&client.scratch.session.pointee)
+                let gathered = client.scratch.session.pointee.strong.gathered.take() ?? []
+                client.output += Self.shown((completion.output ?? []) + gathered.joined())
+                client.isBlocked = false
+            }
+        }
+    }
+
+    private static func shown(_ bytes: [UInt8]) -> String {
+        String(decoding: bytes.filter { $0 != 10 }.map { $0 == 13 ? 32 : $0 }, as: UTF8.self)
+    }
+}

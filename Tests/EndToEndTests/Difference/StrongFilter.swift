@@ -1,0 +1,30 @@
+/// Leaves out the generated commands that a strong database refuses by design, with CROSSKEYSPACE.
+import TestSupport
+
+struct StrongFilter {
+    private var isInTransaction = [false, false]
+
+    /// They concern one node, or reach other databases, and so cannot be part of a transaction on strong keys.
+    private static let outsideTransactions: Set<String> = [
+        "AUTH", "CLIENT", "COMMAND", "CONFIG", "FLUSHALL", "FUNCTION", "HELLO", "INFO", "LATENCY", "LOLWUT",
+        "MEMORY", "PUBSUB", "SCRIPT", "SLOWLOG", "LASTSAVE", "ACL",
+    ]
+
+    mutating func allowed(_ batch: [Step]) -> [Step] {
+        batch.filter { step in
+            guard case .command(let command, _) = step.action else { return true }
+            let words = command.map { String(decoding: $0, as: UTF8.self).uppercased() }
+            switch words[0] {
+            case "MULTI": if words.count == 1 { isInTransaction[step.connection] = true }
+            case "EXEC", "DISCARD", "RESET": if words.count == 1 { isInTransaction[step.connection] = false }
+            case "SELECT", "MOVE": return false
+            // The node has peers and allows debugging, which the oracle does not.
+            case "DEBUG", "ROLE", "WAIT": return false
+            case "COPY": return !words.contains("DB")
+            default: break
+            }
+            return !isInTransaction[step.connection]
+                || !Self.outsideTransactions.contains(words[0]) && words.dropFirst().first != "HELP"
+        }
+    }
+}
