@@ -26,15 +26,17 @@ public enum ClusterMain {
     private static func foundOnWaitingNode(_ tool: Tool) throws -> Int32 {
         let arguments = tool.arguments
         let advice = "to set up the first node of a new cluster, name its region: a2 cluster init --region eu"
-        guard arguments.options.isEmpty, !["address", "from", "force", "no-start"].contains(where: tool.has) else {
+        guard arguments.options.allSatisfy({ $0.option == .passwordFile }),
+            !["address", "from", "force", "no-start"].contains(where: tool.has)
+        else {
             throw UsageError(advice)
         }
+        var endpoint = try NodeAccess.endpoint(NodeAccess.onlyNode(arguments), arguments)
+        if let file = arguments.options.last { endpoint.password = try Files.firstLine(of: file.value) }
         let connection: Connection
         do {
-            connection = try NodeAccess.connect(NodeAccess.onlyNode(arguments), arguments)
-        } catch ClientError
-            .connect(let reason) where !NodeAccess.namesNode(arguments)
-        {
+            connection = try NodeAccess.connect(endpoint, tool: "cluster")
+        } catch ClientError.connect(let reason) where !NodeAccess.namesNode(arguments) {
             throw ToolFailure.unreachable("\(reason); \(advice)")
         }
         _ = try connection.ask("A2.INIT")

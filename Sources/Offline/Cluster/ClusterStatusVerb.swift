@@ -33,7 +33,7 @@ enum ClusterStatusVerb {
             let lag: Int64? = member.peers.compactMap(\.lagMilliseconds).max()
             let region = member.region.isEmpty ? "-" : member.region
             let links = member.info == nil ? "-" : "\(member.peers.count(where: \.isUp)) of \(member.peers.count)"
-            let address = member.endpoint?.description ?? "-"
+            let address = survey.address(of: member) ?? "-"
             let figures = [cell(lag.map { Int($0) }, " ms"), cell(member.keyCount), cell(member.clientCount)]
             return [member.name, cell(member.id), region, address, health.state(of: member).rawValue, links] + figures
         }
@@ -50,7 +50,7 @@ enum ClusterStatusVerb {
             json.field("name", member.name)
             json.field("id", member.id)
             json.field("region", member.region)
-            json.field("address", JSONValue.text(member.endpoint?.description))
+            json.field("address", JSONValue.text(health.survey.address(of: member)))
             json.field("state", health.state(of: member).rawValue)
             json.field("answers", member.info != nil)
             json.field("version", JSONValue.text(member.info?["a2_version"]))
@@ -107,6 +107,11 @@ struct ClusterHealth {
         let name = member.name
         let alarms = member.info.map { NodePage($0, []).alarms } ?? []
         var found = alarms.map { Problem(node: name, text: "\(name): \($0)") }
+        found += member.keyspacesWithoutQuorum.map {
+            Problem(
+                node: name, text: "\(name) reaches no quorum of the strong keyspace \($0).",
+                next: "bring its voters back. A2.KEYSPACE INFO \($0) lists them")
+        }
         switch state(of: member) {
         case .unreachable:
             found.append(

@@ -79,17 +79,16 @@ private struct InvitingNode {
     let endpoint: Endpoint
 
     init() throws {
-        let paths = ConfigurationFile.candidates(flag: nil, environment: Environment.all).paths
-        guard let path = paths.first(where: { Files.permissions($0) != nil }) else { throw Self.notSetUp("no a2.toml") }
-        file = ConfigurationFile(path: path, text: String(decoding: try Files.read(path), as: UTF8.self))
+        guard let file = try ConfigurationFile.local() else { throw Self.notSetUp("no a2.toml") }
+        self.file = file
         do { settings = try Settings.load(flags: [], environment: [:], file: file).settings } catch {
             throw ToolFailure(ExitStatus.configuration, error.description)
         }
         for option in [Option.advertise, .peerSecretFile, .passwordFile, .tlsCertFile]
         where settings.text(option).isEmpty {
-            throw Self.notSetUp("no \(option.name) in \(path)")
+            throw Self.notSetUp("no \(option.name) in \(file.path)")
         }
-        guard settings.integer(.tlsPort) != 0 else { throw Self.notSetUp("no tls-port in \(path)") }
+        guard settings.integer(.tlsPort) != 0 else { throw Self.notSetUp("no tls-port in \(file.path)") }
         var local = Endpoint(port: UInt16(settings.integer(.tlsPort)))
         (local.scheme, local.password) = (.encrypted, try Files.firstLine(of: settings.text(.passwordFile)))
         local.security = ClientSecurity.Settings(
@@ -121,7 +120,7 @@ private struct InvitingNode {
         Endpoint(host: try Endpoint(uri: settings.text(.advertise)).host, port: endpoint.port)
     }
 
-    /// The first node starts without peers, and would found a second cluster after the loss of its data directory.
+    /// With the members in its file, this node can rejoin by itself after the loss of its data directory.
     func list(peers: [String]) throws {
         var changed = settings
         changed.set(.peer, .list(peers), from: .configSet)

@@ -67,6 +67,15 @@ struct ClusterMember: Sendable {
     /// Without the connection that asked.
     var clientCount: Int? { info?.integer("connected_clients").map { max(Int($0) - 1, 0) } }
 
+    /// The strong keyspaces whose requests fail on this member.
+    var keyspacesWithoutQuorum: [String] {
+        (info?.section("strong")?.fields ?? []).compactMap { field in
+            let parts = InfoText.parts(of: field.value)
+            guard parts.contains(where: { $0.name == "spare_nodes" && $0.value == "-1" }) else { return nil }
+            return parts.first { $0.name == "name" }?.value
+        }
+    }
+
     var keyCount: Int? {
         info.map { info in
             let counts = (info.section("keyspace")?.fields ?? []).map { field in
@@ -168,6 +177,11 @@ struct MemberSurvey {
     /// The entries for this member at the members that answer.
     func reports(on member: ClusterMember) -> [PeerLine] {
         members.filter { $0.id != member.id }.compactMap { $0.peers.last { $0.id == member.id } }
+    }
+
+    /// The client address that its peers know, which is more useful than the loopback address of the node that was asked.
+    func address(of member: ClusterMember) -> String? {
+        reports(on: member).map(\.clientAddress).first { !$0.isEmpty } ?? member.endpoint?.description
     }
 
     func hasLink(_ member: ClusterMember) -> Bool {

@@ -15,7 +15,7 @@ struct NodeSetup {
 
     private static let fileNames = ["password", "peer-secret", "ca.crt", "ca.key", "node.crt", "node.key"]
     private static let ownedOptions: [Option] = [
-        .requirepass, .passwordFile, .peerSecretFile, .tlsCertFile, .tlsKeyFile,
+        .requirepass, .peerSecretFile, .tlsCertFile, .tlsKeyFile,
     ]
     /// The CA's key is on the same machine, so a shorter life would add outages but no security.
     private static let certificateDays = 3650
@@ -33,7 +33,8 @@ struct NodeSetup {
         do {
             settings = try Settings.load(flags: tool.arguments.options, environment: environment, file: nil).settings
         } catch { throw UsageError(error.description) }
-        if let port = try tool.arguments.integer("port", in: 1...65535) { set(.tlsPort, .integer(port)) }
+        // There is no plaintext port, so --port means the one for TLS.
+        if case .flag = settings.source(of: .port), settings.integer(.port) != 0 { set(.tlsPort, settings[.port]) }
         if settings.integer(.tlsPort) == 0 { set(.tlsPort, .integer(Int(Endpoint.portDefault))) }
         set(.port, .integer(0))
         fill(.bind, .list(["*", "-::*"]))
@@ -148,6 +149,7 @@ struct NodeSetup {
     mutating func write(_ secrets: ClusterSecrets, addresses: [String]) throws {
         fill(.advertise, .text(Endpoint(host: addresses[0], port: UInt16(settings.integer(.peerPort))).description))
         fill(.peer, .list([settings.text(.advertise)]))
+        _ = RawFile.remove(FoundingMark.path(besideConfiguration: configurationPath))
         let files: [(Option, String)] = [
             (.passwordFile, "password"), (.peerSecretFile, "peer-secret"), (.tlsCertFile, "node.crt"),
             (.tlsKeyFile, "node.key"),

@@ -44,15 +44,40 @@ enum RemoveVerb {
             throw refusal(
                 "no member that is linked with \(member.name) answers here, so none could confirm the removal")
         }
+        try checkVotes(of: member, at: witness)
         try confirm(
             "\(member.name) is running and has \(member.clientCount ?? 0) clients. It will reject their writes, hand its "
                 + "own over, leave the cluster and shut down. No write is lost.", tool)
         let leaving = try connect(member)
         _ = try leaving.ask("A2.LEAVE")
         try waitUntilGone(member, at: witness)
+        try waitUntilReplacedAsVoter(member, at: witness)
         // The reply to SHUTDOWN is the end of the connection.
         if let error = (try? leaving.call("SHUTDOWN"))?.errorText {
             throw ToolFailure.refused("\(member.name) has left the cluster, but did not shut down: \(error). Stop it")
+        }
+    }
+
+    /// The strong keyspaces in which a member votes, as A2.KEYSPACE LIST describes them.
+    private static func keyspaces(of member: ClusterMember, _ connection: Connection) throws -> [ReplyValue] {
+        (try connection.ask("A2.KEYSPACE", "LIST").elements ?? []).filter { keyspace in
+            keyspace["voters"]?.elements?.contains { $0["node"]?.integer == Int64(member.id) } == true
+        }
+    }
+
+    /// A voter is replaced before it leaves, which needs automatic voters and a quorum.
+    private static func checkVotes(of member: ClusterMember, at witness: ClusterMember) throws {
+        for keyspace in try keyspaces(of: member, connect(witness)) {
+            let name = keyspace["name"]?.text ?? ""
+            if keyspace["voters-mode"]?.text == "named" {
+                throw refusal(
+                    "\(member.name) is a named voter of the strong keyspace \(name): change A2.KEYSPACE VOTERS first")
+            }
+            if keyspace["voters"]?.elements?.contains(where: { $0["up"]?.integer == 0 }) == true {
+                throw refusal(
+                    "\(member.name) votes in the strong keyspace \(name), which has a voter down: start, replace or remove "
+                        + "that one first")
+            }
         }
     }
 
@@ -102,6 +127,19 @@ enum RemoveVerb {
                 throw ToolFailure.unreachable(
                     "\(witness.name) still lists \(member.name) as a member. Check 'a2 cluster status', then run this again"
                 )
+            }
+            MachineFacts.pause(milliseconds: 100)
+        }
+    }
+
+    private static func waitUntilReplacedAsVoter(_ member: ClusterMember, at witness: ClusterMember) throws {
+        let connection = try connect(witness)
+        let deadline = SystemClock.monotonicMilliseconds + drainMillisecondsMax
+        while let name = try keyspaces(of: member, connection).first?["name"]?.text {
+            guard SystemClock.monotonicMilliseconds < deadline else {
+                throw ToolFailure.unreachable(
+                    "\(member.name) has left, but still votes in the strong keyspace \(name). Keep it running until "
+                        + "A2.KEYSPACE INFO \(name) no longer lists it")
             }
             MachineFacts.pause(milliseconds: 100)
         }

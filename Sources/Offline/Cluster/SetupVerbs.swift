@@ -8,8 +8,8 @@ import Storage
 
 enum SetupVerbs {
     static func initialize(_ tool: Tool) throws -> Int32 {
-        let foreign = SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials
-        if let flag = foreign.first(where: { tool.has($0.name) && !["port", "password-file"].contains($0.name) }) {
+        let foreign = SharedFlags.nodes + SharedFlags.credentials
+        if let flag = foreign.first(where: { tool.has($0.name) }) {
             throw tool.arguments.usage("--region sets up a new node, and cannot be combined with --\(flag.name)")
         }
         // A node that has run alone may become the first member.
@@ -17,17 +17,26 @@ enum SetupVerbs {
         var setup = try NodeSetup(tool, mayHaveData: keepsData)
         setup.fill(.name, setup.settings[.region])
         try NodeSetup.check(name: setup.settings.text(.name))
-        let password = try tool.value("password-file").map { try Files.firstLine(of: $0) }
+        let password = try tool.arguments.options.last { $0.option == .passwordFile }.map {
+            try Files.firstLine(of: $0.value)
+        }
         if password == "" { throw UsageError("--password-file: the first line must be a password") }
         if let backup = tool.value("from") { try restore(backup, &setup) }
         try setup.write(NodeSetup.newSecrets(password: password), addresses: addresses(tool, or: SocketAddress.outside))
-        return try finish(setup, tool, next: "To add a node: a2 cluster add NAME")
+        let status = try finish(setup, tool, next: "To add a node: a2 cluster add NAME")
+        if !tool.has("no-start") {
+            try Files.replace(
+                FoundingMark.path(besideConfiguration: setup.configurationPath), with: Array(FoundingMark.text.utf8))
+        }
+        return status
     }
 
     static func join(_ tool: Tool) throws -> Int32 {
         let operands = tool.arguments.operands
         let token = try JoinToken(parsing: operands[1] == "-" ? readLine() ?? "" : operands[1])
-        if let flag = tool.arguments.options.first(where: { [.name, .nodeID, .cluster].contains($0.option) }) {
+        if let flag = tool.arguments.options.first(where: {
+            [.name, .nodeID, .cluster, .passwordFile].contains($0.option)
+        }) {
             throw tool.arguments.usage("\(flag.spelling) comes from the invitation")
         }
         var setup = try NodeSetup(tool, mayHaveData: false)

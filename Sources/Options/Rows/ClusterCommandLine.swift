@@ -61,7 +61,8 @@ extension Subcommand {
 
     private static let clusterInit = Subcommand(
         "init", "Set up and start the first node of a new cluster.",
-        flags: setup + [CommandFlag("from", value: "FILE", "Start with the data of this snapshot.")] + online,
+        flags: setup + [CommandFlag("from", value: "FILE", "Start with the data of this snapshot.")] + SharedFlags.nodes
+            + SharedFlags.credentials.filter { $0.name != Option.passwordFile.name },
         takesOptions: true,
         description:
             "With --region, it creates the secrets, a CA, a certificate and a2.toml, and starts the node in the "
@@ -95,11 +96,12 @@ extension Subcommand {
     private static let clusterJoin = Subcommand(
         "join", "Set up and start a node, with the command that add or replace has printed.",
         operands: "HOST:PORT TOKEN", operandsMin: 2, operandsMax: 2,
-        flags: setup + [CommandFlag("port", letter: "p", value: "PORT", "TLS port for clients. Default: 6379.")],
+        flags: setup,
         takesOptions: true,
         description:
             "It fetches the cluster's secrets and settings, creates a certificate and a2.toml, starts the node in "
-            + "the background, and waits until it has copied the data. With - as TOKEN, the token is read from "
+            + "the background, and waits until it has copied the data. --port is its TLS port. "
+            + "With - as TOKEN, the token is read from "
             + "standard input, where other local users cannot see it.",
         examples: [("a2 cluster join 10.0.1.5:6379 TOKEN --data-dir /data/a2", "join with another data directory")])
 

@@ -18,6 +18,7 @@ public enum ServerMain {
         do {
             let peers = try launch.peerOptions()
             try launch.checkEntrances()
+            try launch.refuseSecondFounding()
             for warning in launch.warnings + peers.warnings { logger.warning(warning) }
             return try serve(launch, peers, logger)
         } catch {
