@@ -12,6 +12,7 @@ struct BenchOptionReader {
 
     private let environment: [String: String]
     private var namesServer = false
+    private var namesLogin = false
     private var host = "127.0.0.1"
     private var port: UInt16 = 6379
     private var unixPath: String?
@@ -37,6 +38,7 @@ struct BenchOptionReader {
 
     private mutating func readConnection(_ name: String, _ value: String) throws(BenchFailure) -> Bool {
         if ["host", "port", "socket"].contains(name) { namesServer = true }
+        if ["user", "password", "password-file", "askpass"].contains(name) { namesLogin = true }
         switch name {
         case "host": host = value
         case "port": port = UInt16(try integer(name, value, 1...65535))
@@ -262,7 +264,7 @@ extension BenchOptionReader {
     func target(_ text: String) throws(BenchFailure) -> LoadTarget {
         do {
             var endpoint = try Endpoint(node: text)
-            if endpoint.password == nil {
+            if endpoint.password == nil || endpoint.name != nil && namesLogin {
                 endpoint.password = password
                 endpoint.user = user
             }

@@ -9,11 +9,13 @@ enum NodeAccess {
     /// Resolves a node. A missing password comes from flags, variables or a file.
     static func endpoint(_ text: String, _ arguments: Arguments) throws -> Endpoint {
         var endpoint = try Endpoint(node: text)
-        if let user = arguments.value("user"), endpoint.user == nil { endpoint.user = user }
-        // Only --user replaces the login of a named connection: a lone password may be meant for a second server.
-        if endpoint.name != nil, let user = arguments.value("user"), let password = try password(arguments) {
-            (endpoint.user, endpoint.password) = (user, password)
+        // Flags replace the login of a named connection, unless a lone password may be meant for a second server.
+        let hasTwoServers = arguments.has("into") || arguments.operands.count > 1
+        let hasPassword = ["password", "password-file", "askpass"].contains(where: arguments.has)
+        if endpoint.name != nil, arguments.has("user") || hasPassword && !hasTwoServers {
+            (endpoint.user, endpoint.password) = (arguments.value("user") ?? endpoint.user, nil)
         }
+        if let user = arguments.value("user"), endpoint.user == nil { endpoint.user = user }
         if endpoint.password == nil { endpoint.password = try password(arguments) }
         return endpoint
     }
@@ -90,5 +92,14 @@ enum PasswordPrompt {
             throw .usage("--askpass needs a terminal: use --password-file instead")
         }
         return password
+    }
+}
+
+extension ConfigurationFile {
+    /// The file that `a2 serve` would read on this machine.
+    static func local() throws(SystemError) -> ConfigurationFile? {
+        let paths = candidates(flag: nil, environment: Environment.all).paths
+        guard let path = paths.first(where: { Files.permissions($0) != nil }) else { return nil }
+        return ConfigurationFile(path: path, text: String(decoding: try Files.read(path), as: UTF8.self))
     }
 }

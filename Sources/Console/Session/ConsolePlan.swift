@@ -67,7 +67,7 @@ struct ConsolePlan {
         if let user = arguments.value("user") { endpoint.user = user }
         if let database = try arguments.integer("database", in: 0...Int(Int32.max)) { endpoint.database = database }
         if let password = try password(arguments, environment) {
-            let isFromFlag = ["password", "password-file", "askpass"].contains(where: arguments.has)
+            let isFromFlag = ["password", "password-file", "askpass", "user"].contains(where: arguments.has)
             if isFromFlag || endpoint.password == nil { endpoint.password = password }
             for index in givenNodes.indices where givenNodes[index].password == nil {
                 givenNodes[index].password = password

@@ -184,7 +184,7 @@ extension Guide {
             Find the first wrong write in the history of a damaged key:
 
                 eu$ a2 console MSET price:1 0 price:2 0
-                eu$ a2 inspect history price:1 --data-dir /var/lib/a2/a2-data
+                eu$ a2 inspect history price:1
                 ...  node 1  ...  set  "0"
 
             Give the time at the start of that line as TIME, and select the keys. --overwrite replaces their current

@@ -22,5 +22,13 @@ public enum InspectMain {
 }
 
 extension Tool {
-    var dataDirectory: String { value("data-dir") ?? "./a2-data" }
+    var dataDirectory: String { value("data-dir") ?? Self.configuredDataDirectory ?? "./a2-data" }
+
+    /// The directory that `a2 serve` would use on this machine, if its configuration file names one.
+    private static var configuredDataDirectory: String? {
+        let settings = try? ConfigurationFile.local().map {
+            try Settings.load(flags: [], environment: [:], file: $0).settings
+        }
+        return settings.flatMap { $0.source(of: .dataDir) == .standard ? nil : $0.text(.dataDir) }
+    }
 }

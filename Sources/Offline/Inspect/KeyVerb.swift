@@ -14,7 +14,8 @@ enum KeyVerb {
         if tool.value("data-dir") != nil, NodeAccess.namesNode(tool.arguments) {
             throw UsageError("--node and --data-dir cannot be combined")
         }
-        if NodeAccess.namesNode(tool.arguments) { return try onNodes(name, database, tool) }
+        let hasDefault = try !tool.has("data-dir") && NamedNodes.load().find(NamedNodes.defaultName) != nil
+        if hasDefault || NodeAccess.namesNode(tool.arguments) { return try onNodes(name, database, tool) }
         let snapshot = try DirectorySnapshot(tool.dataDirectory, tool)
         guard let state = snapshot.keyState(database: database, key: name) else { return absent(name, tool) }
         if tool.isJSON {

@@ -22,7 +22,8 @@ extension Subcommand {
             ],
             environment: [SharedFlags.passwordVariable]))
 
-    private static let directory = CommandFlag("data-dir", value: "DIR", "Data directory. Default: ./a2-data.")
+    private static let directory = CommandFlag(
+        "data-dir", value: "DIR", "Data directory. Default: that of a2.toml, or ./a2-data.")
 
     private static let online = SharedFlags.nodes + SharedFlags.address + SharedFlags.credentials
 
