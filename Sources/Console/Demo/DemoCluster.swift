@@ -110,6 +110,13 @@ final class DemoCluster {
         downLinks = []
         for node in nodes { try configureLinks(of: node, to: nodes.filter { healed.contains([node, $0]) }) }
         try waitForLinks()
+        try waitForReplication()
+    }
+
+    /// Until the running nodes have each other's earlier writes. No link may be down.
+    func waitForReplication() throws(ClientError) {
+        let running = nodes.filter(isRunning)
+        for node in running { try run([request("WAIT \(running.count - 1) 30000")], on: node) }
     }
 
     func addDelays() throws { for node in nodes { try configureLinks(of: node, to: Array(nodes)) } }

@@ -46,6 +46,7 @@ struct Demo {
         self.cluster = cluster
         try cluster.launch()
         try cluster.run(DemoShop.sampleData + [request("WAIT 2 30000")], on: 0)
+        try cluster.run([request("A2.KEYSPACE CREATE locks PREFIX lock: COMMIT GLOBAL")], on: 0)
         try cluster.addDelays()
         if hasLoad { try shop.open(at: cluster.nodes.map(cluster.endpoint)) }
         Self.isRunning.store(true, ordering: .relaxed)
@@ -53,16 +54,17 @@ struct Demo {
 
     var welcome: String {
         let nodes = cluster.nodes.map { "  \(DemoCluster.regions[$0])  redis-cli -p \(cluster.endpoint($0).port)\n" }
-        return "Three regions are running, 45 to 110 ms apart, with the data of a small shop.\n" + nodes.joined() + """
+        return "Three regions are running, 45 to 110 ms apart, with the data of a small shop.\n"
+            + "Keys that begin with lock: are strong, and all others are CRDTs.\n" + nodes.joined() + """
 
-              :tour     a conflict, lag, digests and an undo, in two minutes
-              :top      watch the cluster        @ap GET visits   ask another region
-              :cut ap   disconnect a region      :heal            reconnect it
-              :kill us  crash a node             :start us        restart it
-              :help     all commands             :quit            remove everything
+                  :tour     a conflict, a lock, digests and an undo, in two minutes
+                  :top      watch the cluster        @ap GET visits   ask another region
+                  :cut ap   disconnect a region      :heal            reconnect it
+                  :kill us  crash a node             :start us        restart it
+                  :help     all commands             :quit            remove everything
 
 
-            """
+                """
     }
 
     /// Nil if the demo has no such command.
@@ -81,10 +83,10 @@ struct Demo {
                 ("cut", 2) where Set(nodes).count == nodes.count:
                 try cluster.cut(nodes[0], from: nodes.count == 2 ? [nodes[1]] : Array(cluster.nodes))
                 let others = texts.count == 2 ? texts[1] : "its peers"
-                outcome = "\(texts[0]) cannot reach \(others). Both sides still accept writes; :heal reconnects them."
+                outcome = "\(texts[0]) cannot reach \(others). Both sides accept writes; :heal reconnects them."
             case ("heal", 0):
                 try cluster.heal()
-                outcome = "All running nodes are connected, and merge what they have missed."
+                outcome = "All running nodes are connected, and have merged their writes."
             case ("kill", 1): outcome = try kill(nodes[0], session)
             case ("start", 0), ("start", 1): outcome = try start(nodes.isEmpty ? Array(cluster.nodes) : nodes)
             default: return session.fail("Usage: " + row.usage, ExitStatus.usage)

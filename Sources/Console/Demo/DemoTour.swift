@@ -13,6 +13,8 @@ struct DemoTour {
         /// Waits, without output, until all regions have each other's writes.
         case replication
         case undo
+        /// A line whose error is the point of the step.
+        case refused(String)
     }
 
     private static let steps: [(title: String, text: String, actions: [Action])] = [
@@ -35,10 +37,22 @@ struct DemoTour {
             [.line(":digest")]
         ),
         (
+            "A lock needs consensus",
+            "Keys that begin with lock: are in a strong keyspace, which behaves as one Redis. A write needs a majority "
+                + "of the regions, so ap gets an error after the timeout, and never a second lock.",
+            [
+                .line("@eu SET lock:payout eu NX"), .line("@us SET lock:payout us NX"),
+                .refused("@ap SET lock:payout ap NX"),
+            ]
+        ),
+        (
             "The conflict merges",
             "After the partition both sales count, and the set has both buyers. Each data type is a CRDT with such a "
                 + "rule; 'help COMMAND' shows it.",
-            [.line(":heal"), .replication, .line("@all GET tickets"), .line("@us SMEMBERS buyers"), .line(":digest")]
+            [
+                .line(":heal"), .line("@all GET tickets"), .line("@us SMEMBERS buyers"), .line("@ap GET lock:payout"),
+                .line(":digest"),
+            ]
         ),
         (
             "A mistake replicates too",
@@ -47,7 +61,7 @@ struct DemoTour {
         ),
         (
             "Undo it",
-            "The write-ahead log still has the keys. This shell command writes them back into the running cluster.",
+            "The write-ahead log still has the CRDT keys. This shell command writes them back into the running cluster.",
             [.undo, .replication, .line("@all DBSIZE"), .line("@ap GET tickets")]
         ),
     ]
@@ -59,8 +73,8 @@ struct DemoTour {
         session.settings.isSure = true
         defer { session.settings.isSure = wasSure }
         return try demo.shop.paused {
-            try demo.cluster.run([request("DEL tickets buyers")], on: 0)
-            try waitForReplication()
+            try demo.cluster.run([request("DEL tickets buyers"), request("DEL lock:payout")], on: 0)
+            try demo.cluster.waitForReplication()
             for (number, step) in Self.steps.enumerated() {
                 if number > 0, !goesOn() { return ExitStatus.success }
                 say([
@@ -97,7 +111,10 @@ struct DemoTour {
             let status = session.run(line: line)
             // A view that finds the difference has done what the tour wants to show.
             return status == ExitStatus.negative && line.hasPrefix(":") ? ExitStatus.success : status
-        case .replication: try waitForReplication()
+        case .refused(let line):
+            let status = try perform(.line(line))
+            return status == ExitStatus.negative ? ExitStatus.success : status
+        case .replication: try demo.cluster.waitForReplication()
         case .undo:
             let words = [
                 "snapshot", "restore", "--until", "flush", "--into", ":\(demo.cluster.endpoint(1).port)", "--limit",
@@ -108,9 +125,5 @@ struct DemoTour {
                 .wait()
         }
         return ExitStatus.success
-    }
-
-    private func waitForReplication() throws {
-        for node in demo.cluster.nodes { try demo.cluster.run([request("WAIT 2 30000")], on: node) }
     }
 }

@@ -22,7 +22,8 @@ extension Subcommand {
 
 extension ConsoleCommand {
     public static let demo = [
-        ConsoleCommand("tour", "", "Shows replication, a conflict, digests and an undo, in two minutes."),
+        ConsoleCommand(
+            "tour", "", "Shows replication, a conflict, a strong keyspace, digests and an undo, in two minutes."),
         ConsoleCommand("cut", "NODE [NODE]", "Disconnects a node from its peers, or from one of them."),
         ConsoleCommand("heal", "", "Reconnects all nodes."),
         ConsoleCommand("kill", "NODE", "Crashes a node with SIGKILL."),
