@@ -71,7 +71,38 @@ def named_connections():
     laptop("a2 snapshot save -o all.a2s && a2 snapshot restore all.a2s --into plain --as-new-writes && a2 snapshot diff default plain")
     for form in "plain", f":{plain.port}", f"-p {plain.port}", f"--node localhost:{plain.port}":
         assert laptop(f"a2 console {form} GET k") == "v" and "'node-2'" in laptop(f"a2 inspect node {form}"), form
+    for tool in "console", "inspect node", "bench run -n 1":
+        assert "WRONGPASS" in laptop(f"a2 {tool} -a wrong" + " PING" * (tool == "console"), 4), tool
     laptop("a2 bench run -t ping -n 10 -c 1")
+
+
+def lost_volume():
+    eu, us = cluster("eu", "us")
+    us("a2 console SET k v"), eu.kill(), eu(f"rm -r {eu.state}/a2-data")
+    assert "has founded a cluster before" in eu("timeout 30 a2 serve", 6)
+    eu(us("a2 cluster replace eu -q 2>/dev/null") + " --force")
+    assert eu("a2 console GET k") == "v"
+
+
+def strong_voters():
+    eu, us, ap = cluster("eu", "us", "ap")
+    eu("a2 console A2.KEYSPACE CREATE locks PREFIX lock: && a2 console SET lock:a 1")
+    ap.kill()
+    until(lambda: "has a voter down" in eu.run("a2 cluster remove us")[1])
+    machine("ap2")(eu("a2 cluster replace ap -q 2>/dev/null"))
+    until(lambda: "--yes" in us.run("a2 cluster remove eu")[1])
+    us("a2 cluster remove eu --yes")
+    until(lambda: us.run("a2 console GET lock:a") == (0, "1\n"))
+    us("a2 cluster status --wait 60s")
+
+
+def readme():
+    """Its session, sent at once as a paste is."""
+    text = (pathlib.Path(__file__).resolve().parents[3] / "README.md").read_text()
+    session = next(block for block in text.split("```") if "eu> " in block).strip().splitlines()
+    typed = [line[4:] for line in session if line.startswith("eu> ")]
+    done = subprocess.run([BINARY, "demo"], input="\n".join([":set typed", *typed]), capture_output=True, text=True, timeout=100)
+    assert done.stdout.splitlines() == [line for line in session if not line.startswith("eu> ")], done
 
 
 def leaving():
@@ -86,7 +117,7 @@ def demo():
     host = machine("laptop")
     lines = [":kill eu", "@us INCR while-down", ":start", ":cut us ap", ":tour", "@eu GET while-down"]
     output = host("TMPDIR=$PWD a2 demo " + " ".join(f"-c '{line}'" for line in lines))
-    for text in "now on us", "eu:\n97\nus:\n97\nap:\n95\n", "eu:\n92\nus:\n92\nap:\n92\n", "eu:\n0\nus:\n0\nap:\n0\n", "GET tickets\n92\n":
+    for text in "now on us", "eu NX\nOK\n", "ap NX\nNOQUORUM", "GET lock:payout\neu\n", "eu:\n97\nus:\n97\nap:\n95\n", "eu:\n92\nus:\n92\nap:\n92\n", "eu:\n0\nus:\n0\nap:\n0\n", "GET tickets\n92\n":
         assert text in output, f"{text}\n{output}"
     assert output.endswith("\n1") and os.listdir(host.root) == ["bin"] and not host.processes(), output
 
