@@ -40,7 +40,7 @@ public final class Node: Sendable {
         self.databaseCount = databaseCount
         self.partitions = partitions
         self.backlog = backlog
-        self.statistics = NodeStatistics(statistics, TickRate(nanosecondsPerTick: process.nanosecondsPerTick))
+        self.statistics = NodeStatistics(statistics, TickRate(nanosecondsPerTick: process.nanosecondsPerTick), commands)
         self.identity = identity
         self.process = process
         users = UserDirectory(commands)

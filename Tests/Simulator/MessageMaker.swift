@@ -113,6 +113,13 @@ public struct MessageMaker {
         }
     }
 
+    mutating func relayRequest() -> RelayRequest {
+        let names = ["INFO", "A2.DIGEST", "A2.META", "SLOWLOG", "HGETALL", "LRANGE", "FLUSHALL", ""]
+        return RelayRequest(
+            database: UInt8(random.below(16)), protocolVersion: flag() ? 2 : 3,
+            commands: list { [Array(names[$0.random.below(names.count)].utf8)] + $0.list { $0.bytes(4) } })
+    }
+
     mutating func digestRequest() -> DigestRequest {
         let levels: [DigestRequest.Level] = [
             .partitions(isPaced: true), .partitions(isPaced: false), .buckets(partition: random.below(256)),
@@ -187,6 +194,8 @@ public struct MessageMaker {
                 case .keyStates: .keyStates(request: request, body: view)
                 case .probe: .probe(sequence: request, about: replica())
                 case .probeReply: .probeReply(sequence: request, report: report())
+                case .relayRequest: .relayRequest(request: request, relayRequest())
+                case .relayReply: .relayReply(request: request, body: view)
                 }
             return try use(message)
         }

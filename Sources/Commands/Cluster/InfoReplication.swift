@@ -73,7 +73,16 @@ extension InfoReport {
             ("a2_cluster_conflicts", "\(cluster.clusterConflicts)"),
             ("a2_eviction_warning", cluster.evictionWarning),
         ]
-        return own + clusterNumbers + peerLines + silentLines
+        return own + applicationLoad + clusterNumbers + peerLines + silentLines
+    }
+
+    /// Without the commands of consoles and exporters. Percentiles of an interval follow from two histograms.
+    private var applicationLoad: Fields {
+        let sum = node.statistics.applicationSum
+        let buckets = node.statistics.nanosecondBuckets(sum).map { "\($0.upTo)=\($0.count)" }
+        return [
+            ("a2_application_commands", "\(sum.calls)"), ("a2_application_latency_ns", buckets.joined(separator: ",")),
+        ]
     }
 
     private var clusterNumbers: Fields {
@@ -95,6 +104,7 @@ extension InfoReport {
             ("a2_log_bytes_served", "\(cluster.bytesServedFromLog)"),
             ("a2_keys_repaired", "\(cluster.keysRepaired)"), ("a2_keys_diverged", "\(cluster.divergedKeys)"),
             ("a2_digest_rounds", "\(cluster.digestRounds)"), ("a2_links_refused", "\(cluster.refusals)"),
+            ("a2_relayed_requests", "\(cluster.relayedRequests)"),
         ]
     }
 

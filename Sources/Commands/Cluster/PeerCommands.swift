@@ -81,7 +81,7 @@ extension Invocation {
     }
 
     /// The argument must name a current peer.
-    fileprivate func peer(_ index: Int) throws(CommandError) -> UInt8 {
+    func peer(_ index: Int) throws(CommandError) -> UInt8 {
         let number = try nodeNumber(index)
         guard let node = UInt8(exactly: number), hasPeer({ $0.replica.node == node }) else { throw .noSuchPeer }
         return node

@@ -2,6 +2,7 @@
 /// arguments; the event loop carries out the request and writes the reply.
 import Base
 import NodeState
+import Replication
 
 public enum HostRequest {
     /// CLIENT LIST and CLIENT INFO: one line per matching client.
@@ -25,6 +26,8 @@ public enum HostRequest {
     case redeem(secretDigest: [UInt8])
     /// The subcommands of A2.KEYSPACE that change something.
     indirect case keyspaces(KeyspaceRequest)
+    /// A2.RELAY. The peer's answer is the reply.
+    indirect case relay(node: UInt8, RelayRequest)
     /// SAVE and BGSAVE. The reply is already written, unless the client waits for completion.
     case save(SaveRequest)
     case shutdown(ShutdownMode)

@@ -41,7 +41,7 @@ public struct Command: Sendable {
         connectionCommands, clientCommands, serverCommands, persistenceCommands, introspectionCommands,
         diagnosticCommands, memoryCommands, configurationCommands, infoCommands, debugCommands, accessCommands,
         a2Commands, historyCommands, digestCommands, peerCommands, invitationCommands, clusterCommands, metricsCommands,
-        keyspaceCommands, versionCommands, replicationCommands,
+        keyspaceCommands, versionCommands, replicationCommands, relayCommands,
     ]
 
     /// Every row, each followed by its subcommands: the order of `CommandSpec.index`. Never freed.

@@ -14,6 +14,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     private let antiEntropy: AntiEntropy<Locking>
     private let quotas: QuotaExchange<Locking>
     private let pubSub: PubSubRelay
+    private let commandRelay: CommandRelay<Locking>
     private let reporter: ClusterReporter<Locking>
 
     public init(
@@ -28,11 +29,13 @@ public final class PeerStack<Locking: PartitionLocking> {
         antiEntropy = AntiEntropy(replicator)
         quotas = QuotaExchange(replicator, meters: recovered.meters)
         pubSub = PubSubRelay(network, hasHoles: replicator.hasHoles)
+        commandRelay = CommandRelay(replicator)
         reporter = ClusterReporter(replicator)
         network.register(replicator)
         network.register(antiEntropy)
         network.register(quotas)
         network.register(pubSub)
+        network.register(commandRelay)
         network.register(reporter)
     }
 
@@ -94,6 +97,11 @@ public final class PeerStack<Locking: PartitionLocking> {
             replicator.startHandOver(now)
         case .goodbye: goodbye(now)
         }
+    }
+
+    /// A2.RELAY. `deliver` is called exactly once, with the reply for the client.
+    public func relay(to node: UInt8, _ request: RelayRequest, deliver: @escaping ([UInt8]) -> Void) {
+        commandRelay.ask(node: node, request, deliver: deliver)
     }
 
     public func hasHandedOver(_ now: Moment) -> Bool { replicator.hasHandedOver(now) }

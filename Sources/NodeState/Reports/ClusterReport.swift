@@ -91,6 +91,8 @@ public struct ClusterReport: Sendable {
     public var divergedKeys: UInt64 = 0
     public var digestRounds: UInt64 = 0
     public var refusals: UInt64 = 0
+    /// Calls of A2.RELAY that were sent to a peer.
+    public var relayedRequests: UInt64 = 0
     /// A warning about this node's evictions; empty if there is none.
     public var evictionWarning = ""
 

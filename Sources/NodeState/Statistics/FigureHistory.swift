@@ -28,10 +28,10 @@ public final class FigureHistory: Sendable {
     /// Written by the first event loop.
     private let state = Guarded(State())
 
-    /// Called ten times a second. `commands` is the total since startup.
+    /// Called ten times a second. `commands` is the total of applications since startup.
     func tick(
-        _ cluster: borrowing ClusterStatus, _ process: ProcessInterface, commands: UInt64, usedBytes: Int,
-        nowMilliseconds now: Int64
+        _ cluster: borrowing ClusterStatus, _ process: ProcessInterface, commands: @autoclosure () -> UInt64,
+        usedBytes: Int, nowMilliseconds now: Int64
     ) {
         let (peers, frames) = cluster.withLock { ($0.peers, $0.framesApplied) }
         let ended = state.withLock { state -> Sample? in
@@ -39,6 +39,7 @@ public final class FigureHistory: Sendable {
             let start = state.start
             if let start, 0..<Self.periodMilliseconds ~= now - start.milliseconds { return nil }
             var sample = state.open
+            let commands = commands()
             (state.start, state.open) = ((now, commands, frames), Sample())
             // Skip a period in which the clock stepped backwards.
             guard let start, now > start.milliseconds else { return nil }

@@ -66,6 +66,8 @@ public final class LoopStatistics: Sendable {
         return sum
     }
 
+    func callCount(_ row: Int) -> UInt64 { rows[row * Self.wordsPerRow].load(ordering: .relaxed) }
+
     /// Called by the loop itself.
     public func publish(_ counts: LoopCounts.Values) { published.values = counts }
 

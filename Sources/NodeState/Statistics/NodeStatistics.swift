@@ -31,7 +31,11 @@ public struct NodeStatistics: ~Copyable, Sendable {
     /// The counters of the process at the last CONFIG RESETSTAT.
     public let baseline = Guarded(ProcessReadings())
 
-    init(_ loops: [LoopStatistics], _ tickRate: TickRate) {
+    /// The rows of the commands that applications send, as opposed to those of consoles and exporters.
+    private let applicationRows: [Int]
+
+    init(_ loops: [LoopStatistics], _ tickRate: TickRate, _ commands: CommandTable) {
+        applicationRows = commands.commands.flatMap { [$0] + $0.subcommands }.filter(\.isOfApplications).map(\.index)
         self.loops = loops
         self.tickRate = tickRate
     }
@@ -63,7 +67,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
         rates.sample(
             nowMilliseconds: now, commands: commands, inputBytes: traffic.inputBytes, outputBytes: traffic.outputBytes)
         hotKeys.tick(nowMilliseconds: now)
-        history.tick(cluster, process, commands: commands, usedBytes: usedBytes, nowMilliseconds: now)
+        history.tick(cluster, process, commands: applicationCommandCount, usedBytes: usedBytes, nowMilliseconds: now)
     }
 
     /// Records a command that took at least `slowTicks`.
@@ -96,6 +100,26 @@ public struct NodeStatistics: ~Copyable, Sendable {
     // MARK: Sums over all loops
 
     public var commandCount: UInt64 { loops.reduce(0) { $0 &+ $1.commandCount } }
+
+    private var applicationCommandCount: UInt64 {
+        loops.reduce(0) { sum, loop in applicationRows.reduce(sum) { $0 &+ loop.callCount($1) } }
+    }
+
+    /// The calls and durations of all commands of applications together.
+    public var applicationSum: LoopStatistics.Row {
+        var sum = LoopStatistics.Row()
+        for loop in loops {
+            for row in applicationRows where loop.callCount(row) > 0 { loop.add(row, to: &sum) }
+        }
+        return sum
+    }
+
+    /// The nonempty buckets of a histogram, not cumulative. Each reaches from half of its bound to its bound.
+    public func nanosecondBuckets(_ sum: LoopStatistics.Row) -> [(upTo: UInt64, count: UInt64)] {
+        sum.histogram.enumerated().filter { $0.element > 0 }.map {
+            (UInt64((Double(UInt64(1) << UInt64($0.offset)) * tickRate.nanosecondsPerTick).rounded(.up)), $0.element)
+        }
+    }
 
     public var counts: LoopCounts.Values { loops.reduce(LoopCounts.Values()) { $0 + $1.counts } }
 
@@ -134,5 +158,12 @@ public struct NodeStatistics: ~Copyable, Sendable {
             if cumulated >= wanted { return limit }
         }
         return 0
+    }
+}
+
+extension CommandSpec {
+    fileprivate var isOfApplications: Bool {
+        let isOfOperators = flags.contains(.admin) || ByteView(group) == ByteView("server")
+        return flags.contains(.write) || !isOfOperators && ByteView(name) != ByteView("A2.METRICS")
     }
 }

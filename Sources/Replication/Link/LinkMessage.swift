@@ -56,6 +56,9 @@ public enum LinkMessage: Equatable {
     case keyStates(request: UInt64, body: ByteView)
     case probe(sequence: UInt64, about: Replica)
     case probeReply(sequence: UInt64, report: PeerReport)
+    case relayRequest(request: UInt64, RelayRequest)
+    /// One RESP value, which the asking node passes on to its client.
+    case relayReply(request: UInt64, body: ByteView)
 }
 
 public enum MessageKind: UInt8, Sendable, CaseIterable {
@@ -66,6 +69,8 @@ public enum MessageKind: UInt8, Sendable, CaseIterable {
     case members = 32
     case versionsRequest, versions, stateRequest, state, digestRequest, digestReply, keyStatesRequest
     case keyStates, probe, probeReply
+    case relayRequest = 96
+    case relayReply
 }
 
 /// A queue for messages that are larger than a piece, or that must not overtake such a message.

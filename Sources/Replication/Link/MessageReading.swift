@@ -92,6 +92,10 @@ extension LinkMessage {
         case .probeReply:
             let sequence = reader.varint()
             return reader.peerReport().map { .probeReply(sequence: sequence, report: $0) }
+        case .relayRequest:
+            let number = reader.varint()
+            return RelayRequest(&reader).map { .relayRequest(request: number, $0) }
+        case .relayReply: return .relayReply(request: reader.varint(), body: reader.rest())
         default: return repair(kind, &reader)
         }
     }

@@ -140,6 +140,9 @@ extension ByteBuffer {
         case .probeReply(let sequence, let report):
             append(varint: sequence)
             append(report)
+        case .relayRequest(let number, let request):
+            append(varint: number)
+            request.encode(to: &self)
         default: appendRepair(message)
         }
         endMessage(mark)
@@ -196,7 +199,8 @@ extension ByteBuffer {
             append(varint: partition)
             append(body)
         case .digestRequest(let digest): appendBody(of: digest)
-        case .digestReply(let request, let body), .keyStates(let request, let body):
+        case .digestReply(let request, let body), .keyStates(let request, let body),
+            .relayReply(let request, let body):
             append(varint: request)
             append(body)
         case .keyStatesRequest(let request, let partition, let keys):
@@ -350,6 +354,8 @@ extension LinkMessage {
         case .entrance: .entrance
         case .quotas: .quotas
         case .probeReply: .probeReply
+        case .relayRequest: .relayRequest
+        case .relayReply: .relayReply
         }
     }
 }

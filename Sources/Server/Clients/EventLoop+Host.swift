@@ -45,6 +45,8 @@ extension EventLoop {
         case .redeem(let digest):
             shared.redeem(secretDigest: digest, from: connection, nowMilliseconds: steadyMilliseconds)
         case .keyspaces(let request): shared.mailboxes[0].post(.keyspaces(request, reserveReply(slot, connection)))
+        case .relay(let node, let request):
+            shared.peers.mailbox.post(.relay(node: node, request, reserveReply(slot, connection)))
         case .save(.background): shared.log?.snapshots.ask()
         case .save(.andWait):
             let pending = reserveReply(slot, connection)

@@ -20,6 +20,8 @@ protocol PeerMachine: ~Copyable {
     mutating func receive(link: Int, _ bytes: inout ByteBuffer, _ now: Moment)
     mutating func closed(link: Int, reason: String, _ now: Moment)
     mutating func request(_ request: PeerRequest, _ now: Moment)
+    /// A2.RELAY. `deliver` is called exactly once, with the reply for the client.
+    func relay(to node: UInt8, _ request: RelayRequest, deliver: @escaping ([UInt8]) -> Void)
     /// Runs timers and produces output. Returns the monotonic deadline for the next call. It is called earlier when an
     /// event occurs, and when a link has drained a large output.
     mutating func turn(_ now: Moment) -> Int64
@@ -47,6 +49,9 @@ protocol PeerMachine: ~Copyable {
 }
 
 extension PeerMachine where Self: ~Copyable {
+    func relay(to node: UInt8, _ request: RelayRequest, deliver: @escaping ([UInt8]) -> Void) {
+        deliver(Array("-ERR this node has no peers\r\n".utf8))
+    }
     func deliveryDelayMilliseconds(link: Int) -> Int { 0 }
     func noteSent(link: Int, byteCount: Int, _ now: Moment) {}
     func waitingByteCount(link: Int) -> Int { output(link: link)?.pointee.count ?? 0 }

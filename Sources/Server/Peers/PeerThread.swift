@@ -176,6 +176,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             case .request(let request, let reply):
                 machine.request(request, now)
                 reply?.complete(failure: nil)
+            case .relay(let node, let request, let pending):
+                machine.relay(to: node, request) { pending.mailbox.post(.reply(pending, bytes: $0, closes: false)) }
             case .resolved(let link, let addresses, let failure): resolved(link, addresses, failure)
             case .logRead(let link, let outcome): machine.logRead(link: link, outcome, now)
             case .direct(let notice): machine.take(notice, now)

@@ -1,0 +1,75 @@
+/// A2.RELAY: inspects a peer through this node, for consoles that can reach only one client port.
+import Base
+import NodeState
+import RESP
+import Replication
+
+let relayCommands: [Command] = [
+    Command(
+        name: "A2.RELAY", arity: -4, flags: [.admin, .noScript, .noMulti, .loading, .stale],
+        arguments: "node-id numwords word [word ...]",
+        summary:
+            "Runs read-only inspection commands on a peer, over the peer link, and returns an array of their replies. Each command is preceded by its number of words. The user needs permission for each of them.",
+        since: "0.1.0", group: "a2", complexity: "That of the commands, plus one round trip to the peer.",
+        conflict: "shows the state of the named node", tips: "nondeterministic_output", handler: relay)
+]
+
+/// One command of a `RelayRequest`. Both nodes check it: this is all that a peer will run for another.
+public struct RelayedCommand {
+    public let call: Transaction
+
+    /// None of them writes, blocks, or depends on a connection.
+    private static let names: Set<String> = [
+        "info", "dbsize", "slowlog|get", "memory|usage", "a2.peers", "a2.digest", "a2.versions", "a2.history",
+        "a2.events", "a2.hot", "a2.meta", "a2.metrics", "a2.ready", "type", "exists", "pttl", "pexpiretime", "strlen",
+        "getrange", "llen", "lrange", "scard", "smembers", "sscan", "hlen", "hgetall", "hscan", "zcard", "zrange",
+        "xlen", "xrange", "xinfo|stream", "quotaget",
+    ]
+
+    public init(_ words: [[UInt8]]) throws(CommandError) {
+        let found = words[0].withView { CommandTable.shared.find($0) }
+        let row =
+            found?.pointee.isContainer == true && words.count > 1
+            ? words[1].withView { found?.pointee.subcommand(named: $0) } : found
+        guard let row, Self.names.contains(row.pointee.fullName) else {
+            throw words[0].withView { .quoting("ERR '", $0, "' cannot be relayed: connect to that node") }
+        }
+        guard row.pointee.accepts(argumentCount: words.count) else { throw .wrongArity(row.pointee.fullName) }
+        call = Transaction(row, words: words)
+    }
+}
+
+@Sendable
+private func relay(_ call: inout Invocation) throws(CommandError) {
+    let commands = try relayedWords(call.arguments)
+    let (node, session, now) = (call.node, call.sessionPointer, call.nowMilliseconds)
+    for words in commands {
+        var refusal: CommandError?
+        try RelayedCommand(words).call.forEach {
+            refusal = node.refusal(of: $0, $1, session, in: .topLevel, nowMilliseconds: now)
+        }
+        if let refusal { throw refusal }
+    }
+    let request = RelayRequest(
+        database: UInt8(call.session.database), protocolVersion: call.reply.protocolVersion, commands: commands)
+    call.effect = .host(.relay(node: try call.peer(1), request))
+}
+
+private func relayedWords(_ arguments: Arguments) throws(CommandError) -> [[[UInt8]]] {
+    var (commands, index) = ([[[UInt8]]](), 2)
+    guard (2..<arguments.count).reduce(0, { $0 + arguments[$1].count }) <= RelayRequest.bytesMax else {
+        throw .fixed("ERR the relayed commands are larger than 1 MB")
+    }
+    while index < arguments.count {
+        let count = try arguments.integer(index)
+        guard count > 0, count <= min(RelayRequest.wordsPerCommandMax, arguments.count - index - 1) else {
+            throw .fixed("ERR numwords must be between 1 and 16, and that many words must follow")
+        }
+        guard commands.count < RelayRequest.commandsMax else {
+            throw .fixed("ERR at most 256 commands can be relayed at once")
+        }
+        commands.append((1...Int(count)).map { arguments[index + $0].array })
+        index += 1 + Int(count)
+    }
+    return commands
+}
