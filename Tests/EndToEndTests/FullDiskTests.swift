@@ -36,11 +36,13 @@ import Testing
         #expect(try other.call("DEL", "before").isError)
         #expect(try other.call("GET", "before").string == "1")
         #expect(server.process.output.contains("the disk is full"))
+        #expect(try other.call("A2.READY").string?.hasPrefix("MISCONF ") == true)
 
         try FileManager.default.removeItem(atPath: full)
         let isTaken = poll(forSeconds: 40) { (try? other.call("SET", "after", "1")) == .ok }
         #expect(isTaken, "\(server.process.output)")
         #expect(server.process.output.contains("disk space is available again"))
+        #expect(try other.call("A2.READY") == .ok)
 
         // Nothing of it is lost, and nothing that was refused is there.
         _ = try other.call("WAITAOF", "1", "0", "5000")

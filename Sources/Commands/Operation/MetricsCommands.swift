@@ -33,7 +33,7 @@ let metricsCommands: [Command] = [
 private func ready(_ call: inout Invocation) throws(CommandError) {
     if let waiting = call.node.waitingText { throw .built(waiting) }
     if call.node.isLoading { throw .loading }
-    if let gate = call.node.writeGate { throw .built(gate.text) }
+    if let gate = call.node.shutGate { throw .built(gate.text) }
     let strong = call.node.cluster.keyspaces.contents
     for declared in strong.declared
     where !strong.map.keyspaces.contains(where: { $0.isOpen && $0.definition.covers(declared) }) {
@@ -183,6 +183,9 @@ private struct Metrics {
     private mutating func addDisk(_ disk: PersistenceReport) {
         guard disk.isDurable else { return }
         add("a2_log_bytes", "Size of the write-ahead log.", disk.logEnd &- disk.logStart)
+        add("a2_disk_free_bytes", "Free space in the file system of the data directory.", disk.diskSpace?.freeBytes)
+        add("a2_disk_size_bytes", "Size of the file system of the data directory.", disk.diskSpace?.totalBytes)
+        add("a2_disk_low", "1 while the node warns that its disk is filling.", disk.diskSpace.map { $0.isLow ? 1 : 0 })
         let (name, syncs) = ("a2_fsync_duration_seconds", disk.syncDurations)
         text += "# HELP \(name) Syncs of the log.\n# TYPE \(name) histogram\n"
         for (bound, count) in zip(DurationHistogram.boundsMicroseconds, syncs.counts) {

@@ -133,6 +133,10 @@ extension InfoReport {
             ("a2_load_ms", "\(report.loadMilliseconds)"), ("a2_load_frames", "\(report.framesReplayed)"),
             ("a2_load_truncated_bytes", "\(report.bytesTruncated)"),
         ]
-        return fields
+        guard let disk = report.diskSpace else { return fields }
+        return fields + [
+            ("a2_disk_free_bytes", "\(disk.freeBytes)"), ("a2_disk_total_bytes", "\(disk.totalBytes)"),
+            ("a2_disk_low", disk.isLow ? "1" : "0"),
+        ]
     }
 }

@@ -34,6 +34,15 @@ public enum MonitoringFiles {
             "warning", "uses more than 90% of maxmemory."
         ),
         (
+            "DiskLow", "a2_disk_low == 1", 1, "critical",
+            "is low on disk space, and rejects writes once the disk is full. Free some space or enlarge the disk."
+        ),
+        (
+            "DiskFilling",
+            "predict_linear(a2_disk_free_bytes[6h], 86400) < 0 and a2_disk_free_bytes / a2_disk_size_bytes < 0.4", 30,
+            "warning", "will have a full disk within a day at the current rate."
+        ),
+        (
             "SnapshotOld",
             "time() - redis_rdb_last_save_timestamp_seconds > 86400 and redis_rdb_changes_since_last_save > 0 and a2_log_bytes",
             0, "info", "has made no snapshot for a day. Run BGSAVE."
@@ -73,6 +82,7 @@ public enum MonitoringFiles {
         ),
         ("Clients", "short", "redis_connected_clients@", "{{instance}}"),
         ("Memory", "bytes", "redis_memory_used_bytes@", "{{instance}}"),
+        ("Free disk space", "bytes", "a2_disk_free_bytes@", "{{instance}}"),
         ("Keys", "short", "sum by (instance) (redis_db_keys@)", "{{instance}}"),
         (
             "fsync, 99th percentile", "s", "histogram_quantile(0.99, rate(a2_fsync_duration_seconds_bucket@[5m]))",

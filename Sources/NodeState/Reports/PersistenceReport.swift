@@ -15,6 +15,8 @@ public struct PersistenceReport: Sendable {
     public var slowestSyncMicroseconds: Int64 = 0
     public var syncDurations = DurationHistogram()
     public var diskIsFull = false
+    /// Of the file system that holds the log; nil until it was measured.
+    public var diskSpace: DiskSpace?
 
     public var isSaving = false
     public var saveStartMilliseconds: Int64 = 0
@@ -39,6 +41,17 @@ public struct PersistenceReport: Sendable {
     public var bytesTruncated = 0
 
     public init() {}
+}
+
+public struct DiskSpace: Sendable, Equatable {
+    public let freeBytes: Int
+    public let totalBytes: Int
+    /// The node has warned that the disk is filling.
+    public let isLow: Bool
+
+    public init(freeBytes: Int, totalBytes: Int, isLow: Bool) {
+        (self.freeBytes, self.totalBytes, self.isLow) = (freeBytes, totalBytes, isLow)
+    }
 }
 
 public struct DurationHistogram: Sendable {

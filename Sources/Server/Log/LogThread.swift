@@ -15,6 +15,7 @@ final class LogThread {
     let control: LogControl
     let pump: LogPump
     let poller: Poller
+    private var disk: DiskWatch
     private var nextLeaseMilliseconds: Int64 = 0
     private var lastSavingMilliseconds: Int64 = 0
     /// A partition was locked when the lease was renewed, so its clock must be checked soon.
@@ -36,6 +37,7 @@ final class LogThread {
         self.shared = shared
         self.control = control
         self.pump = pump
+        disk = DiskWatch(path: shared.node.settings.text(.dataDir))
         poller = try Poller(capacity: 4)
         try poller.add(control.bell.wakeUp.descriptor, token: 0, for: .read)
     }
@@ -87,6 +89,7 @@ final class LogThread {
         try renewLease(now)
         let rest = pump.turn(requests, isEnding: isEnding)
         askForSnapshot(now)
+        disk.measureIfDue(shared.node, shared.logger, nowMilliseconds: now)
         return rest
     }
 
