@@ -15,8 +15,6 @@ final class NodeWriter {
     private(set) var kept = 0
     private(set) var failed = 0
     private(set) var firstError: String?
-    /// The first error that later keys would also get. TRYAGAIN affects only one quota.
-    private(set) var lastingError: String?
 
     private static let commandsMax = 256
     private static let bytesMax = 1 << 20
@@ -43,17 +41,6 @@ final class NodeWriter {
         try enqueue(commands)
     }
 
-    /// For an undo: concurrent writes on other nodes win.
-    func putBack(_ key: VisibleKey, replaces: Bool) throws(ToolFailure) {
-        let command = [
-            Self.putBackName, key.name.array, Array("\(key.deadline ?? 0)".utf8), WriteCommands.payload(of: key),
-        ]
-        try enqueue(selecting(key.database) + [command + Self.putBackOptions.prefix(replaces ? 2 : 1)])
-    }
-
-    private static let putBackName = Array("A2.RESTORE".utf8)
-    private static let putBackOptions = [Array("ABSTTL".utf8), Array("REPLACE".utf8)]
-
     private func selecting(_ database: Int) -> [[[UInt8]]] {
         defer { self.database = database }
         return database == self.database ? [] : [[Array("SELECT".utf8), Array("\(database)".utf8)]]
@@ -79,11 +66,10 @@ final class NodeWriter {
                 kept += 1
             } else if let error = reply.errorText {
                 failed += 1
-                if lastingError == nil, !error.hasPrefix("TRYAGAIN") { lastingError = error }
                 if firstError == nil { firstError = "\(name): \(error)" }
             } else if name == "SET", reply.isNull {
                 kept += 1
-            } else if ["SET", "DEL", "RESTORE", "A2.RESTORE", "INCRBY"].contains(name) {
+            } else if ["SET", "DEL", "RESTORE", "INCRBY"].contains(name) {
                 // DEL comes before the parts of a collection, of which there may be several.
                 written += 1
             }

@@ -31,8 +31,10 @@ struct KeySelection {
     }
 
     func contains(_ name: ByteView, database: Int) -> Bool {
-        databases.contains(database) && pattern.withView { GlobPattern($0).matchesName(name) }
+        databases.contains(database) && matches(name)
     }
+
+    func matches(_ name: ByteView) -> Bool { pattern.withView { GlobPattern($0).matchesName(name) } }
 }
 
 final class PastSnapshot: SnapshotSource {
@@ -84,6 +86,8 @@ final class PastSnapshot: SnapshotSource {
     }
 
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] { try share(of: partition).node.state(partition) }
+
+    func node(holding partition: Int) throws(ToolFailure) -> ScratchNode { try share(of: partition).node }
 
     func laterWrites(_ partition: Int) throws(ToolFailure) -> LaterWrites { try share(of: partition).later[partition] }
 
@@ -137,7 +141,9 @@ struct LaterWrites {
     private var databases = Array(repeating: Database(), count: Limits.storedDatabases)
     private let seed = Entropy.seed
 
-    func renewal(of key: VisibleKey) -> Stamp? { databases[key.database].renewals[keyHash(key.name, seed: seed)] }
+    func renewal(of key: VisibleKey) -> Stamp? {
+        databases[key.database].renewals.isEmpty ? nil : databases[key.database].renewals[keyHash(key.name, seed: seed)]
+    }
 
     fileprivate mutating func note(_ stamp: Stamp, _ records: ByteView, of keys: KeySelection) {
         KeyTouch.forEach(in: records) { touch in

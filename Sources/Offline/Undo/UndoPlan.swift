@@ -10,13 +10,11 @@ import Options
 import Storage
 
 struct UndoPlan {
-    /// As JSON names them.
-    enum Verdict: String, CaseIterable {
-        case gone
-        case writtenSince = "written-since"
-        case expired
-        case same
-        case tooLarge = "too-large"
+    enum Verdict: Int, CaseIterable {
+        case gone, writtenSince, expired, same, tooLarge
+
+        /// As JSON names it.
+        var name: String { ["gone", "written-since", "expired", "same", "too-large"][rawValue] }
     }
 
     struct Example {
@@ -38,7 +36,8 @@ struct UndoPlan {
 
     let past: PastSnapshot
     let overwrites: Bool
-    private(set) var tallies: [Verdict: Tally] = [:]
+    /// By verdict. A dictionary would be hashed twice for every key.
+    private var counts = Verdict.allCases.map { _ in Tally() }
     private(set) var highestDatabase = 0
     /// The estimated memory needed to restore the missing keys.
     private(set) var addedBytes = 0
@@ -49,8 +48,11 @@ struct UndoPlan {
     private let payloadBytesMax: Int
 
     private static let bytesPerPart = 48
-    /// The node runs this many in under a millisecond, then serves other clients.
-    private static let partsPerRound = 100
+
+    /// The verdicts that any key has.
+    var tallies: [Verdict: Tally] {
+        Dictionary(uniqueKeysWithValues: zip(Verdict.allCases, counts).filter { $1.count > 0 })
+    }
 
     var writeCount: Int { writes.reduce(0) { $0 + $1.count } }
 
@@ -78,7 +80,7 @@ struct UndoPlan {
         try past.forEachKey(in: partition) { (then) throws(ToolFailure) in
             guard let key = then.living(at: now) else { return note(.expired, then) }
             if fetched == nil { fetched = try fetch(partition, target, at: now) }
-            if let found = fetched?.keys[hash(key)] {
+            if fetched?.keys.isEmpty == false, let found = fetched?.keys[hash(key)] {
                 let present = VisibleKey(
                     database: key.database, name: key.name, value: found.value, deadline: found.deadline,
                     fieldDeadlines: found.fieldDeadlines)
@@ -118,45 +120,31 @@ struct UndoPlan {
     }
 
     private mutating func note(_ verdict: Verdict, _ key: VisibleKey, now: @autoclosure () -> String? = nil) {
-        tallies[verdict, default: Tally()].count += 1
-        guard verdict != .same, tallies[verdict]?.count ?? 0 <= examplesMax else { return }
+        let index = verdict.rawValue
+        counts[index].count += 1
+        guard verdict != .same, counts[index].count <= examplesMax else { return }
         let example = Example(
             key: DatabaseKey(database: key.database, key: key.name.array), then: key.brief, now: now())
-        tallies[verdict]?.examples.append(example)
+        counts[index].examples.append(example)
     }
 
     /// Stops if the node rejects writes. A quota that must wait for a member does not delay other keys.
-    func carryOut(_ writer: NodeWriter, _ progress: Progress) throws(ToolFailure) {
-        var parts = 0
-        func flush() throws(ToolFailure) {
-            parts = 0
-            try writer.flush()
-            if let error = writer.lastingError { throw .refused(error) }
-        }
+    func carryOut(_ writer: UndoWriter, _ progress: Progress) throws(ToolFailure) {
         for partition in past.keys.partitions where !writes[partition].isEmpty {
             let now = SystemClock.wallMilliseconds
             try past.forEachKey(in: partition) { (then) throws(ToolFailure) in
                 guard let replaces = writes[partition][hash(then)], let key = then.living(at: now) else { return }
-                try writer.putBack(key, replaces: replaces)
-                parts += key.value.parts.count
-                if parts >= Self.partsPerRound { try flush() }
+                try writer.restore(key, replaces: replaces)
             }
             progress.show("\(writer.written) of \(writeCount) keys")
         }
-        try flush()
+        try writer.flush()
         if let error = writer.firstError { throw .refused(error) }
     }
 }
 
-extension PastSnapshot {
-    fileprivate func forEachKey(in partition: Int, _ body: (VisibleKey) throws(ToolFailure) -> Void) throws(ToolFailure)
-    {
-        try keys.forEach(in: try state(partition), partition: partition, at: moment.end.unixMilliseconds, body)
-    }
-}
-
 extension KeySelection {
-    fileprivate func forEach(
+    func forEach(
         in state: [UInt8], partition: Int, at time: Int64, _ body: (VisibleKey) throws(ToolFailure) -> Void
     ) throws(ToolFailure) {
         var losses = Losses()

@@ -10,7 +10,7 @@ struct UndoReport {
     let plan: UndoPlan
     let into: String
     let tool: Tool
-    var writing: (writer: NodeWriter, sinceUnixMilliseconds: Int64)?
+    var writing: (writer: UndoWriter, sinceUnixMilliseconds: Int64)?
     var peersConfirmed = 0
 
     func say(_ line: String) { if !tool.isJSON { tool.print(line) } }
@@ -49,7 +49,7 @@ struct UndoReport {
             json.field("from", plan.past.archive.path)
             json.field("until-ms", plan.past.moment.end.unixMilliseconds)
             for verdict in UndoPlan.Verdict.allCases {
-                json.key(verdict.rawValue)
+                json.key(verdict.name)
                 json.value(Int64(plan.tallies[verdict]?.count ?? 0))
             }
             json.field("planned", plan.writeCount)
@@ -62,7 +62,7 @@ struct UndoReport {
                 for verdict in UndoPlan.Verdict.allCases {
                     for example in plan.tallies[verdict]?.examples ?? [] {
                         json.object { json in
-                            json.field("kind", verdict.rawValue)
+                            json.field("kind", verdict.name)
                             json.place(example.key)
                             json.field("then", example.then)
                             if let now = example.now { json.field("now", now) }

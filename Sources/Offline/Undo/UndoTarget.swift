@@ -43,9 +43,7 @@ struct UndoTarget {
             throw ToolFailure.refused(
                 "\(connection.endpoint) keeps no history (--ephemeral): give the data directory of a node that does")
         }
-        let path = setting.hasPrefix("/") ? setting : "/proc/\(process)/cwd/\(setting)"
-        // Another node may have a directory of the same name on this machine.
-        guard (try? Files.read(path + "/LOCK")) == Array("\(process)\n".utf8) else {
+        guard let path = LocalNode.directory(setting: setting, processID: process) else {
             throw ToolFailure.refused(
                 "cannot read \(setting), the data directory of \(connection.endpoint): run this on its machine as its user, or name a directory: a2 snapshot restore DIR --until …"
             )
@@ -67,7 +65,7 @@ struct UndoTarget {
             return "the disk of \(name) is full: free space, or choose another node with --into"
         }
         if info["loading"] == "1" { return "\(name) is still loading: wait, or choose another node with --into" }
-        if let gate = info["a2_write_gate"], !gate.isEmpty { return "\(name) takes no writes: \(gate)" }
+        if let gate = info["a2_write_gate"], !gate.isEmpty { return "\(name) rejects writes: \(gate)" }
         if try connection.call("SELECT", "\(plan.highestDatabase)", timeoutMilliseconds: 30_000).isError {
             return "\(name) has no database \(plan.highestDatabase): choose another with --db"
         }

@@ -113,7 +113,7 @@ enum UndoVerb {
     }
 
     private static func write(_ plan: UndoPlan, _ target: UndoTarget, _ report: inout UndoReport) throws {
-        let writer = try NodeWriter(target.connection, keepsExisting: true)
+        let writer = try UndoWriter(target.connection)
         let now = SystemClock.wallMilliseconds
         report.writing = (writer, now)
         report.say("writing \(plan.writeCount) keys from \(TimeText.utc(now)) on")
